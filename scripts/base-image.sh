@@ -155,7 +155,7 @@ make_engine() {
     local rootfs=$WORK/engine plugins modules module programs=() name
     for name in dockerd containerd containerd-shim-runc-v2 runc docker-init docker-proxy docker iptables ip6tables; do
         programs+=("$(command -v "$name")") || die "this machine's Docker engine has no $name on the PATH" \
-            "to do: run scripts/docker-up.sh first"
+            "to do: run scripts/dev/docker-up.sh first"
     done
     busybox_rootfs "$rootfs"
     copy_programs "$rootfs" "${programs[@]}"
@@ -247,9 +247,9 @@ make_runner() {
 # --- main ---------------------------------------------------------------------------------------------------
 
 main() {
-    on_path docker || die "the docker command is missing" "to do: run scripts/docker-up.sh first"
+    on_path docker || die "the docker command is missing" "to do: run scripts/dev/docker-up.sh first"
     quietly docker info || die "no Docker engine answers; the output of docker info is above" \
-        "to do: run scripts/docker-up.sh first"
+        "to do: run scripts/dev/docker-up.sh first"
 
     [[ $# -gt 0 ]] || set -- busybox
     local kind

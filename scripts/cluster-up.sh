@@ -4,7 +4,7 @@
 #
 #   scripts/cluster-up.sh [N]       1 to 7 nodes; default 3, or the size of the existing cluster
 #
-# Installs missing tools (Debian packages with apt-get, a Docker engine with scripts/docker-up.sh), but not
+# Installs missing tools (Debian packages with apt-get, a Docker engine with scripts/dev/docker-up.sh), but not
 # Rust: you choose how to install that. The nodes keep running after this script ends; scripts/cluster-down.sh
 # stops them. If you run this script again, it starts only the nodes that are not running and pushes another
 # commit.
@@ -107,7 +107,7 @@ check_disk() {
         "to do: free some space there, or set TROUPE_DEMO_DIR (and CARGO_TARGET_DIR) to directories on another disk"
 }
 
-bring_docker_up() { scripts/docker-up.sh 9>&- && scripts/base-image.sh busybox; }
+bring_docker_up() { scripts/dev/docker-up.sh 9>&- && scripts/base-image.sh busybox; }
 
 build() {
     if [[ -n ${TROUPE_BIN:-} ]]; then
@@ -119,7 +119,7 @@ build() {
     target=$(cargo metadata --no-deps --format-version 1 | jq -r .target_directory)
     [[ -x $target/debug/troupe ]] || check_disk $((BUILD_MB + RUN_MB)) "building Troupe"
     say "building Troupe; the first time this takes minutes"
-    scripts/library-cache.sh take 9>&- || say "continuing without the libraries of earlier clones"
+    scripts/dev/library-cache.sh take 9>&- || say "continuing without the libraries of earlier clones"
     # The development build, with the features that the tests need: they reuse all of it. It also checks the
     # invariants of its state while it runs.
     cargo build "${SHARED_BUILD[@]:?}" 9>&- ||

@@ -186,9 +186,9 @@ configure_rootfs() {
 
 make_image() {
     local rootfs=$WORK/image start
-    on_path docker || die "the docker command is missing" "to do: run scripts/docker-up.sh first"
+    on_path docker || die "the docker command is missing" "to do: run scripts/dev/docker-up.sh first"
     quietly docker info || die "no Docker engine answers; the output of docker info is above" \
-        "to do: run scripts/docker-up.sh first"
+        "to do: run scripts/dev/docker-up.sh first"
     mkdir "$rootfs"
     unpack_packages "$rootfs"
     configure_rootfs "$rootfs"

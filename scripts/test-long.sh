@@ -33,11 +33,11 @@ cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 2
 # The test of the container image downloads packages, and these engines have no route out.
 for engine in docker podman; do
     echo "== containers on $engine"
-    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} scripts/with-engine.sh "$engine" \
+    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} scripts/dev/with-engine.sh "$engine" \
         cargo nextest run --offline --workspace --exclude domain --profile ci \
         -E 'test(/^docker_/) and not test(/^docker_package::container_image/)'
 done
 echo "== pull requests in Gitea"
-scripts/test-gitea.sh
+scripts/dev/test-gitea.sh
 echo "== generated requests to the API"
-scripts/fuzz-api.sh
+scripts/dev/fuzz-api.sh

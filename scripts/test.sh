@@ -68,7 +68,7 @@ disable_ssh_service() {
     mkdir -p /etc/ssh && touch /etc/ssh/sshd_not_to_be_run
 }
 
-install_bucket_servers() { scripts/bucket-server.sh moto && scripts/bucket-server.sh azurite; }
+install_bucket_servers() { scripts/dev/bucket-server.sh moto && scripts/dev/bucket-server.sh azurite; }
 
 install_missing() {
     local packages
@@ -78,21 +78,21 @@ install_missing() {
     install_packages "${packages[@]}"
     install_nextest
     install_sccache
-    scripts/axe-core.sh >/dev/null
+    scripts/dev/axe-core.sh >/dev/null
 }
 
 # The cache only saves time, so a failure is not an error.
-take_cached_libraries() { scripts/library-cache.sh take || say "continuing without cached libraries"; }
-cache_libraries() { scripts/library-cache.sh keep || say "continuing without caching the libraries"; }
+take_cached_libraries() { scripts/dev/library-cache.sh take || say "continuing without cached libraries"; }
+cache_libraries() { scripts/dev/library-cache.sh keep || say "continuing without caching the libraries"; }
 
 # Used by the tests of upgrades. The status is 3 if the clone lacks this commit.
 RELEASED_STATUS=0
 build_released() {
-    scripts/released-binary.sh df3c77eb89b8a41a02889fd429e8c2a01cc028fd || RELEASED_STATUS=$?
+    scripts/dev/released-binary.sh df3c77eb89b8a41a02889fd429e8c2a01cc028fd || RELEASED_STATUS=$?
     [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
 }
 
-bring_docker_up() { scripts/docker-up.sh && scripts/base-image.sh busybox engine registry; }
+bring_docker_up() { scripts/dev/docker-up.sh && scripts/base-image.sh busybox engine registry; }
 
 # The tests of domain run as those of tests/domain, where they compile faster.
 run() { cargo nextest run --workspace --exclude domain --profile ci "$@"; }

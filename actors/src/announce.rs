@@ -1,22 +1,22 @@
-//! Tells the cluster what this node's files say: its keys for secrets, and its values of the cluster's settings.
+//! Announces the ids of this node's keys for secrets, and its values of the cluster's settings.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use domain::settings::Values;
 use domain::{AnnounceKeys, AnnounceSettings, Command, NodeId, Reply};
+use secrets::Vault;
 use tokio::time::MissedTickBehavior;
-use vault::Vault;
 
 use crate::replica::Replica;
 
-/// How often to compare them with what the cluster knows.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How often the local keys and settings are compared with the announced ones.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Announces both whenever the cluster has something else, until the future is dropped. Each waits until the node is
 /// registered and all nodes know its command.
 pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn Replica, node: NodeId) {
-    let mut tick = tokio::time::interval(CHECK_EVERY);
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut changes = vault.changes();
     loop {
@@ -27,7 +27,7 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
             ("settings", has_settings, AnnounceSettings { node, values: Arc::clone(&settings) }.into()),
         ];
         for (what, is_known, command) in announcements {
-            if !is_known && state.nodes.contains(&node) && state.knows(&command).is_ok() {
+            if !is_known && state.nodes.contains(&node) && state.check_release(&command).is_ok() {
                 announce(replica, what, command).await;
             }
         }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use copies::bulk::{Shelf, serve};
-use links::Link;
+use replication::bulk::{BulkService, serve};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use transport::Link;
 
 use crate::supervisor::Child;
 use faults::Point;
@@ -28,7 +28,7 @@ impl Default for Options {
 
 /// The child that serves links of protocol Bulk.
 #[must_use]
-pub fn child(shelf: Arc<dyn Shelf>, incoming: mpsc::Receiver<Link>, options: Options) -> Child {
+pub fn child(shelf: Arc<dyn BulkService>, incoming: mpsc::Receiver<Link>, options: Options) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(incoming));
     Child::task("bulk", move |stop| {
         let (shelf, incoming) = (Arc::clone(&shelf), Arc::clone(&incoming));

@@ -1,4 +1,4 @@
-//! What a node tells the others about its own condition.
+//! The health report that a node sends to the others.
 
 use domain::{NodeId, Timestamp};
 use raft_store::StateHashes;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fitness::Obstacle;
 
-/// Travels between nodes, since release 0.3.
+/// Sent between nodes since release 0.3, so the order of fields is fixed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkup {
     pub obstacles: Vec<Obstacle>,
@@ -17,9 +17,9 @@ pub struct Checkup {
     pub certificate_expires: Timestamp,
     pub ca_expires: Timestamp,
     pub https_expires: Option<Timestamp>,
-    /// The last entry is that of the index which it has applied.
+    /// Hashes of its state. The last one is for its applied index.
     pub hashes: StateHashes,
-    /// Whether it leads and a majority follows it.
+    /// Whether it is the leader and a majority confirms that.
     pub leads: bool,
     /// If it leads, the members that it has not heard from.
     pub silent: Vec<NodeId>,

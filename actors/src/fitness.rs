@@ -6,7 +6,7 @@ use std::sync::Arc;
 use domain::KeyId;
 use serde::{Deserialize, Serialize};
 
-/// Why a node cannot work. Travels between nodes. Append-only.
+/// Why a node cannot work. Sent between nodes, so variants are only appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {
     DiskFull,

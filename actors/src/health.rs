@@ -1,6 +1,6 @@
 //! The status of a node's supervised actors by name, for readiness, metrics, and the reason why a node exits.
 //!
-//! Must not depend on what the actors do or when they are restarted. Supervisors report to it.
+//! Supervisors report to it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,13 +11,13 @@ use domain::Timestamp;
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
-use crate::clock;
 use crate::mailbox::Backlog;
 use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
+use expansion::clock;
 
 /// A child's status. Restarts are counted within its supervisor's window.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum ActorStatus {
     Running {
         restarts: usize,
         /// More than half of the allowed restarts are used. The child runs now but is unreliable.
@@ -36,7 +36,7 @@ pub enum Standing {
 
 /// A problem with a node's actors, worded for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum ActorProblem {
     #[error(
         "{child} is down and will be restarted (restart {restarts} within {window:?}); last failure: {last}"
     )]
@@ -62,7 +62,7 @@ pub enum Trouble {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
+pub(crate) struct ChildInfo {
     /// Unique within a node.
     pub(crate) name: &'static str,
     /// The type of the actor. `Task` for a task owned by an actor.
@@ -77,7 +77,7 @@ pub struct Actor {
     pub name: &'static str,
     /// The type of the actor.
     pub kind: &'static str,
-    pub standing: Standing,
+    pub status: ActorStatus,
     /// When it last started or ended.
     pub since: Timestamp,
     /// Restarts since this node started.
@@ -86,116 +86,123 @@ pub struct Actor {
     pub waiting: Option<usize>,
 }
 
-struct Record {
-    identity: Identity,
+struct ChildRecord {
+    info: ChildInfo,
     up: bool,
     given_up: bool,
     since: Timestamp,
-    total: u64,
+    total_restarts: u64,
     restarts: VecDeque<Instant>,
-    permitted: usize,
+    max_restarts: usize,
     window: Duration,
-    last: String,
+    last_failure: String,
 }
 
-impl Record {
-    fn new(identity: &Identity, limit: Limit) -> Self {
+impl ChildRecord {
+    fn new(info: &ChildInfo, limit: RestartLimit) -> Self {
         Self {
-            identity: identity.clone(),
+            info: info.clone(),
             up: true,
             given_up: false,
             since: clock::now(),
-            total: 0,
+            total_restarts: 0,
             restarts: VecDeque::new(),
-            permitted: limit.permitted,
+            max_restarts: limit.max_restarts,
             window: limit.window,
-            last: String::new(),
+            last_failure: String::new(),
         }
     }
 }
 
 #[derive(Default)]
 struct Inner {
-    children: BTreeMap<&'static str, Record>,
+    children: BTreeMap<&'static str, ChildRecord>,
     /// The first child that failed for good. Later ones are consequences.
-    given_up: Option<Trouble>,
+    given_up: Option<ActorProblem>,
 }
 
 /// Where supervisors report their children's status. Clones share it. Names are unique within a node.
 #[derive(Clone, Default)]
-pub struct Board(Arc<Mutex<Inner>>);
+pub struct StatusBoard(Arc<Mutex<Inner>>);
 
-impl fmt::Debug for Board {
+impl fmt::Debug for StatusBoard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.standings()).finish()
+        f.debug_map().entries(self.statuses()).finish()
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limit {
-    pub(crate) permitted: usize,
+pub(crate) struct RestartLimit {
+    pub(crate) max_restarts: usize,
     pub(crate) window: Duration,
 }
 
-impl Board {
+impl StatusBoard {
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The child has started or restarted.
-    pub(crate) fn up(&self, child: &Identity, limit: Limit) {
+    pub(crate) fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
         let mut inner = self.lock();
-        let record = inner.children.entry(child.name).or_insert_with(|| Record::new(child, limit));
+        let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         let again = u64::from(!record.up);
         (record.up, record.since) = (true, clock::now());
-        record.total += again;
+        record.total_restarts += again;
         // Record zero, too, so that monitoring sees the first restart as a change.
         counter!(ACTOR_RESTARTS, "actor" => child.name).increment(again);
-        count(&inner);
+        update_down_gauge(&inner);
     }
 
     /// The child ended and will be restarted. `restarts` are those within the window, including this one.
-    pub(crate) fn down(&self, child: &Identity, limit: Limit, restarts: VecDeque<Instant>, last: String) {
+    pub(crate) fn record_failed(
+        &self,
+        child: &ChildInfo,
+        limit: RestartLimit,
+        restarts: VecDeque<Instant>,
+        last: String,
+    ) {
         let mut inner = self.lock();
-        let record = inner.children.entry(child.name).or_insert_with(|| Record::new(child, limit));
-        (record.up, record.since, record.restarts, record.last) = (false, clock::now(), restarts, last);
-        count(&inner);
+        let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
+        (record.up, record.since, record.restarts, record.last_failure) =
+            (false, clock::now(), restarts, last);
+        update_down_gauge(&inner);
     }
 
     /// The child ended and will not be restarted.
-    pub(crate) fn given_up(&self, child: &'static str, why: String) {
+    pub(crate) fn record_given_up(&self, child: &'static str, why: String) {
         let mut inner = self.lock();
         if let Some(record) = inner.children.get_mut(child) {
-            (record.up, record.given_up, record.last) = (false, true, why.clone());
+            (record.up, record.given_up, record.last_failure) = (false, true, why.clone());
         }
-        inner.given_up.get_or_insert(Trouble::GivenUp { child, last: why });
-        count(&inner);
+        inner.given_up.get_or_insert(ActorProblem::GivenUp { child, last: why });
+        update_down_gauge(&inner);
     }
 
     /// The supervisor stopped the child, so the child is not reported as down.
-    pub(crate) fn gone(&self, child: &'static str) {
+    pub(crate) fn record_stopped(&self, child: &'static str) {
         let mut inner = self.lock();
         inner.children.remove(child);
-        count(&inner);
+        update_down_gauge(&inner);
     }
 
     /// All children's status.
     #[must_use]
-    pub fn standings(&self) -> Vec<(&'static str, Standing)> {
+    pub fn statuses(&self) -> Vec<(&'static str, ActorStatus)> {
         let now = Instant::now();
-        self.lock().children.iter().map(|(name, record)| (*name, record.standing(now))).collect()
+        self.lock().children.iter().map(|(name, record)| (*name, record.status(now))).collect()
     }
 
     #[must_use]
     pub fn actors(&self) -> Vec<Actor> {
         let now = Instant::now();
-        let actor = |record: &Record| Actor {
-            name: record.identity.name,
-            kind: record.identity.kind,
-            standing: record.standing(now),
+        let actor = |record: &ChildRecord| Actor {
+            name: record.info.name,
+            kind: record.info.kind,
+            status: record.status(now),
             since: record.since,
-            restarts: record.total,
-            waiting: record.identity.backlog.as_ref().map(Backlog::count),
+            restarts: record.total_restarts,
+            waiting: record.info.backlog.as_ref().map(Backlog::count),
         };
         self.lock().children.values().map(actor).collect()
     }
@@ -203,51 +210,52 @@ impl Board {
     /// The most serious problem. None while all children run and none has used more than half of its allowed
     /// restarts.
     #[must_use]
-    pub fn trouble(&self) -> Option<Trouble> {
-        self.trouble_at(Instant::now())
+    pub fn worst_problem(&self) -> Option<ActorProblem> {
+        self.problem_at(Instant::now())
     }
 
-    fn trouble_at(&self, now: Instant) -> Option<Trouble> {
+    fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
         let inner = self.lock();
-        let told = |(child, record): (&&'static str, &Record)| record.trouble(child, now);
-        let first = |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(told);
+        let problem = |(child, record): (&&'static str, &ChildRecord)| record.problem(child, now);
+        let first =
+            |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(problem);
         inner.given_up.clone().or_else(|| first(true)).or_else(|| first(false))
     }
 
     /// Why the first child was given up, if one was. This is why the node exits.
     #[must_use]
-    pub fn last_words(&self) -> Option<String> {
+    pub fn fatal_failure(&self) -> Option<String> {
         self.lock().given_up.as_ref().map(ToString::to_string)
     }
 }
 
-fn count(inner: &Inner) {
+fn update_down_gauge(inner: &Inner) {
     gauge!(ACTORS_DOWN).set(inner.children.values().filter(|record| !record.up).count() as f64);
 }
 
-impl Record {
-    fn recent(&self, now: Instant) -> usize {
+impl ChildRecord {
+    fn recent_restarts(&self, now: Instant) -> usize {
         self.restarts.iter().filter(|at| now.duration_since(**at) <= self.window).count()
     }
 
     fn is_storm(&self, restarts: usize) -> bool {
-        restarts > self.permitted / 2
+        restarts > self.max_restarts / 2
     }
 
-    fn standing(&self, now: Instant) -> Standing {
-        let (restarts, last) = (self.recent(now), self.last.clone());
+    fn status(&self, now: Instant) -> ActorStatus {
+        let (restarts, last) = (self.recent_restarts(now), self.last_failure.clone());
         match (self.up, self.given_up) {
-            (true, _) => Standing::Running { restarts, storm: self.is_storm(restarts), last },
-            (false, false) => Standing::Restarting { restarts, last },
-            (false, true) => Standing::GivenUp { last },
+            (true, _) => ActorStatus::Running { restarts, storm: self.is_storm(restarts), last },
+            (false, false) => ActorStatus::Restarting { restarts, last },
+            (false, true) => ActorStatus::GivenUp { last },
         }
     }
 
-    fn trouble(&self, child: &'static str, now: Instant) -> Option<Trouble> {
-        let (restarts, window, last) = (self.recent(now), self.window, self.last.clone());
+    fn problem(&self, child: &'static str, now: Instant) -> Option<ActorProblem> {
+        let (restarts, window, last) = (self.recent_restarts(now), self.window, self.last_failure.clone());
         match self.up {
-            false => Some(Trouble::Down { child, restarts, window, last }),
-            true => self.is_storm(restarts).then_some(Trouble::Storm { child, restarts, window, last }),
+            false => Some(ActorProblem::Down { child, restarts, window, last }),
+            true => self.is_storm(restarts).then_some(ActorProblem::Storm { child, restarts, window, last }),
         }
     }
 }
@@ -256,32 +264,33 @@ impl Record {
 mod tests {
     use super::*;
 
-    const LIMIT: Limit = Limit { permitted: 4, window: Duration::from_secs(60) };
+    const LIMIT: RestartLimit = RestartLimit { max_restarts: 4, window: Duration::from_secs(60) };
 
     #[test]
     fn trouble_names_down_children_first_and_ends_with_the_window() {
-        let (board, now) = (Board::default(), Instant::now());
-        let [a, b] = ["a", "b"].map(|name| Identity { name, kind: "Task", backlog: None });
+        let (board, now) = (StatusBoard::default(), Instant::now());
+        let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
         for child in [&a, &b] {
-            board.up(child, LIMIT);
+            board.record_started(child, LIMIT);
         }
-        let fails = |child, times| board.down(child, LIMIT, vec![now; times].into(), "words".to_owned());
+        let fails =
+            |child, times| board.record_failed(child, LIMIT, vec![now; times].into(), "words".to_owned());
         fails(&a, 2);
-        board.up(&a, LIMIT);
-        assert_eq!(board.trouble_at(now), None, "half of what it may");
+        board.record_started(&a, LIMIT);
+        assert_eq!(board.problem_at(now), None, "half of what it may");
         fails(&a, 3);
-        board.up(&a, LIMIT);
-        let storm = board.trouble_at(now + LIMIT.window);
-        assert!(matches!(storm, Some(Trouble::Storm { child: "a", restarts: 3, .. })), "{storm:?}");
+        board.record_started(&a, LIMIT);
+        let storm = board.problem_at(now + LIMIT.window);
+        assert!(matches!(storm, Some(ActorProblem::Storm { child: "a", restarts: 3, .. })), "{storm:?}");
         fails(&b, 1);
-        let down = board.trouble_at(now);
-        assert!(matches!(down, Some(Trouble::Down { child: "b", restarts: 1, .. })), "{down:?}");
-        board.up(&b, LIMIT);
+        let down = board.problem_at(now);
+        assert!(matches!(down, Some(ActorProblem::Down { child: "b", restarts: 1, .. })), "{down:?}");
+        board.record_started(&b, LIMIT);
         let later = now + LIMIT.window + Duration::from_millis(1);
-        assert_eq!(board.trouble_at(later), None);
-        board.given_up("a", "first".to_owned());
-        board.given_up("b", "of it".to_owned());
-        assert_eq!(board.last_words().as_deref(), Some("first"));
-        assert_eq!(board.trouble_at(later).map(|trouble| trouble.to_string()).as_deref(), Some("first"));
+        assert_eq!(board.problem_at(later), None);
+        board.record_given_up("a", "first".to_owned());
+        board.record_given_up("b", "of it".to_owned());
+        assert_eq!(board.fatal_failure().as_deref(), Some("first"));
+        assert_eq!(board.problem_at(later).map(|trouble| trouble.to_string()).as_deref(), Some("first"));
     }
 }

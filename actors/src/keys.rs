@@ -1,18 +1,19 @@
 //! Decides whether a node's keys for secrets are those of its cluster.
 //!
-//! A key that is lost, or that only a few nodes have, must not stop all the others. So some member always fits.
+//! A key that is lost, or that only a few nodes have, must not stop all the others. So at least one member always
+//! passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, KeyId, NodeId};
-use vault::{Purpose, sealed_with};
+use secrets::{Purpose, sealing_key_id};
 
-use crate::secrets::kept;
+use expansion::job_secrets::stored_secrets;
 
 /// The keys of each member that has any.
-struct Holders<'a>(Vec<&'a [KeyId]>);
+struct KeyHolders<'a>(Vec<&'a [KeyId]>);
 
-impl<'a> Holders<'a> {
+impl<'a> KeyHolders<'a> {
     /// Takes `node` with the keys `own`, which may be newer than its announcement. Lost nodes do not count.
     fn new(state: &'a ClusterState, node: NodeId, own: &'a [KeyId]) -> Self {
         let is_other = |id: &NodeId| *id != node && state.nodes.get(id).is_some_and(|other| !other.lost);
@@ -41,7 +42,7 @@ impl<'a> Holders<'a> {
 /// and that most members have. If no member has all of those, only the first counts.
 #[must_use]
 pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<KeyId> {
-    let holders = Holders::new(state, node, own);
+    let holders = KeyHolders::new(state, node, own);
     let held = holders.keys();
     if held.iter().all(|key| own.contains(key)) {
         return None;
@@ -51,8 +52,8 @@ pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<
         !own.is_empty() || matches!(purpose, Purpose::Jobs(_) | Purpose::Environment(..) | Purpose::Fetching)
     };
     let mut secrets = BTreeMap::<KeyId, usize>::new();
-    for one in kept(state).filter(|one| is_needed(one.purpose)) {
-        if let Some(key) = sealed_with(&one.sealed.0).filter(|key| held.contains(key)) {
+    for one in stored_secrets(state).filter(|one| is_needed(one.purpose)) {
+        if let Some(key) = sealing_key_id(&one.sealed.0).filter(|key| held.contains(key)) {
             *secrets.entry(key).or_default() += 1;
         }
     }
@@ -75,7 +76,7 @@ pub fn may_seal(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
 #[must_use]
 pub fn is_first_key_common(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
     let Some(first) = own.first().copied() else { return false };
-    let holders = Holders::new(state, node, own);
+    let holders = KeyHolders::new(state, node, own);
     let is_commonest = holders.keys().into_iter().all(|key| holders.count(key) <= holders.count(first));
     holders.most_have(first) || is_commonest
 }
@@ -88,5 +89,8 @@ pub fn stranded_secrets(state: &ClusterState) -> BTreeSet<&str> {
         *holders.entry(*key).or_default() += 1;
     }
     let is_rare = |key: KeyId| holders.get(&key).copied().unwrap_or(0) * 2 < state.secret_keys.len();
-    kept(state).filter(|one| sealed_with(&one.sealed.0).is_some_and(is_rare)).map(|one| one.name).collect()
+    stored_secrets(state)
+        .filter(|one| sealing_key_id(&one.sealed.0).is_some_and(is_rare))
+        .map(|one| one.name)
+        .collect()
 }

@@ -26,7 +26,7 @@ impl Backlog {
 /// A message in a mailbox. It counts as waiting until the actor opens it or the mailbox is dropped.
 pub(crate) struct Mail<M> {
     message: M,
-    _waiting: Waiting,
+    _waiting: BacklogGuard,
 }
 
 impl<M> Mail<M> {
@@ -35,16 +35,16 @@ impl<M> Mail<M> {
     }
 }
 
-struct Waiting(Backlog);
+struct BacklogGuard(Backlog);
 
-impl Waiting {
+impl BacklogGuard {
     fn new(backlog: &Backlog) -> Self {
         backlog.0.fetch_add(1, Ordering::Relaxed);
         Self(backlog.clone())
     }
 }
 
-impl Drop for Waiting {
+impl Drop for BacklogGuard {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -84,27 +84,27 @@ impl<M: Send + 'static> Address<M> {
 
     /// Returns false when the actor no longer accepts messages.
     pub(crate) fn send(&self, message: M) -> bool {
-        self.actor.cast(Mail { message, _waiting: Waiting::new(&self.backlog) }).is_ok()
+        self.actor.cast(Mail { message, _waiting: BacklogGuard::new(&self.backlog) }).is_ok()
     }
 }
 
 /// Finds the running instance of a supervised actor. Each instance registers itself when it starts. Clones
 /// share it.
-pub(crate) struct Directory<M: Send + 'static>(Arc<Mutex<Option<Address<M>>>>);
+pub(crate) struct AddressSlot<M: Send + 'static>(Arc<Mutex<Option<Address<M>>>>);
 
-impl<M: Send + 'static> Clone for Directory<M> {
+impl<M: Send + 'static> Clone for AddressSlot<M> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<M: Send + 'static> Default for Directory<M> {
+impl<M: Send + 'static> Default for AddressSlot<M> {
     fn default() -> Self {
         Self(Arc::default())
     }
 }
 
-impl<M: Send + 'static> Directory<M> {
+impl<M: Send + 'static> AddressSlot<M> {
     pub(crate) fn register(&self, address: Address<M>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }

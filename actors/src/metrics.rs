@@ -1,5 +1,8 @@
 //! Names and descriptions of the metrics that actors record. No metric has a job or a run as a label.
 
+use attempt::metrics::{
+    ENGINE_BUDGET, ENGINE_USED, EVICTIONS, REPORTS_REFUSED, TRASH_DELETED, TRASH_WAITING,
+};
 use containers::eviction::{Kind, Reason};
 use domain::{ClusterState, JobCounts, Outcome, Timestamp};
 use forge::Forge;
@@ -22,19 +25,12 @@ pub const RUN_SECONDS: &str = "troupe_job_run_seconds";
 pub const PEERS_UP: &str = "troupe_peers_up";
 pub const GATEWAY_REFUSED: &str = "troupe_gateway_refused_total";
 pub const NODES_LOST: &str = "troupe_nodes_lost_total";
-pub const REPORTS_REFUSED: &str = "troupe_reports_refused_total";
 pub const SELF_FENCED: &str = "troupe_self_fenced_total";
 pub const LEASE_MARGIN: &str = "troupe_lease_margin_seconds";
 pub const STALL: &str = "troupe_stall_seconds";
 pub const CLOCK_LAG: &str = "troupe_clock_lag_ratio";
 pub const ACTOR_RESTARTS: &str = "troupe_actor_restarts_total";
 pub const ACTORS_DOWN: &str = "troupe_actors_down";
-
-pub const EVICTIONS: &str = "troupe_evictions_total";
-pub const ENGINE_USED: &str = "troupe_disk_budget_used_bytes";
-pub const ENGINE_BUDGET: &str = "troupe_disk_budget_bytes";
-pub const TRASH_WAITING: &str = "troupe_trash_directories";
-pub const TRASH_DELETED: &str = "troupe_trash_deleted_total";
 
 pub const OUTBOX_NOTICES: &str = "troupe_outbox_notices";
 pub const OUTBOX_OLDEST: &str = "troupe_outbox_oldest_seconds";
@@ -45,7 +41,7 @@ pub const NOTIFICATIONS_SENT: &str = "troupe_notifications_sent_total";
 
 /// The age of the oldest of these times. 0 if there is none.
 pub(crate) fn age_seconds(state: &ClusterState, times: impl Iterator<Item = Timestamp>) -> f64 {
-    times.min().map_or(0, |at| crate::clock::now().max(state.now).millis_since(at)) as f64 / 1000.0
+    times.min().map_or(0, |at| expansion::clock::now().max(state.now).millis_since(at)) as f64 / 1000.0
 }
 
 pub(crate) fn record_job_counts(counts: &JobCounts) {

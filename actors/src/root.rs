@@ -1,38 +1,39 @@
 //! Starts a node's actors: gateway, queue and runners under one supervisor.
 //!
-//! Must not depend on configuration files or HTTP. Everything it needs arrives in [`Parts`].
+//! Everything it needs arrives in [`ActorDependencies`].
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use copies::ClusterStorage;
 use domain::{BootId, Command, NodeId, Refusal, Reply};
 use futures::future::BoxFuture;
 use ractor::ActorRef;
+use replication::ClusterStorage;
 use tokio::task::JoinHandle;
 
 use crate::checkup::Checkup;
-use crate::gateway::{self, Gateway, Handler, Outcome, Request, Wire};
-use crate::health::Board;
-use crate::queue::{self, Desk};
+use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request};
+use crate::health::StatusBoard;
+use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
-use crate::runner::{self, Runners, Sources, work::Work};
+use crate::runner::{self, Runners, WorkflowSources};
 use crate::supervisor::{Child, Message, Policy, Supervisor};
+use attempt::work::Work;
 
 /// Attempts to tell the cluster that this node is leaving, and the pause between them.
-const TRIES: u32 = 3;
-const AGAIN: Duration = Duration::from_millis(100);
+const MAX_LEAVE_TRIES: u32 = 3;
+const LEAVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Examines this node for the others. Set once the node runs.
-type Examiner = Arc<OnceLock<Box<dyn Fn() -> Checkup + Send + Sync>>>;
+/// Builds this node's health report. Set once the node runs.
+type CheckupProvider = Arc<OnceLock<Box<dyn Fn() -> Checkup + Send + Sync>>>;
 
-pub struct Parts {
+pub struct ActorDependencies {
     pub replica: SharedReplica,
     pub work: Arc<dyn Work>,
-    pub sources: Sources,
+    pub sources: WorkflowSources,
     /// Links to other nodes. None for a node that runs alone.
-    pub wire: Option<Wire>,
+    pub wire: Option<PeerLinks>,
     /// Serves logs and artifacts to other nodes ([`crate::bulk::child`]). None for a node that runs alone.
     pub bulk: Option<Child>,
     pub gateway: gateway::Options,
@@ -41,7 +42,7 @@ pub struct Parts {
     pub policy: Policy,
 }
 
-impl std::fmt::Debug for Parts {
+impl std::fmt::Debug for ActorDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Parts").field("runner", &self.runner).finish_non_exhaustive()
     }
@@ -53,12 +54,12 @@ pub struct Handle {
     boot: BootId,
     replica: SharedReplica,
     root: ActorRef<Message>,
-    over: JoinHandle<()>,
+    root_exit: JoinHandle<()>,
     gateway: Gateway,
     runners: Runners,
-    desk: Desk,
-    board: Board,
-    examiner: Examiner,
+    heartbeats: HeartbeatReceiver,
+    board: StatusBoard,
+    checkups: CheckupProvider,
 }
 
 impl std::fmt::Debug for Handle {
@@ -85,9 +86,9 @@ pub enum LeaveError {
 ///
 /// # Errors
 /// [`StartError`] when a child fails to start and its restart cannot be scheduled.
-pub async fn start(parts: Parts) -> Result<Handle, StartError> {
-    let Parts { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
-    let (node, boot, of_handle) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
+pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
+    let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
+    let (node, boot, handle_replica) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
     let storage = runner.storage.clone();
     let blobs = storage.parts().blobs.clone();
     // Do this before anything is written there.
@@ -95,27 +96,38 @@ pub async fn start(parts: Parts) -> Result<Handle, StartError> {
     if !matches!(removed, Ok(Ok(()))) {
         tracing::warn!(?removed, "failed to remove half-written blobs");
     }
-    let desk = Desk::default();
+    let heartbeats = HeartbeatReceiver::default();
     let runners = Runners::new(Arc::clone(&replica), work, runner);
-    let examiner = Examiner::default();
-    let handler = handler(Arc::clone(&replica), desk.clone(), runners.clone(), Arc::clone(&examiner));
+    let checkups = CheckupProvider::default();
+    let handler = handler(Arc::clone(&replica), heartbeats.clone(), runners.clone(), Arc::clone(&checkups));
     let (gateway, sessions) = Gateway::new(gateway, Arc::clone(&replica), handler, wire);
     let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
-    children.extend(keepers(storage));
-    children.push(queue::child(replica, gateway.clone(), desk.clone(), queue, policy.clone()));
-    let of_runners = (runners.clone(), gateway.clone(), sources);
+    children.extend(replication_tasks(storage));
+    children.push(queue::child(replica, gateway.clone(), heartbeats.clone(), queue, policy.clone()));
+    let runner_arguments = (runners.clone(), gateway.clone(), sources);
     children.push(Child::supervisor("runner supervisor", policy.clone(), move || {
-        let (runners, gateway, sources) = &of_runners;
-        runners.children(gateway, sources)
+        let (runners, gateway, sources) = &runner_arguments;
+        runner::children(runners, gateway, sources)
     }));
     let board = policy.board.clone();
-    let (root, over) =
+    let (root, root_exit) =
         Supervisor::start(policy, children).await.map_err(|e| StartError { why: e.to_string() })?;
-    Ok(Handle { node, boot, replica: of_handle, root, over, gateway, runners, desk, board, examiner })
+    Ok(Handle {
+        node,
+        boot,
+        replica: handle_replica,
+        root,
+        root_exit,
+        gateway,
+        runners,
+        heartbeats,
+        board,
+        checkups,
+    })
 }
 
 /// The tasks that keep the copies of blobs and of growing logs.
-fn keepers(storage: ClusterStorage) -> [Child; 2] {
+fn replication_tasks(storage: ClusterStorage) -> [Child; 2] {
     let keeper = |name, keep: fn(&ClusterStorage) -> BoxFuture<'_, Infallible>| {
         let storage = storage.clone();
         Child::task(name, move |stop| {
@@ -127,15 +139,20 @@ fn keepers(storage: ClusterStorage) -> [Child; 2] {
         })
     };
     [
-        keeper("blob keeper", |storage| Box::pin(storage.keep_blobs())),
-        keeper("log keeper", |storage| Box::pin(storage.keep_logs())),
+        keeper("blob keeper", |storage| Box::pin(storage.maintain_blobs())),
+        keeper("log keeper", |storage| Box::pin(storage.maintain_logs())),
     ]
 }
 
-fn handler(replica: SharedReplica, desk: Desk, runners: Runners, examiner: Examiner) -> Handler {
+fn handler(
+    replica: SharedReplica,
+    heartbeats: HeartbeatReceiver,
+    runners: Runners,
+    checkups: CheckupProvider,
+) -> Handler {
     Arc::new(move |request| -> BoxFuture<'static, Outcome> {
-        let (replica, desk, runners) = (Arc::clone(&replica), desk.clone(), runners.clone());
-        let examiner = Arc::clone(&examiner);
+        let (replica, heartbeats, runners) = (Arc::clone(&replica), heartbeats.clone(), runners.clone());
+        let checkups = Arc::clone(&checkups);
         Box::pin(async move {
             match request {
                 // The gateway handles introductions itself.
@@ -143,13 +160,13 @@ fn handler(replica: SharedReplica, desk: Desk, runners: Runners, examiner: Exami
                 Request::StartAttempt { attempt, fence } => runners.start(attempt, fence).await,
                 Request::CancelAttempt { attempt, fence } => runners.cancel(attempt, fence).await,
                 Request::StartExpansion { delivery, fence } => runners.expand(delivery, fence).await,
-                Request::Absences => desk.absences(&replica),
+                Request::Absences => heartbeats.absences(&replica),
                 Request::Checkup => {
-                    let examine = examiner.get().ok_or(gateway::Rejection::Unavailable)?;
-                    Ok(gateway::Answer::Checkup(Box::new(examine())))
+                    let check = checkups.get().ok_or(gateway::Rejection::Unavailable)?;
+                    Ok(gateway::Answer::Checkup(Box::new(check())))
                 }
                 Request::Heartbeat { node, boot, holdings, slots } => {
-                    desk.heartbeat(&replica, node, boot, (holdings, slots))
+                    heartbeats.heartbeat(&replica, node, boot, holdings, slots)
                 }
             }
         })
@@ -169,8 +186,8 @@ impl Handle {
 
     /// Accepts heartbeats, and knows which nodes are live while this node leads.
     #[must_use]
-    pub fn desk(&self) -> &Desk {
-        &self.desk
+    pub fn heartbeats(&self) -> &HeartbeatReceiver {
+        &self.heartbeats
     }
 
     /// Stops new placements on this node until its process restarts, then waits until all attempts here have
@@ -185,48 +202,48 @@ impl Handle {
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
-            let drain = Command::SetDrain { node, drain: true, until, life };
-            for left in (0..TRIES).rev() {
+            let drain = Command::from(domain::SetDrain { node, drain: true, until, boot: life });
+            for left in (0..MAX_LEAVE_TRIES).rev() {
                 match replica.propose(drain.clone()).await {
                     Ok(Reply::Refused(refusal)) => return Err(refusal.into()),
                     Ok(_) => break,
                     // The leader may be stopping and have handed over. Try again: the next attempt finds the
                     // new leader, and repeating the command is harmless.
                     Err(ProposeError::Unavailable | ProposeError::Unknown) if left > 0 => {
-                        tokio::time::sleep(AGAIN).await;
+                        tokio::time::sleep(LEAVE_RETRY_DELAY).await;
                     }
                     Err(error) => return Err(error.into()),
                 }
             }
-            runners.empty().await;
+            runners.wait_until_idle().await;
             Ok(())
         }
     }
 
     /// Lets this node answer [`Request::Checkup`]. Only the first call has an effect.
-    pub fn answer_checkups(&self, examine: impl Fn() -> Checkup + Send + Sync + 'static) {
-        self.examiner.get_or_init(|| Box::new(examine));
+    pub fn answer_checkups(&self, check: impl Fn() -> Checkup + Send + Sync + 'static) {
+        self.checkups.get_or_init(|| Box::new(check));
     }
 
     /// The status of this node's actors.
     #[must_use]
-    pub fn board(&self) -> &Board {
+    pub fn board(&self) -> &StatusBoard {
         &self.board
     }
 
     /// Resolves when the root supervisor gives up, with the actor and the reason. The node must then exit.
     pub async fn failed(&mut self) -> String {
         // A cancelled or panicked supervisor has ended, too.
-        let over = (&mut self.over).await;
-        self.board.last_words().unwrap_or_else(|| format!("the root supervisor ended ({over:?})"))
+        let root_exit = (&mut self.root_exit).await;
+        self.board.fatal_failure().unwrap_or_else(|| format!("the root supervisor ended ({root_exit:?})"))
     }
 
     /// Stops all actors and waits for them. Containers keep running; the restarted node adopts them.
     pub async fn shutdown(mut self) {
         // An error means that it had already ended.
         drop(self.root.stop_and_wait(None, None).await);
-        if !self.over.is_finished() {
-            drop((&mut self.over).await);
+        if !self.root_exit.is_finished() {
+            drop((&mut self.root_exit).await);
         }
     }
 }

@@ -2,8 +2,7 @@
 //! backoff, and the supervisor gives up when restarts are too frequent.
 //!
 //! By default, ractor stops a parent when a child exits, and reports nothing when `pre_start` fails. Here,
-//! both lead to a restart. Must not depend on what the children do. Jitter is a function passed in, so that
-//! tests are deterministic.
+//! both lead to a restart. Jitter is a function passed in, so that tests are deterministic.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -11,13 +10,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::Backoff;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::health::{Board, Identity, Limit};
+use crate::health::{ChildInfo, RestartLimit, StatusBoard};
 use crate::mailbox::Backlog;
 
 #[derive(Clone)]
@@ -32,19 +32,18 @@ pub struct Policy {
     /// half is added.
     pub jitter: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Where supervisors report their children's status.
-    pub board: Board,
+    pub board: StatusBoard,
 }
 
 impl Policy {
     /// The delay before a restart, after `earlier` restarts within the window.
     fn delay(&self, earlier: usize) -> Duration {
-        let factor = 1u32.checked_shl(earlier.min(20) as u32).unwrap_or(u32::MAX);
-        let full = self.backoff_min.saturating_mul(factor).min(self.backoff_max);
+        let full = Backoff::new(self.backoff_min, self.backoff_max).delay(earlier as u32);
         full / 2 + (full / 2).mul_f64((self.jitter)().clamp(0.0, 1.0))
     }
 
-    fn limit(&self) -> Limit {
-        Limit { permitted: self.restarts, window: self.window }
+    fn limit(&self) -> RestartLimit {
+        RestartLimit { max_restarts: self.restarts, window: self.window }
     }
 }
 
@@ -56,7 +55,7 @@ impl Default for Policy {
             restarts: 10,
             window: Duration::from_secs(60),
             jitter: Arc::new(rand::random::<f64>),
-            board: Board::default(),
+            board: StatusBoard::default(),
         }
     }
 }
@@ -90,17 +89,17 @@ pub enum Failure {
     Panicked { child: &'static str, why: String },
 }
 
-type Start = Box<dyn Fn(ActorCell) -> BoxFuture<'static, Result<ActorCell, SpawnErr>> + Send + Sync>;
+type ChildFactory = Box<dyn Fn(ActorCell) -> BoxFuture<'static, Result<ActorCell, SpawnErr>> + Send + Sync>;
 
 /// A child and the factory that creates it for each start.
 pub struct Child {
-    identity: Identity,
-    start: Start,
+    info: ChildInfo,
+    start: ChildFactory,
 }
 
 impl fmt::Debug for Child {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.identity.fmt(f)
+        self.info.fmt(f)
     }
 }
 
@@ -121,7 +120,7 @@ impl Child {
         // The type's name without path and type parameters.
         let kind = std::any::type_name::<A>().split('<').next().unwrap_or_default();
         let kind = kind.rsplit("::").next().unwrap_or_default();
-        Self { identity: Identity { name, kind, backlog: None }, start: Box::new(start) }
+        Self { info: ChildInfo { name, kind, backlog: None }, start: Box::new(start) }
     }
 
     /// Like [`Child::actor`], for an actor whose waiting messages are counted.
@@ -131,9 +130,9 @@ impl Child {
         F: Fn(Backlog) -> (A, A::Arguments) + Send + Sync + 'static,
     {
         let backlog = Backlog::default();
-        let of_actor = backlog.clone();
-        let mut child = Self::actor(name, move || make(of_actor.clone()));
-        child.identity.backlog = Some(backlog);
+        let actor_backlog = backlog.clone();
+        let mut child = Self::actor(name, move || make(actor_backlog.clone()));
+        child.info.backlog = Some(backlog);
         child
     }
 
@@ -297,15 +296,15 @@ impl Supervisor {
         match (slot.child.start)(myself.get_cell()).await {
             Ok(cell) => {
                 slot.running = Some(cell);
-                self.policy.board.up(&slot.child.identity, self.policy.limit());
+                self.policy.board.record_started(&slot.child.info, self.policy.limit());
                 Ok(())
             }
             // ractor sends no supervision event after a failed `pre_start`.
-            Err(error) => self.failed(myself, slot, index, error.to_string()),
+            Err(error) => self.handle_failure(myself, slot, index, error.to_string()),
         }
     }
 
-    fn failed(
+    fn handle_failure(
         &self,
         myself: &ActorRef<Message>,
         slot: &mut Slot,
@@ -317,24 +316,24 @@ impl Supervisor {
         while slot.restarts.front().is_some_and(|at| now.duration_since(*at) > self.policy.window) {
             slot.restarts.pop_front();
         }
-        let (child, restarts, window) = (slot.child.identity.name, slot.restarts.len(), self.policy.window);
+        let (child, restarts, window) = (slot.child.info.name, slot.restarts.len(), self.policy.window);
         let board = &self.policy.board;
         if restarts >= self.policy.restarts {
             let failure = Failure::TooOften { child, restarts, window, last };
             tracing::error!(child, why = %failure, "actor failed too often; giving up");
-            board.given_up(child, failure.to_string());
+            board.record_given_up(child, failure.to_string());
             return Err(failure.into());
         }
         let delay = self.policy.delay(restarts);
         tracing::warn!(child, why = last, ?delay, "actor ended; restarting it");
         slot.restarts.push_back(now);
-        board.down(&slot.child.identity, self.policy.limit(), slot.restarts.clone(), last);
+        board.record_failed(&slot.child.info, self.policy.limit(), slot.restarts.clone(), last);
         myself.send_after(delay, move || Message::Restart(index));
         Ok(())
     }
 }
 
-fn slot_of(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
+fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
     let is_it = |slot: &Slot| slot.running.as_ref().is_some_and(|cell| cell.get_id() == id);
     state.slots.iter_mut().enumerate().find(|(_, slot)| is_it(slot))
 }
@@ -385,9 +384,9 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         let (id, why) = match event {
             SupervisionEvent::ActorFailed(cell, error) => {
-                if let Some((_, slot)) = slot_of(state, cell.get_id()).filter(|_| is_escalation(&error)) {
+                if let Some((_, slot)) = find_slot(state, cell.get_id()).filter(|_| is_escalation(&error)) {
                     let why = error.to_string();
-                    self.policy.board.given_up(slot.child.identity.name, why.clone());
+                    self.policy.board.record_given_up(slot.child.info.name, why.clone());
                     return Err(Failure::Escalated { why }.into());
                 }
                 (cell.get_id(), error.to_string())
@@ -399,8 +398,8 @@ impl Actor for Supervisor {
             | SupervisionEvent::ProcessGroupChanged(_)
             | SupervisionEvent::PidLifecycleEvent(_) => return Ok(()),
         };
-        match slot_of(state, id) {
-            Some((index, slot)) => self.failed(&myself, slot, index, why),
+        match find_slot(state, id) {
+            Some((index, slot)) => self.handle_failure(&myself, slot, index, why),
             None => Ok(()),
         }
     }
@@ -417,7 +416,7 @@ impl Actor for Supervisor {
                 // An error means that it had already ended.
                 drop(cell.stop_and_wait(None, None).await);
             }
-            self.policy.board.gone(slot.child.identity.name);
+            self.policy.board.record_stopped(slot.child.info.name);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use actors::replica::Replica;
-use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found};
+use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, ListedContainer};
 use domain::{Command, JobState, Outcome, Reply, Requirements};
 use futures::future::BoxFuture;
 
@@ -17,7 +17,8 @@ use crate::support::rig::{Kind, Rig, run, spec};
 async fn attempt_with_withdrawn_placement_does_not_start() {
     let rig = Rig::new(Kind::Processes, 41, &spec(vec![run("echo > ran")]));
     let reason = "its node was slow".to_owned();
-    let reply = rig.copy.apply(Command::Unplace { attempt: rig.attempt, fence: rig.fence, reason });
+    let reply =
+        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
     assert_eq!(reply, Reply::Done);
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
@@ -32,7 +33,8 @@ async fn placement_cannot_be_withdrawn_once_its_container_may_run() {
     rig.appears("workspace/ready").await;
     assert_eq!(rig.copy.state().jobs.get(&rig.attempt.job).map(|job| job.state), Some(JobState::Running));
     let reason = "its node was slow".to_owned();
-    let reply = rig.copy.apply(Command::Unplace { attempt: rig.attempt, fence: rig.fence, reason });
+    let reply =
+        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
     running.kill.cancel();
     running.end().await;
@@ -62,8 +64,8 @@ async fn attempt_starts_only_if_it_can_have_its_devices() {
 struct Lacking(FakeExecutor, fn() -> Error, AtomicU32);
 
 impl Executor for Lacking {
-    fn seen(&self, directory: &Path, inside: &str) -> PathBuf {
-        self.0.seen(directory, inside)
+    fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf {
+        self.0.path_in_job(directory, inside)
     }
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
         self.2.fetch_add(1, Ordering::Relaxed);
@@ -93,7 +95,7 @@ impl Executor for Lacking {
     fn forget_slots(&self, _: u16) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
         self.0.list()
     }
 }

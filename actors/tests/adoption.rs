@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::root::{self, Parts};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Work};
-use actors::runner::{self, Sources};
+use actors::root::{self, ActorDependencies};
+use actors::runner::{self, WorkflowSources};
 use actors::supervisor::Policy;
 use actors::{gateway, queue};
+use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
-    AttemptId, BootId, Capacity, Command, Fence, JobId, Labels, NodeFacts, NodeId, Outcome, Placement, Reply,
-    Resources, RunId,
+    AttemptId, BootId, Capacity, Command, Fence, JobId, Labels, NodeId, NodeRegistration, Outcome, Placement,
+    Reply, Resources, RunId,
 };
 use futures::future::BoxFuture;
-use sources::Mirrors;
+use git::Mirrors;
 use tokio::sync::watch;
 
 use crate::support;
@@ -23,8 +23,8 @@ use crate::support::{OneCopy, PATIENCE, submit};
 
 const ME: NodeId = NodeId(7);
 
-fn facts(boot: u64) -> NodeFacts {
-    NodeFacts {
+fn facts(boot: u64) -> NodeRegistration {
+    NodeRegistration {
         node: ME,
         name: "n1".parse().unwrap(),
         boot: BootId(boot),
@@ -38,7 +38,7 @@ fn facts(boot: u64) -> NodeFacts {
 
 fn place(copy: &OneCopy, attempt: AttemptId) -> Fence {
     let placement = Placement { job: attempt.job, number: attempt.number, node: ME };
-    let reply = copy.apply(Command::Place { placements: vec![placement] });
+    let reply = copy.apply(Command::from(domain::Place { placements: vec![placement] }));
     assert_eq!(reply, Reply::Placed { placed: 1, refused: Vec::new() });
     actors::replica::Replica::state(copy).attempts.get(&attempt).unwrap().fence
 }
@@ -50,11 +50,11 @@ struct Slots {
 }
 
 impl Work for Slots {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         self.ran.send_modify(|ran| ran.extend([(task.attempt, (task.slot, task.adopted))]));
         Box::pin(async move {
             task.kill.cancelled().await;
-            Finished::bare(Outcome::Lost, "killed")
+            AttemptResult::new(Outcome::Lost, "killed")
         })
     }
 
@@ -95,10 +95,10 @@ async fn adopted_attempts_keep_their_slots() {
     let work = Arc::new(Slots { left, ran: watch::channel(BTreeMap::new()).0 });
     let facts = facts(2);
     let name = facts.name.clone();
-    let handle = root::start(Parts {
+    let handle = root::start(ActorDependencies {
         replica: Arc::clone(&copy) as _,
         work: Arc::clone(&work) as _,
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),

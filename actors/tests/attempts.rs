@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use actors::runner::work::{Survivor, Work};
-use containers::FoundState;
+use attempt::work::{Survivor, Work};
+use containers::ListedState;
 use domain::{JobSpec, Outcome};
 use tokio::time::Instant;
 
@@ -94,7 +94,7 @@ async fn restarted_node_adopts_the_container_and_continues_its_log() {
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}");
     assert_eq!(
         rig.containers().await,
-        [(before[0].0.clone(), FoundState::Ended)],
+        [(before[0].0.clone(), ListedState::Ended)],
         "it was the same container"
     );
     let text = rig.output().await;
@@ -145,7 +145,7 @@ async fn killed_attempt_ends_its_container_at_once() {
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
     // The engine's list may lag behind the result of its wait.
     let ended =
-        async { while rig.containers().await.iter().any(|(_, state)| *state != FoundState::Ended) {} };
+        async { while rig.containers().await.iter().any(|(_, state)| *state != ListedState::Ended) {} };
     tokio::time::timeout(PATIENCE, ended).await.unwrap();
 }
 
@@ -172,7 +172,7 @@ async fn its_node_dies(kind: Kind, number: u64) {
     drop(running);
     let id = rig.containers().await[0].0.clone();
     let exit = tokio::time::timeout(PATIENCE, rig.executor.wait(&id)).await.unwrap().unwrap();
-    assert_eq!(exit.code, i64::from(init::permit::RAN_OUT), "{exit:?}");
+    assert_eq!(exit.code, i64::from(init::permit::EXPIRED_EXIT_CODE), "{exit:?}");
     assert!(Instant::now() + shortened >= until, "it ended before its lease");
     rig.lease.send_replace(Some(Instant::now() + Duration::from_secs(600)));
     rig.restart();

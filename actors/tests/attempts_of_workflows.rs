@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use actors::runner::work::{Finished, Work};
-use actors::secrets::{JobSecrets, Unavailable};
-use domain::{Action, ClusterState, Event, JobId, JobSpec, Level, Outcome, RepoId, StepSpec};
-use vault::Unopened;
+use attempt::work::{AttemptResult, Work};
+use domain::{Action, AnnotationLevel, ClusterState, Event, JobId, JobSpec, Outcome, RepoId, StepSpec};
+use expansion::job_secrets::{JobSecrets, SecretError};
+use secrets::OpenError;
 
 use crate::support;
 use crate::support::rig::{FENCE, Kind, Rig, codes, run, spec};
@@ -27,7 +27,7 @@ fn when(condition: &str, script: &str) -> StepSpec {
     StepSpec { condition: condition.to_owned(), ..run(script) }
 }
 
-fn outcomes(finished: &Finished) -> Vec<Outcome> {
+fn outcomes(finished: &AttemptResult) -> Vec<Outcome> {
     finished.steps.iter().filter_map(|step| step.outcome).collect()
 }
 
@@ -122,7 +122,10 @@ echo "::set-output name=old::way""##;
     assert!(!text.contains("tok-en") && !text.contains("dG9rLWVu") && !text.contains("hidden"), "{text}");
     assert!(text.contains("the ***\n") && text.ends_with("*** way\n"), "{text}");
     let [said] = finished.annotations.as_slice() else { panic!("{:?}", finished.annotations) };
-    assert_eq!((said.level, said.message.as_str(), said.file.as_str()), (Level::Warning, "the ***", "a.rs"));
+    assert_eq!(
+        (said.level, said.message.as_str(), said.file.as_str()),
+        (AnnotationLevel::Warning, "the ***", "a.rs")
+    );
     let log = std::fs::read(rig.file("log")).unwrap();
     assert!(!log.windows(6).any(|bytes| bytes == b"tok-en"), "it was stored");
 }
@@ -150,9 +153,9 @@ async fn secrets_are_available_and_never_shown() {
 
 #[tokio::test]
 async fn undecryptable_secret_fails_only_the_jobs_that_use_it() {
-    let given = |_: &ClusterState, _: (RepoId, JobId), _: &Event| {
+    let given = |_: &ClusterState, _: RepoId, _: JobId, _: &Event| {
         let (name, repo) = ("GONE".to_owned(), "team/demo".to_owned());
-        let gone = Unavailable::Sealed { name: name.clone(), repo, source: Unopened::UnknownKey };
+        let gone = SecretError::Sealed { name: name.clone(), repo, source: OpenError::UnknownKey };
         let repository = [("TOKEN".to_owned(), Ok("hunter2!".to_owned())), (name, Err(gone))].into();
         JobSecrets { repository, ..JobSecrets::default() }
     };
@@ -260,7 +263,7 @@ async fn restarted_node_continues_a_late_action_and_a_background_step() {
     let scripts = [format!("echo >action.yml; touch ready; {wait}"), "echo second".to_owned()];
     let steps = scripts.map(|script| serde_json::json!({ "shell": "sh", "run": script }));
     let action = serde_json::json!({ "runs": { "using": "composite", "steps": steps } });
-    let late = domain::LateAction::InWorkspace { path: String::new(), with: Vec::new(), digest: None };
+    let late = domain::DeferredAction::InWorkspace { path: String::new(), with: Vec::new(), digest: None };
     let beside = format!("echo early; {wait}; echo x=1 >>$GITHUB_OUTPUT; touch over");
     let steps = vec![
         StepSpec { background: true.into(), ..named("beside", &beside) },
@@ -331,7 +334,7 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
     let rig = rig.graceful();
     let mut running = rig.begin(false);
     let first =
-        |told: &actors::runner::work::Told| told.steps.first().is_some_and(|step| step.outcome.is_some());
+        |told: &attempt::work::AttemptProgress| told.steps.first().is_some_and(|step| step.outcome.is_some());
     tokio::time::timeout(support::PATIENCE, running.told.wait_for(first)).await.unwrap().unwrap();
     running.cancel.cancel();
     let finished = running.end().await;

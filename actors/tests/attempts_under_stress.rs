@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::runner::work::{Finished, Work};
-use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found, FoundState};
+use attempt::work::{AttemptResult, Work};
+use containers::{
+    ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, ListedContainer, ListedState,
+};
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -66,8 +68,8 @@ impl Slow {
 }
 
 impl Executor for Slow {
-    fn seen(&self, directory: &Path, inside: &str) -> PathBuf {
-        self.inner.seen(directory, inside)
+    fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf {
+        self.inner.path_in_job(directory, inside)
     }
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
         self.inner.ensure_image(image)
@@ -97,10 +99,10 @@ impl Executor for Slow {
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
         self.inner.forget_slots(from)
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
         let listed = self.inner.list().map(|mut answer| {
             if self.silent.borrow().starting.is_some() {
-                answer.iter_mut().flatten().for_each(|found| found.state = FoundState::Created);
+                answer.iter_mut().flatten().for_each(|found| found.state = ListedState::Created);
             }
             self.answer(self.silent.borrow().list, answer)
         });
@@ -198,7 +200,7 @@ async fn kill_works_while_the_engine_does_not_answer() {
 }
 
 /// Stops the attempt's init from outside, as an engine does when it shuts down.
-async fn ended_from_outside(rig: &Rig) -> Finished {
+async fn ended_from_outside(rig: &Rig) -> AttemptResult {
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     let id = rig.containers().await[0].0.clone();
@@ -329,7 +331,11 @@ async fn timed_out_checkout_releases_the_mirror() {
     let checkout = StepSpec {
         timeout_minutes: "0.02".to_owned(),
         continue_on_error: "true".to_owned(),
-        ..rig::step(Action::Native { what: domain::Native::Checkout, with: Vec::new(), version: 0.into() })
+        ..rig::step(Action::Native {
+            what: domain::BuiltinAction::Checkout,
+            with: Vec::new(),
+            version: 0.into(),
+        })
     };
     let script = "echo mine > mine; while [ ! -e stop ]; do sleep 0.02; done; cat mine";
     let spec = spec(vec![checkout.clone(), checkout, run(script)]);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use containers::{FoundState, Part};
-use domain::{Action, Container, Event, JobSpec, Native, Outcome, Service, StepSpec};
+use containers::{ContainerRole, ListedState};
+use domain::{Action, BuiltinAction, Container, Event, JobSpec, Outcome, Service, StepSpec};
 
 use crate::support::PATIENCE;
 use crate::support::pair;
@@ -49,7 +49,7 @@ async fn service_is_healthy_before_the_first_step_and_removed_with_the_job() {
     // All its containers have ended before the attempt reports its end, because the job may then run on
     // another node.
     let left: Vec<_> = pair.containers(0).await.into_iter().map(|found| (found.part, found.state)).collect();
-    assert!(left.iter().all(|(_, state)| *state == FoundState::Ended), "{left:?}");
+    assert!(left.iter().all(|(_, state)| *state == ListedState::Ended), "{left:?}");
     pair.over(&running.given, &finished).await;
     assert!(pair.containers(0).await.is_empty());
     let log = pair.output(0, running.given.attempt).await;
@@ -132,7 +132,8 @@ async fn services_end_after_a_cancel_and_after_a_kill() {
         // End the job while it waits for the service, or during its first step.
         let parts = if health == never { 1 } else { 2 };
         let all = async {
-            while pair.containers(0).await.iter().filter(|f| f.state == FoundState::Running).count() < parts {
+            while pair.containers(0).await.iter().filter(|f| f.state == ListedState::Running).count() < parts
+            {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
@@ -149,7 +150,7 @@ async fn services_end_after_a_cancel_and_after_a_kill() {
             "{}",
             finished.reason
         );
-        let runs = pair.containers(0).await.into_iter().any(|found| found.state == FoundState::Running);
+        let runs = pair.containers(0).await.into_iter().any(|found| found.state == ListedState::Running);
         assert!(!runs, "{health} {kill}");
         pair.over(&running.given, &finished).await;
         assert!(pair.containers(0).await.is_empty());
@@ -174,11 +175,12 @@ async fn restarted_node_adopts_a_job_with_its_services() {
     // The node's process dies without a message, and its containers keep running.
     running.die().await;
     pair.nodes[0].restart();
-    let service = |found: &containers::Found| found.part == Part::Service("web".to_owned());
+    let service =
+        |found: &containers::ListedContainer| found.part == ContainerRole::Service("web".to_owned());
     assert!(
-        pair.containers(0).await.iter().any(|found| service(found) && found.state == FoundState::Running)
+        pair.containers(0).await.iter().any(|found| service(found) && found.state == ListedState::Running)
     );
-    use actors::runner::work::Work;
+    use attempt::work::Work;
     let survivors = pair.nodes[0].work.survivors().await.expect("the engine answers");
     assert_eq!(survivors.len(), 1, "one attempt with all its containers: {survivors:?}");
     let mut again = pair.begin(pair::Given { attempt, fence, node: 0 }, true);
@@ -219,7 +221,7 @@ async fn one(pair: &Pair, not: Option<&str>) -> String {
         loop {
             let all = pair.containers(0).await;
             let running: Vec<_> =
-                all.into_iter().filter(|found| found.state == FoundState::Running).collect();
+                all.into_iter().filter(|found| found.state == ListedState::Running).collect();
             if let [one] = &running[..]
                 && Some(one.id.0.as_str()) != not
             {
@@ -314,7 +316,7 @@ async fn container_step_ends_when_its_job_is_cancelled() {
     running.cancel.cancel();
     let finished = running.end().await;
     assert_eq!(finished.outcome, Outcome::Cancelled, "{}", finished.reason);
-    let runs = pair.containers(0).await.into_iter().any(|found| found.state == FoundState::Running);
+    let runs = pair.containers(0).await.into_iter().any(|found| found.state == ListedState::Running);
     assert!(!runs);
     pair.over(&running.given, &finished).await;
     assert!(pair.containers(0).await.is_empty());
@@ -325,7 +327,7 @@ async fn cache_of_the_home_directory_is_restored_on_another_node() {
     let pair = Pair::new(Kind::Containers, 68);
     let paths = "~/.deps\n/opt/tool/*/bin\nkept\n!~/.deps/skip";
     let job = || {
-        let cache = native(Native::Cache, &[("key", "k"), ("path", paths)]);
+        let cache = native(BuiltinAction::Cache, &[("key", "k"), ("path", paths)]);
         let script = "if test -e ~/.deps/x; then cat ~/.deps/x /opt/tool/1/bin/t kept/y; ls ~/.deps; readlink ~/.deps/link; \
                       else mkdir -p ~/.deps /opt/tool/1/bin /opt/tool/1/doc kept; echo 1 > ~/.deps/x; echo 2 > /opt/tool/1/bin/t; \
                       echo 3 > kept/y; touch ~/.deps/skip; ln -s /bin/sh ~/.deps/link; echo made anew; fi; ls /opt/tool/1";

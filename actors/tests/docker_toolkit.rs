@@ -1,6 +1,6 @@
 //! Tests how containers reach the cache and artifact services of their node.
 
-use actors::runner::work::Work;
+use attempt::work::Work;
 use domain::{Action, JobSpec, Outcome, StepSpec};
 
 use crate::support::rig::{Kind, Rig, run, spec, step};

@@ -7,13 +7,13 @@ use actors::bulk;
 use actors::gateway::{Answer, CallError, Rejection, Request};
 use actors::supervisor::{Policy, Supervisor};
 use bytes::Bytes;
-use copies::bulk::{Client, FetchError, Peers, Shelf, Wanted};
-use domain::{AttemptId, Command, DeliveryId, Fence, Holding, JobId, NodeId, RunId};
+use domain::{AttemptId, Command, DeliveryId, Fence, HeldAttempt, JobId, NodeId, RunId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use links::{Dialer, Limits, Port, Protocol, ca};
+use replication::bulk::{BulkRequest, BulkService, Client, FetchError, Peers};
 use storage::blobs::ByteStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::{Dialer, Limits, Port, Protocol, ca};
 
 use crate::support::peers::{self, A, B, Here, facts, identity, peer, port_child};
 use crate::support::{OneCopy, PATIENCE};
@@ -36,7 +36,7 @@ async fn requests_between_two_processes() {
     let start = Request::StartAttempt { attempt, fence: Fence(3) };
     let refused = CallError::Rejected { node: B.0, rejection: Rejection::Unavailable };
     assert_eq!(gateway.call(B.0, start).await, Err(refused));
-    let holding = Holding { job: attempt.job, number: 1, fence: Fence(3) };
+    let holding = HeldAttempt { job: attempt.job, number: 1, fence: Fence(3) };
     let beat_of = |node, n| Request::Heartbeat { node, boot: A.2, holdings: vec![holding; n], slots: 1 };
     let beat = |n| beat_of(A.0, n);
     let stranger = CallError::Rejected { node: B.0, rejection: Rejection::NotIntroduced };
@@ -75,12 +75,12 @@ async fn requests_between_two_processes() {
 
 struct OneBlob;
 
-impl Shelf for OneBlob {
-    fn serve(&self, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+impl BulkService for OneBlob {
+    fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         let rest = match wanted {
-            Wanted::Range { start: 1, .. } => Ok(Ok(Bytes::from(vec![b'x'; 300_000]))),
-            Wanted::Whole { .. } => Ok(Err(std::io::Error::other("disk"))),
-            _ => Err(FetchError::NotThere),
+            BulkRequest::Range { start: 1, .. } => Ok(Ok(Bytes::from(vec![b'x'; 300_000]))),
+            BulkRequest::Whole { .. } => Ok(Err(std::io::Error::other("disk"))),
+            _ => Err(FetchError::NotFound),
         };
         let bytes = rest.map(|rest| futures::stream::iter([Ok(format!("{wanted:?}").into()), rest]).boxed());
         Box::pin(std::future::ready(bytes))
@@ -100,7 +100,8 @@ async fn bulk_fetch_returns_all_data_or_an_error() {
     let (supervisor, over) = Supervisor::start(Policy::default(), children).await.unwrap();
     let client = Client::new(Dialer::new(identity(dir.path(), "a")), copy, PATIENCE);
 
-    let wanted = |start| Wanted::Range { blob: domain::Blob { digest: [2; 32], size: 9 }, start, end: 5 };
+    let wanted =
+        |start| BulkRequest::Range { blob: domain::Blob { digest: [2; 32], size: 9 }, start, end: 5 };
     let mut bytes = Vec::new();
     let mut log = client.fetch(B.0, wanted(1)).await.unwrap();
     while let Some(chunk) = log.next().await {
@@ -109,12 +110,12 @@ async fn bulk_fetch_returns_all_data_or_an_error() {
     let head = format!("{:?}", wanted(1));
     assert!(bytes.starts_with(head.as_bytes()));
     assert_eq!(bytes.len(), head.len() + 300_000);
-    assert!(matches!(client.fetch(B.0, wanted(2)).await, Err(FetchError::NotThere)));
+    assert!(matches!(client.fetch(B.0, wanted(2)).await, Err(FetchError::NotFound)));
     assert!(matches!(client.fetch(NodeId(9), wanted(1)).await, Err(FetchError::UnknownNode)));
 
     // A transfer that breaks off is an error, never a short file. The reset may arrive before the response
     // headers.
-    match client.fetch(B.0, Wanted::Whole { digest: [1; 32] }).await {
+    match client.fetch(B.0, BulkRequest::Whole { digest: [1; 32] }).await {
         Ok(bytes) => assert!(bytes.collect::<Vec<_>>().await.last().unwrap().is_err()),
         Err(error) => assert!(matches!(error, FetchError::Broken { .. })),
     }
@@ -128,7 +129,7 @@ async fn bulk_fetch_returns_all_data_or_an_error() {
         let _ = link.stream.shutdown().await;
         let mut answer = Vec::new();
         drop(tokio::time::timeout(PATIENCE, link.stream.read_to_end(&mut answer)).await.expect("still open"));
-        assert!(matches!(client.fetch(B.0, wanted(2)).await, Err(FetchError::NotThere)));
+        assert!(matches!(client.fetch(B.0, wanted(2)).await, Err(FetchError::NotFound)));
     }
     supervisor.stop_and_wait(None, None).await.unwrap();
     over.await.unwrap();

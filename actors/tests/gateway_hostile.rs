@@ -1,10 +1,10 @@
 //! Tests the gateway against peers with a valid certificate that claim another name, have restarted, or send
-//! garbage (rows 44 and 45 of docs/bad-input.md, and the traps of docs/architecture.md, section 9).
+//! garbage (rows 44 and 45 of docs/internals/bad-input.md, and the traps of docs/internals/libraries.md).
 
 use actors::gateway::{Answer, CallError, Rejection, Request};
 use domain::{AttemptId, BootId, Fence, JobId, RunId};
-use links::{Dialer, Protocol, ca};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::{Dialer, Protocol, ca};
 
 use crate::support::PATIENCE;
 use crate::support::peers::{A, B, Here, identity, peer, until, until_answered};

@@ -8,16 +8,16 @@ use std::time::Duration;
 use actors::gateway::{self, Answer, Rejection};
 use actors::queue;
 use actors::replica::{Leadership, ProposeError, Replica};
-use actors::root::{self, Handle, Parts};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Told, Work};
-use actors::runner::{self, Sources};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{self, WorkflowSources};
 use actors::supervisor::Policy;
+use attempt::work::{AttemptProgress, AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
-    AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeFacts,
-    NodeId, Outcome, Reply, Resources, StepResult, Timestamp,
+    AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeId,
+    NodeRegistration, Outcome, Reply, Resources, StepResult, Timestamp,
 };
 use futures::future::BoxFuture;
-use sources::Mirrors;
+use git::Mirrors;
 use tokio::sync::{broadcast, watch};
 
 use crate::support;
@@ -27,8 +27,8 @@ const ME: NodeId = NodeId(7);
 const SILENT: NodeId = NodeId(8);
 const TALKS: NodeId = NodeId(9);
 
-fn facts(node: NodeId, label: &str) -> NodeFacts {
-    NodeFacts {
+fn facts(node: NodeId, label: &str) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: format!("n{node}").parse().unwrap(),
         boot: BootId(1),
@@ -42,7 +42,7 @@ fn facts(node: NodeId, label: &str) -> NodeFacts {
 
 /// Work that reports no steps and ends only when it is killed.
 #[derive(Default)]
-struct Mute(Mutex<Option<watch::Sender<Told>>>, watch::Sender<bool>);
+struct Mute(Mutex<Option<watch::Sender<AttemptProgress>>>, watch::Sender<bool>);
 
 impl Mute {
     async fn killed(&self) {
@@ -55,12 +55,12 @@ impl Mute {
 struct MuteWork(Arc<Mute>);
 
 impl Work for MuteWork {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         let mute = Arc::clone(&self.0);
         *mute.0.lock().unwrap() = Some(task.progress);
         Box::pin(async move {
             let live = async {
-                task.start.permitted().await.unwrap();
+                task.start.confirm().await.unwrap();
                 std::future::pending().await
             };
             tokio::select! {
@@ -68,7 +68,7 @@ impl Work for MuteWork {
                 () = live => {}
             }
             mute.1.send_replace(true);
-            Finished::bare(Outcome::Lost, "killed")
+            AttemptResult::new(Outcome::Lost, "killed")
         })
     }
 
@@ -85,13 +85,13 @@ impl Work for MuteWork {
     }
 }
 
-fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> Parts {
+fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> ActorDependencies {
     let facts = facts(ME, "mine");
     let (name, boot) = (facts.name.clone(), facts.boot);
-    Parts {
+    ActorDependencies {
         replica: Arc::clone(&replica),
         work: Arc::new(MuteWork(Arc::clone(mute))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),
@@ -126,7 +126,7 @@ fn is(job: JobId, wanted: JobState) -> impl Fn(&ClusterState) -> bool {
 async fn heard(handle: &Handle, copy: &Arc<OneCopy>, node: NodeId) {
     let replica: Arc<dyn Replica> = Arc::clone(copy) as _;
     let granted = async {
-        while handle.desk().heartbeat(&replica, node, BootId(1), (Vec::new(), 2)).is_err() {
+        while handle.heartbeats().heartbeat(&replica, node, BootId(1), Vec::new(), 2).is_err() {
             tokio::task::yield_now().await;
         }
     };
@@ -216,12 +216,12 @@ async fn leader_grants_no_lease_and_places_no_job_before_a_quorum_confirms_it() 
     let asked = asked.wait_for(|asked| *asked >= 3);
     drop(tokio::time::timeout(PATIENCE, asked).await.unwrap().unwrap());
     let replica: Arc<dyn Replica> = Arc::clone(&doubtful) as _;
-    let refused = handle.desk().heartbeat(&replica, TALKS, BootId(1), (Vec::new(), 2));
+    let refused = handle.heartbeats().heartbeat(&replica, TALKS, BootId(1), Vec::new(), 2);
     assert_eq!(refused, Err(Rejection::NotLeader));
     assert!(is(job, JobState::Queued)(&copy.state()));
     doubtful.sure.send_replace(true);
     heard(&handle, &copy, TALKS).await;
-    let granted = handle.desk().heartbeat(&replica, TALKS, BootId(1), (Vec::new(), 2));
+    let granted = handle.heartbeats().heartbeat(&replica, TALKS, BootId(1), Vec::new(), 2);
     assert!(matches!(granted, Ok(Answer::Lease { granted_millis: 1.., .. })), "{granted:?}");
     copy.until("runs", is(job, JobState::Running)).await;
     handle.shutdown().await;
@@ -243,7 +243,7 @@ async fn running(heartbeat: Duration) -> (Arc<OneCopy>, Arc<Mute>, Handle, tempf
 async fn refused_report_ends_the_attempt() {
     // There are no more heartbeats, so only the refused report tells this node.
     let (copy, mute, handle, _dir) = running(Duration::from_secs(3600)).await;
-    assert_eq!(copy.apply(Command::LoseNode { node: ME, boot: BootId(1) }), Reply::Done);
+    assert_eq!(copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
     let at = Timestamp(1);
     let step = StepResult {
         exit_code: Some(0),
@@ -263,7 +263,7 @@ async fn refused_report_ends_the_attempt() {
 async fn attempt_lost_in_the_state_is_killed_without_a_leader() {
     let (copy, mute, handle, _dir) = running(Duration::from_millis(20)).await;
     copy.leadership.send_replace(Leadership { term: 2, leader: None, is_me: false });
-    assert_eq!(copy.apply(Command::LoseNode { node: ME, boot: BootId(1) }), Reply::Done);
+    assert_eq!(copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
     mute.killed().await;
     handle.shutdown().await;
 }

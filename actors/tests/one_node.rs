@@ -11,16 +11,16 @@ use std::time::{Duration, SystemTime};
 
 use actors::replica::Replica;
 use actors::replica::{Leadership, NodeAddress};
-use actors::root::{self, Handle, Parts};
-use actors::runner::work::Finished;
-use actors::runner::{Sources, reaper};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{WorkflowSources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
+use attempt::work::AttemptResult;
 use domain::{
-    Access, Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
-    Fence, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind, Fence,
+    JobId, JobState, NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
 };
-use sources::Mirrors;
+use git::Mirrors;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 
@@ -29,10 +29,10 @@ use crate::support::{Bench, BenchWork, OneCopy, submit};
 
 const ME: NodeId = NodeId(7);
 
-fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Parts {
+fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> ActorDependencies {
     let name: domain::NodeName = "n1".parse().unwrap();
     let boot = BootId(boot);
-    let facts = NodeFacts {
+    let facts = NodeRegistration {
         node: ME,
         name: name.clone(),
         boot,
@@ -42,10 +42,10 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Part
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
         version: "test".to_owned(),
     };
-    Parts {
+    ActorDependencies {
         replica: Arc::clone(copy) as _,
         work: Arc::new(BenchWork(Arc::clone(bench))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),
@@ -124,8 +124,11 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     };
     parts.runner.storage = add(ME, dir.path());
     (parts.runner.facts.version, parts.runner.facts.capacity.slots) = ("0.2.0".to_owned(), 1);
-    let other =
-        NodeFacts { node: NodeId(ME.0 + 1), name: "n2".parse().unwrap(), ..parts.runner.facts.clone() };
+    let other = NodeRegistration {
+        node: NodeId(ME.0 + 1),
+        name: "n2".parse().unwrap(),
+        ..parts.runner.facts.clone()
+    };
     copy.apply(Command::RegisterNode(other.clone()));
     copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
     let domain::Blob { size, digest } = parts.runner.storage.parts().blobs.put(&b"kept"[..]).unwrap();
@@ -133,13 +136,13 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     let (job, next) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
     until_state(&copy, job, JobState::Running).await;
     let artifacts = vec![Artifact { name: String::new(), path: "a".to_owned(), size, digest }];
-    let finished = Finished { artifacts, ..Finished::bare(Outcome::Succeeded, "") };
+    let finished = AttemptResult { artifacts, ..AttemptResult::new(Outcome::Succeeded, "") };
     bench.begun.lock().unwrap()[&first(job)].1.send_replace(Some(finished));
     until_state(&copy, next, JobState::Running).await;
     assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
     add(other.node, &dir.path().join("other"));
     until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
-    assert_eq!(copy.state().places(&digest).len(), 2);
+    assert_eq!(copy.state().copy_locations(&digest).len(), 2);
     node.shutdown().await;
 }
 
@@ -149,7 +152,7 @@ async fn cancelled_run_ends() {
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
-    copy.apply(Command::CancelRun { run: job.run, force: false });
+    copy.apply(Command::from(domain::CancelRun { run: job.run, force: false }));
     until_state(&copy, job, JobState::Finished(Outcome::Cancelled)).await;
     node.shutdown().await;
 }
@@ -194,8 +197,8 @@ async fn restarted_node_adopts_running_attempts_and_removes_ended_ones() {
     until_state(&copy, over, JobState::Running).await;
     node.shutdown().await;
     // While the node was away, one job was cancelled and the node was declared lost.
-    copy.apply(Command::CancelRun { run: over.run, force: false });
-    copy.apply(Command::LoseNode { node: ME, boot: BootId(1) });
+    copy.apply(Command::from(domain::CancelRun { run: over.run, force: false }));
+    copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) }));
     let other = submit(&copy, 3, &[]);
     let node = start(&copy, &bench, dir.path(), 2).await;
     copy.until("its second attempt runs", |s| {
@@ -284,11 +287,11 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
     let artifacts = vec![Artifact { name: String::new(), path: "a".to_owned(), size, digest }];
-    let finished = Finished { artifacts, ..Finished::bare(Outcome::Succeeded, "") };
+    let finished = AttemptResult { artifacts, ..AttemptResult::new(Outcome::Succeeded, "") };
     bench.begun.lock().unwrap()[&first(job)].1.send_replace(Some(finished));
     until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
     // Wait for the runner, because its cleanup changes the directory's age.
-    node.runners().empty().await;
+    node.runners().wait_until_idle().await;
     copy.cut_off.send_replace(true);
     let named = [old_log(dir.path(), first(job)), blobs.path(&digest)];
     age(&named[1]);
@@ -310,7 +313,7 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
     }
     looked_again(&copy).await;
     assert!(named.iter().chain([&young, &other]).all(|path| path.exists()), "{named:?} {young:?} {other:?}");
-    copy.apply(Command::ForgetRuns { runs: vec![job.run] });
+    copy.apply(Command::from(domain::ForgetRuns { runs: vec![job.run] }));
     for path in &named {
         until_gone(path).await;
     }
@@ -364,22 +367,12 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
     let (repo, id) = (RepoId(1), DeliveryId(1));
     let name = "a/b".parse().unwrap();
     let clone_url = "https://127.0.0.1:1/a/b.git".to_owned();
-    copy.apply(Command::PutRepo {
-        id: repo,
+    copy.apply(Command::from(domain::PutRepo::new(
+        repo,
         name,
         clone_url,
-        webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-        labels: Labels::default(),
-        access: Access::default(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    });
+        Sealed(Arc::from(&b"a sealed secret"[..])),
+    )));
     let event = Event {
         kind: EventKind::Push,
         git_ref: "refs/heads/main".to_owned(),
@@ -387,10 +380,17 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         before: String::new(),
         sender: "t".to_owned(),
         title: String::new(),
-        ..Event::of(EventKind::Push)
+        ..Event::new(EventKind::Push)
     };
     let only_path = String::new();
-    copy.apply(Command::AcceptDelivery { id, repo, key: "k".to_owned(), digest: [0; 32], event, only_path });
+    copy.apply(Command::from(domain::AcceptDelivery {
+        id,
+        repo,
+        key: "k".to_owned(),
+        digest: [0; 32],
+        event,
+        only_path,
+    }));
     let waits =
         |state: &DeliveryState| matches!(state, DeliveryState::Pending { reason, .. } if !reason.is_empty());
     copy.until("deferred with a reason", |s| s.deliveries.get(&id).is_some_and(|d| waits(&d.state))).await;
@@ -429,15 +429,15 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
     until_state(&copy, cancelled, JobState::Running).await;
     let until = Some(copy.until("", |_| true).await.now);
     // Cancel one job and drain the node at once. The cancelled job must end as cancelled.
-    copy.apply(Command::CancelRun { run: cancelled.run, force: false });
-    copy.apply(Command::SetDrain { node: ME, drain: true, until, life: None });
+    copy.apply(Command::from(domain::CancelRun { run: cancelled.run, force: false }));
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: true, until, boot: None }));
     until_state(&copy, job, JobState::Queued).await;
     until_state(&copy, cancelled, JobState::Finished(Outcome::Cancelled)).await;
     let state = copy.until("", |_| true).await;
     let (record, attempt) = (state.jobs.get(&job).unwrap(), state.attempts.get(&first(job)).unwrap());
     assert_eq!((record.losses, &*attempt.reason), (0, "its node drains"));
     assert_eq!(attempt.outcome, Some(Outcome::Lost));
-    copy.apply(Command::SetDrain { node: ME, drain: false, until: None, life: None });
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: false, until: None, boot: None }));
     until_state(&copy, job, JobState::Running).await;
     node.shutdown().await;
 }

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::replica::{Leadership, NodeAddress, Replica};
-use actors::root::{self, Handle, Parts};
-use actors::runner::{Sources, reaper};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{WorkflowSources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use domain::{
-    Access, AttemptId, BootId, Capacity, CloneAs, Command, DeliveryId, DeliveryState, Event, EventKind,
-    JobId, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed,
-    SpecBytes, StatusApi,
+    AttemptId, BootId, Capacity, CloneCredential, Command, DeliveryId, DeliveryState, Event, EventKind,
+    ForgeAccess, JobId, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Reply, RepoId, Resources, RunId,
+    Sealed, SpecBytes, StatusApi,
 };
 use fixtures::{FakeForge, Told, Trouble};
-use sources::Mirrors;
-use vault::{Purpose, Vault};
+use git::Mirrors;
+use secrets::{Purpose, Vault};
 
 use crate::support;
 use crate::support::{Bench, BenchWork, OneCopy, PATIENCE};
@@ -35,8 +35,8 @@ struct World {
     node: Option<Handle>,
 }
 
-fn facts(node: NodeId, name: &str) -> NodeFacts {
-    NodeFacts {
+fn facts(node: NodeId, name: &str) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: name.parse().unwrap(),
         boot: BootId(1),
@@ -48,17 +48,23 @@ fn facts(node: NodeId, name: &str) -> NodeFacts {
     }
 }
 
-fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, vault: &Vault, patience: Duration) -> Parts {
+fn parts(
+    copy: &Arc<OneCopy>,
+    bench: &Arc<Bench>,
+    dir: &Path,
+    vault: &Vault,
+    patience: Duration,
+) -> ActorDependencies {
     let statuses = notify::Settings {
         base_url: "https://ci.example.com".to_owned(),
         mailer: None,
-        patience,
+        timeout: patience,
         vault: vault.clone(),
     };
-    Parts {
+    ActorDependencies {
         replica: Arc::clone(copy) as _,
         work: Arc::new(BenchWork(Arc::clone(bench))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),
@@ -100,29 +106,24 @@ impl World {
     }
 
     fn repo(&self, number: u128, kind: &str, forge: &FakeForge) {
-        self.repo_with(number, kind, forge, domain::Checks::default());
+        self.repo_with(number, kind, forge, domain::CheckSettings::default());
     }
 
-    fn repo_with(&self, number: u128, kind: &str, forge: &FakeForge, checks: domain::Checks) {
+    fn repo_with(&self, number: u128, kind: &str, forge: &FakeForge, checks: domain::CheckSettings) {
         let name = format!("team/app{number}");
         let token = Sealed(self.vault.seal(&name, Purpose::Statuses, TOKEN).unwrap().into());
         let status = StatusApi { forge: kind.to_owned(), api_url: forge.api_url(kind), token };
-        let put = Command::PutRepo {
-            id: RepoId(number),
-            name: name.parse().unwrap(),
-            clone_url: format!("https://git.example/{name}.git"),
-            webhook_secret: Sealed(Arc::from([0u8; 8])),
-            labels: Labels::default(),
-            access: Access { clone: CloneAs::Nobody, status: Some(status) },
+        let put = Command::from(domain::PutRepo {
+            access: ForgeAccess { clone: CloneCredential::Nobody, status: Some(status) },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
             checks: checks.into(),
-            trust: Default::default(),
-            renamed: false.into(),
-        };
+            ..domain::PutRepo::new(
+                RepoId(number),
+                name.parse().unwrap(),
+                format!("https://git.example/{name}.git"),
+                Sealed(Arc::from([0u8; 8])),
+            )
+        });
         assert!(matches!(self.copy.apply(put), Reply::Repo { .. }));
     }
 
@@ -135,24 +136,24 @@ impl World {
 
     /// Creates these runs from a push.
     fn expand(&self, repo: u128, delivery: DeliveryId, runs: Vec<NewRun>, from_fork: bool) {
-        self.expand_event(repo, delivery, runs, Event { from_fork, ..Event::of(EventKind::Push) });
+        self.expand_event(repo, delivery, runs, Event { from_fork, ..Event::new(EventKind::Push) });
     }
 
     fn expand_event(&self, repo: u128, delivery: DeliveryId, runs: Vec<NewRun>, event: Event) {
-        self.copy.apply(Command::RegisterNode(NodeFacts {
+        self.copy.apply(Command::RegisterNode(NodeRegistration {
             capacity: Capacity { slots: 0, ..facts(OTHER, "n2").capacity },
             ..facts(OTHER, "n2")
         }));
         let event = Event { commit: "c".repeat(40), ..event };
-        self.copy.apply(Command::AcceptDelivery {
+        self.copy.apply(Command::from(domain::AcceptDelivery {
             id: delivery,
             repo: RepoId(repo),
             key: String::new(),
             digest: [delivery.0 as u8; 32],
             event,
             only_path: String::new(),
-        });
-        self.copy.apply(Command::AssignExpansion { delivery, node: OTHER });
+        }));
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: OTHER }));
         let DeliveryState::Expanding { fence, .. } =
             self.copy.state().deliveries.get(&delivery).unwrap().state
         else {
@@ -160,7 +161,7 @@ impl World {
         };
         let commit = "c".repeat(40);
         let (git_ref, payload) = (String::new(), String::new());
-        let expand = Command::ExpandDelivery {
+        let expand = Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -172,7 +173,7 @@ impl World {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        };
+        });
         assert_eq!(self.copy.apply(expand), Reply::Done);
     }
 
@@ -196,10 +197,10 @@ fn new_run(id: RunId) -> NewRun {
     let job = NewJob {
         labels: ["linux"].into_iter().collect(),
         resources: Resources { cpu_millis: 100, memory_mib: 10 },
-        retry: domain::Retry::of_losses(3),
+        retry: domain::Retry::only_on_loss(3),
         ..NewJob::named("build")
     };
-    NewRun::of(id, "ci", vec![job], vec![SpecBytes(Arc::from([1u8]))])
+    NewRun::new(id, "ci", vec![job], vec![SpecBytes(Arc::from([1u8]))])
 }
 
 /// Waits for statuses. Uses a blocking thread, because the fixture blocks.
@@ -237,7 +238,7 @@ async fn each_forge_gets_its_own_status_values_in_order() {
         let now = seen(told(&forge, move |told, _| begun(told, first)).await);
         assert_eq!(now[0].description, "waiting for approval");
         world.empty().await;
-        world.copy.apply(Command::ApproveRun { run: job.run, sender: "ann".to_owned() });
+        world.copy.apply(Command::from(domain::ApproveRun { run: job.run, sender: "ann".to_owned() }));
         world.empty().await;
         if kind == "gitlab" {
             let runs = ended.clone();
@@ -349,22 +350,16 @@ async fn undecryptable_token_is_retried_and_never_sent() {
     // The token of another repository.
     let token = Sealed(world.vault.seal("other", Purpose::Statuses, TOKEN).unwrap().into());
     repo.access.status.as_mut().unwrap().token = token;
-    world.copy.apply(Command::PutRepo {
-        id: RepoId(1),
-        name: repo.name.clone(),
-        clone_url: repo.clone_url.clone(),
-        webhook_secret: repo.webhook_secret.clone(),
+    world.copy.apply(Command::from(domain::PutRepo {
         labels: repo.labels.clone(),
         access: repo.access.clone(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    });
+        ..domain::PutRepo::new(
+            RepoId(1),
+            repo.name.clone(),
+            repo.clone_url.clone(),
+            repo.webhook_secret.clone(),
+        )
+    }));
     let sealed = world.push(1, 1, true);
     // The status of another repository is sent in the meantime.
     world.repo(2, "github", &forge);
@@ -396,7 +391,12 @@ async fn each_job_can_have_a_status_of_its_own() {
     let world = World::new(PATIENCE).await;
     world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
     world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
-    world.repo_with(1, "github", &forge, domain::Checks { has_job_statuses: true, ..Default::default() });
+    world.repo_with(
+        1,
+        "github",
+        &forge,
+        domain::CheckSettings { has_job_statuses: true, ..Default::default() },
+    );
     let mut run = new_run(RunId(1));
     run.jobs.push(NewJob { key: "deploy".to_owned(), needs: vec![0], ..run.jobs[0].clone() });
     world.expand(1, DeliveryId(1), vec![run], false);
@@ -419,8 +419,13 @@ async fn merge_queue_has_the_status_name_of_pull_requests_unless_the_repository_
     world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
     world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
     for (id, shares_status_names, name) in [(1, true, "pull_request"), (2, false, "merge_group")] {
-        world.repo_with(id, "github", &forge, domain::Checks { shares_status_names, ..Default::default() });
-        world.expand_event(id, DeliveryId(id), vec![new_run(RunId(id))], Event::of(EventKind::MergeGroup));
+        world.repo_with(
+            id,
+            "github",
+            &forge,
+            domain::CheckSettings { shares_status_names, ..Default::default() },
+        );
+        world.expand_event(id, DeliveryId(id), vec![new_run(RunId(id))], Event::new(EventKind::MergeGroup));
         world.empty().await;
         let told = told(&forge, |_, _| true).await;
         assert_eq!(told.last().unwrap().context, format!("troupe / ci ({name})"));

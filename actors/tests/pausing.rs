@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use containers::FoundState;
+use containers::ListedState;
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use tokio::time::Instant;
 
@@ -46,7 +46,7 @@ async fn pauses_and_goes_on(kind: Kind, number: u64) {
     paused(&rig, &mut running).await;
     let since = Instant::now();
     if matches!(kind, Kind::Containers) {
-        assert_eq!(rig.containers().await[0].1, FoundState::Paused);
+        assert_eq!(rig.containers().await[0].1, ListedState::Paused);
         // The restarted node finds the container paused, and knows since when.
         drop(running);
         rig.restart();
@@ -83,7 +83,10 @@ async fn is_ended(kind: Kind, number: u64) {
         match wanted {
             Outcome::Lost => running.kill.cancel(),
             _ => {
-                rig.copy.apply(domain::Command::CancelRun { run: rig.attempt.job.run, force: false });
+                rig.copy.apply(domain::Command::from(domain::CancelRun {
+                    run: rig.attempt.job.run,
+                    force: false,
+                }));
                 running.cancel.cancel();
             }
         }

@@ -4,6 +4,7 @@
 mod checkouts;
 mod merges;
 mod notifications;
+mod published_actions;
 mod reruns;
 mod tools;
 
@@ -13,23 +14,24 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::attempt::{Containers, Options};
-use actors::published::{Published, Rules};
-use actors::root::{self, Handle, Parts};
-use actors::runner::Sources;
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::WorkflowSources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
+use attempt::PublishedActions;
+use attempt::nodejs::Runtimes;
+use attempt::{ContainerWork, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor};
-use copies::ClusterStorage;
 use domain::{
-    Access, AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind,
-    JobId, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind, JobId,
+    NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
 };
+use expansion::published::ActionRules;
 use fixtures::{GitServer, git};
 use futures::StreamExt;
-use runtimes::Runtimes;
-use sources::Mirrors;
+use git::Mirrors;
+use replication::ClusterStorage;
 use storage::artifacts::Limits;
 use storage::logs::{Content, FrameRef};
 
@@ -66,11 +68,11 @@ struct Node {
 }
 
 async fn start(dir: &Path, docker: bool) -> Node {
-    start_with(dir, docker, Rules::default()).await
+    start_with(dir, docker, ActionRules::default()).await
 }
 
 /// Starts a node whose jobs may use actions of other repositories by these rules.
-async fn start_with(dir: &Path, docker: bool, rules: Rules) -> Node {
+async fn start_with(dir: &Path, docker: bool, rules: ActionRules) -> Node {
     let node = NodeId(u64::from(docker) << 40 | 3 << 50 | u64::from(std::process::id()));
     start_on(dir, docker, rules, (node, OneCopy::led_by(node)), notify::Settings::default()).await
 }
@@ -79,7 +81,7 @@ async fn start_with(dir: &Path, docker: bool, rules: Rules) -> Node {
 async fn start_on(
     dir: &Path,
     docker: bool,
-    rules: Rules,
+    rules: ActionRules,
     (node, copy): (NodeId, Arc<OneCopy>),
     outbox: notify::Settings,
 ) -> Node {
@@ -111,18 +113,21 @@ async fn start_on(
         public_url: String::new(),
     };
     let reaper = runner::reaper::Options::default();
-    let runtimes = Runtimes::new(runtimes::Options {
+    let runtimes = Runtimes::new(attempt::nodejs::Options {
         directory: dir.join("provided"),
         url: String::new(),
         musl_url: String::new(),
         cache: dir.join("runtimes"),
         timeout: Duration::from_secs(20),
     });
-    let published =
-        Published { rules: Arc::new(rules), runtimes: Arc::new(runtimes), isolation: Default::default() };
-    let work =
-        Containers::new(options, shelf.clone(), executor, mirrors.clone()).with_published(published.clone());
-    let facts = NodeFacts {
+    let published = PublishedActions {
+        rules: Arc::new(rules),
+        runtimes: Arc::new(runtimes),
+        isolation: Default::default(),
+    };
+    let work = ContainerWork::new(options, shelf.clone(), executor, mirrors.clone())
+        .with_published_actions(published.clone());
+    let facts = NodeRegistration {
         node,
         name: name.clone(),
         boot,
@@ -132,10 +137,10 @@ async fn start_on(
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let handle = root::start(Parts {
+    let handle = root::start(ActorDependencies {
         replica: Arc::clone(&copy) as _,
         work: Arc::new(work),
-        sources: Sources::new(mirrors, published.rules, Default::default()),
+        sources: WorkflowSources::new(mirrors, published.rules, Default::default()),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(node, name, boot),
@@ -159,30 +164,29 @@ async fn start_on(
 }
 
 fn register(node: &Node, server: &GitServer) {
-    register_with(node, server.url(), domain::Checks::default());
+    register_with(node, server.url(), domain::CheckSettings::default());
 }
 
-fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
+fn register_with(node: &Node, clone_url: String, checks: domain::CheckSettings) {
     register_trusting(node, clone_url, checks, domain::TrustSettings::default());
 }
 
-fn register_trusting(node: &Node, clone_url: String, checks: domain::Checks, trust: domain::TrustSettings) {
-    node.copy.apply(Command::PutRepo {
-        id: REPO,
-        name: "team/demo".parse().unwrap(),
-        clone_url,
-        webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-        labels: Labels::default(),
-        access: Access::default(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
+fn register_trusting(
+    node: &Node,
+    clone_url: String,
+    checks: domain::CheckSettings,
+    trust: domain::TrustSettings,
+) {
+    node.copy.apply(Command::from(domain::PutRepo {
         checks: checks.into(),
         trust: trust.into(),
-        renamed: false.into(),
-    });
+        ..domain::PutRepo::new(
+            REPO,
+            "team/demo".parse().unwrap(),
+            clone_url,
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )
+    }));
 }
 
 /// Registers a repository with this workflow and returns its latest commit.
@@ -197,14 +201,14 @@ fn repository(node: &Node, workflow: &str) -> (GitServer, String) {
 /// Expands a delivery of this event and returns its runs, or the reason why there are none.
 async fn expanded(node: &Node, id: u128, event: Event, workflow: &str) -> (Vec<RunId>, String) {
     let delivery = DeliveryId(id);
-    node.copy.apply(Command::AcceptDelivery {
+    node.copy.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{id}"),
         digest: [id as u8; 32],
         event,
         only_path: workflow.to_owned(),
-    });
+    }));
     let is_expanded = |state: &ClusterState| {
         let delivery = state.deliveries.get(&delivery);
         matches!(delivery.map(|d| &d.state), Some(DeliveryState::Expanded { .. }))
@@ -224,16 +228,16 @@ fn accept(node: &Node, delivery: DeliveryId, commit: String) {
         before: String::new(),
         sender: "ada".to_owned(),
         title: "change".to_owned(),
-        ..Event::of(EventKind::Push)
+        ..Event::new(EventKind::Push)
     };
-    node.copy.apply(Command::AcceptDelivery {
+    node.copy.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{delivery}"),
         digest: [delivery.0 as u8; 32],
         event,
         only_path: String::new(),
-    });
+    }));
 }
 
 /// Pushes a commit with this workflow, and waits until its run is over.
@@ -281,7 +285,7 @@ impl Node {
 
     /// Pushes a commit to the default branch, and returns the output of its first job, which must succeed.
     async fn build(&self, delivery: u128, commit: String) -> String {
-        let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::of(EventKind::Push) };
+        let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::new(EventKind::Push) };
         let (runs, why) = expanded(self, delivery, event, "").await;
         let run = *runs.first().unwrap_or_else(|| panic!("{why}"));
         let outcome = |state: &ClusterState| state.runs.get(&run)?.outcome;
@@ -294,7 +298,7 @@ impl Node {
 
     /// Stops the node and checks that no container is left.
     async fn end(self) {
-        self.handle.runners().empty().await;
+        self.handle.runners().wait_until_idle().await;
         self.handle.shutdown().await;
         let label = format!("label=troupe.node={}", self.node);
         let listed = Process::new("docker").args(["ps", "-aq", "--filter", &label]).output();
@@ -326,7 +330,7 @@ async fn missing_ref_becomes_a_failed_run_and_a_tag_is_found_by_name() {
     let asked = |git_ref: &str| Event {
         git_ref: git_ref.to_owned(),
         payload: format!(r#"{{"inputs":{{}},"ref":"{git_ref}"}}"#),
-        ..Event::of(EventKind::WorkflowDispatch)
+        ..Event::new(EventKind::WorkflowDispatch)
     };
     let (runs, _) = expanded(&node, 1, asked("v1"), "ci.yml").await;
     let run = node.copy.until("its run", |state| state.runs.contains(&runs[0])).await;
@@ -359,7 +363,7 @@ async fn commit_message_can_skip_runs_and_the_delivery_says_so() {
         git_ref: "refs/heads/main".to_owned(),
         commit: commit.clone(),
         title: "Release 1".to_owned(),
-        ..Event::of(kind)
+        ..Event::new(kind)
     };
     let (runs, reason) = expanded(&node, 1, at(EventKind::Push), "").await;
     assert_eq!((runs, reason), (Vec::new(), format!("the message of {commit} says [skip ci]")));
@@ -386,7 +390,7 @@ async fn events_that_no_forge_sends_name_their_repository() {
         (3, EventKind::Schedule, r#"{"schedule":"0 0 1 1 *"}"#, ".github/workflows/ci.yml"),
     ] {
         let event =
-            Event { git_ref: "refs/heads/main".to_owned(), payload: payload.to_owned(), ..Event::of(kind) };
+            Event { git_ref: "refs/heads/main".to_owned(), payload: payload.to_owned(), ..Event::new(kind) };
         let (runs, why) = expanded(&node, id, event, path).await;
         let state = node.copy.until("any state", |_| true).await;
         let run =
@@ -454,72 +458,4 @@ async fn checkout_belongs_to_the_image_user() {
     assert_eq!(made.outcome, Some(Outcome::Succeeded), "{made:?}");
     node.end().await;
     docker(&["image", "rm", &image]);
-}
-
-/// A server with the repository `acme/tools`, which has an action of each kind, tagged `v1`.
-fn actions() -> (GitServer, Rules) {
-    let server = GitServer::start("on: push\n").unwrap();
-    let greet = "inputs: {who: {default: nobody}}\nruns: {using: node20, pre: pre.js, main: main.js, post: post.js}\n";
-    let main = "const fs = require('fs');\nconsole.log(`hello ${process.env.INPUT_WHO}, ${process.env.STATE_mood}`);\nfs.appendFileSync(process.env.GITHUB_OUTPUT, 'said=hello\\n');\n";
-    let steps = "inputs: {word: {default: made}}\noutputs: {it: {value: '${{ steps.w.outputs.it }}'}}\nruns:\n  using: composite\n  steps:\n    - id: w\n      shell: sh\n      run: |\n        cat $GITHUB_ACTION_PATH/words\n        echo own > $GITHUB_ACTION_PATH/written\n        echo it=${{ inputs.word }} >> $GITHUB_OUTPUT\n";
-    let built = "inputs: {to: {required: true}}\nruns: {using: docker, image: Dockerfile, args: ['${{ inputs.to }}']}\n";
-    for (path, text) in [
-        ("greet/action.yml", greet),
-        ("greet/pre.js", "require('fs').appendFileSync(process.env.GITHUB_STATE, 'mood=glad\\n');\n"),
-        ("greet/main.js", main),
-        ("greet/post.js", "console.log(`bye ${process.env.STATE_mood}`);\n"),
-        ("steps/action.yml", steps),
-        ("steps/words", "from the action\n"),
-        ("built/action.yml", built),
-        ("built/Dockerfile", "FROM troupe/busybox:local\nCOPY say /say\nENTRYPOINT [\"sh\", \"/say\"]\n"),
-        ("built/say", "echo built for $1; echo it=$1 >> $GITHUB_OUTPUT\n"),
-    ] {
-        server.commit(path, text).unwrap();
-    }
-    git(&server.repo(), &["tag", "v1"]).unwrap();
-    let root = server.repo().parent().unwrap().to_owned();
-    std::fs::create_dir(root.join("acme")).unwrap();
-    std::os::unix::fs::symlink("../demo", root.join("acme/tools")).unwrap();
-    let source = server.url().trim_end_matches("/demo").to_owned();
-    (server, Rules { source, ..Rules::default() })
-}
-
-/// Pushes a workflow whose job has these steps. Returns its output.
-async fn used(dir: &Path, docker: bool, steps: &str) -> String {
-    let (server, rules) = actions();
-    let node = start_with(dir, docker, rules).await;
-    node.raise_release().await;
-    let job = "    runs-on: linux\n    container: troupe/busybox:local\n";
-    let workflow = format!("on: push\njobs:\n  a:\n{job}    steps: {steps}\n");
-    let (state, run) = push(&node, &workflow).await;
-    let pinned: Vec<_> = state.actions.get(&run).unwrap().iter().map(|one| one.commit.to_string()).collect();
-    assert_eq!(pinned, [server.head().unwrap()]);
-    let attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
-    let log = node.output(attempt).await;
-    let ended = &state.attempts.get(&attempt).unwrap();
-    assert_eq!(state.runs.get(&run).unwrap().outcome, Some(Outcome::Succeeded), "{ended:?}\n{log}");
-    node.end().await;
-    support::without_scripts(&log)
-}
-
-#[tokio::test]
-async fn javascript_action_of_another_repository_runs_around_the_steps() {
-    let dir = tempfile::tempdir().unwrap();
-    let found = Process::new("sh").args(["-c", "command -v node"]).output().unwrap();
-    let node = String::from_utf8(found.stdout).unwrap();
-    assert!(found.status.success(), "this test needs Node.js");
-    std::fs::create_dir_all(dir.path().join("provided/node20/bin")).unwrap();
-    std::os::unix::fs::symlink(node.trim(), dir.path().join("provided/node20/bin/node")).unwrap();
-    let steps =
-        "[{id: g, uses: acme/tools/greet@v1, with: {who: ada}}, {run: 'echo ${{ steps.g.outputs.said }}'}]";
-    let log = used(dir.path(), false, steps).await;
-    assert!(log.ends_with("has only version 20\nhello ada, glad\nhello\nbye glad\n"), "{log}");
-}
-
-#[tokio::test]
-async fn composite_and_docker_actions_of_another_repository_run_in_containers() {
-    let dir = tempfile::tempdir().unwrap();
-    let steps = "[{id: s, uses: acme/tools/steps@v1}, {id: b, uses: acme/tools/built@v1, with: {to: '${{ steps.s.outputs.it }}'}}, {run: 'echo ${{ steps.b.outputs.it }}'}]";
-    let log = used(dir.path(), true, steps).await;
-    assert!(log.starts_with("from the action\n") && log.ends_with("built for made\nmade\n"), "{log}");
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actors::replica::Replica;
-use domain::{Event, EventKind, Native, Outcome, StepSpec};
+use domain::{BuiltinAction, Event, EventKind, Outcome, StepSpec};
 
 use crate::support;
 use crate::support::pair;
@@ -17,15 +17,15 @@ fn pair(number: u64) -> Pair {
 }
 
 fn upload(with: &[(&str, &str)]) -> StepSpec {
-    native(Native::UploadArtifact, with)
+    native(BuiltinAction::UploadArtifact, with)
 }
 
 fn download(with: &[(&str, &str)]) -> StepSpec {
-    native(Native::DownloadArtifact, with)
+    native(BuiltinAction::DownloadArtifact, with)
 }
 
 fn cache(key: &str) -> StepSpec {
-    native(Native::Cache, &[("key", key), ("path", "kept"), ("restore-keys", "deps-")])
+    native(BuiltinAction::Cache, &[("key", key), ("path", "kept"), ("restore-keys", "deps-")])
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn artifact_over_the_quota_fails_its_job_and_is_not_stored() {
     let (second, _) = pair.alone(push(MAIN), 1, job).await;
     assert_eq!(second.outcome, Outcome::Failed);
     assert!(second.reason.contains("artifacts.repository_mib"), "{}", second.reason);
-    assert!(pair.nodes[1].blobs.old(Duration::ZERO).unwrap().is_empty());
+    assert!(pair.nodes[1].blobs.older_than(Duration::ZERO).unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn job_that_ends_without_a_leader_keeps_its_files_in_its_report() {
     pair.copy.cut_off.send_replace(true);
     let node = &pair.nodes[0];
     std::fs::write(node.logs.attempt_dir(running.given.attempt).join("workspace/f"), "").unwrap();
-    support::peers::until(|| !node.blobs.old(Duration::ZERO).unwrap().is_empty()).await.unwrap();
+    support::peers::until(|| !node.blobs.older_than(Duration::ZERO).unwrap().is_empty()).await.unwrap();
     running.kill.cancel();
     let finished = running.end().await;
     assert_eq!((finished.outcome, finished.artifacts.len()), (Outcome::Succeeded, 1), "{}", finished.reason);
@@ -277,7 +277,7 @@ async fn pull_request_caches_are_private_and_forks_save_none() {
     let pair = pair(44);
     let make = || {
         spec(vec![
-            native(Native::Cache, &[("key", "k"), ("path", "kept")]),
+            native(BuiltinAction::Cache, &[("key", "k"), ("path", "kept")]),
             run("cat kept/x || { mkdir kept; echo $GITHUB_REF > kept/x; }"),
         ])
     };

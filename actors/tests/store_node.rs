@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::root::{self, Parts};
-use actors::runner::Sources;
+use actors::root::{self, ActorDependencies};
+use actors::runner::WorkflowSources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use domain::{
-    AttemptId, BootId, Capacity, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, Resources, RunId,
+    AttemptId, BootId, Capacity, JobId, JobState, Labels, NodeId, NodeRegistration, Outcome, Resources, RunId,
 };
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
+use git::Mirrors;
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
-use sources::Mirrors;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::support;
 use crate::support::{Bench, BenchWork, PATIENCE, submission};
@@ -62,7 +62,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
     tasks.spawn(port.run(stop.clone()));
     let store = Store::open(options).await.unwrap();
     let bench = Arc::<Bench>::default();
-    let facts = NodeFacts {
+    let facts = NodeRegistration {
         node: me,
         name: name.parse().unwrap(),
         boot,
@@ -72,15 +72,15 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
         capacity: Capacity { resources: Resources { cpu_millis: 1000, memory_mib: 1000 }, slots: 1 },
         version: "test".to_owned(),
     };
-    let node = root::start(Parts {
+    let node = root::start(ActorDependencies {
         replica: Arc::new(store.clone()),
         work: Arc::new(BenchWork(Arc::clone(&bench))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),
         ),
-        wire: Some(gateway::Wire { dialer, incoming }),
+        wire: Some(gateway::PeerLinks { dialer, incoming }),
         bulk: None,
         gateway: gateway::Options::new(me, name.parse().unwrap(), boot),
         queue: queue::Options::default(),

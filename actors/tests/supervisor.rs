@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use actors::health::{Board, Standing, Trouble};
+use actors::health::{ActorProblem, ActorStatus, StatusBoard};
 use actors::supervisor::{Child, Policy, Supervisor};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
@@ -18,7 +18,7 @@ fn policy(restarts: usize) -> Policy {
         restarts,
         window: Duration::from_secs(3600),
         jitter: Arc::new(|| 0.5),
-        board: Board::default(),
+        board: StatusBoard::default(),
     }
 }
 
@@ -90,12 +90,12 @@ async fn supervisors_end_up_to_the_root_after_too_many_restarts() {
     let (_, over) = Supervisor::start(policy.clone(), vec![child]).await.unwrap();
     tokio::time::timeout(PATIENCE, over).await.unwrap().unwrap();
     assert_eq!(*lives.borrow(), 3, "one start and two restarts; the supervisor above does not restart it");
-    let words = policy.board.last_words().unwrap();
+    let words = policy.board.fatal_failure().unwrap();
     assert_eq!(words, "fragile was restarted 2 times within 3600s and failed again; last failure: poked");
-    let trouble = policy.board.trouble().unwrap();
-    assert!(matches!(&trouble, Trouble::GivenUp { child: "fragile", .. }), "{trouble:?}");
-    let inner = policy.board.standings().into_iter().find(|(name, _)| *name == "inner");
-    assert_eq!(inner.unwrap().1, Standing::GivenUp { last: words });
+    let trouble = policy.board.worst_problem().unwrap();
+    assert!(matches!(&trouble, ActorProblem::GivenUp { child: "fragile", .. }), "{trouble:?}");
+    let inner = policy.board.statuses().into_iter().find(|(name, _)| *name == "inner");
+    assert_eq!(inner.unwrap().1, ActorStatus::GivenUp { last: words });
 }
 
 /// A task that fails whenever it is notified.
@@ -112,10 +112,10 @@ fn ends_when_told(told: &Arc<Notify>) -> Child {
     })
 }
 
-async fn standing(board: &Board, wanted: impl Fn(&Standing) -> bool) -> Standing {
+async fn standing(board: &StatusBoard, wanted: impl Fn(&ActorStatus) -> bool) -> ActorStatus {
     let look = async {
         loop {
-            match board.standings().into_iter().find(|(_, standing)| wanted(standing)) {
+            match board.statuses().into_iter().find(|(_, standing)| wanted(standing)) {
                 Some((_, standing)) => return standing,
                 None => tokio::time::sleep(Duration::from_millis(1)).await,
             }
@@ -129,24 +129,24 @@ async fn board_shows_restarting_children_and_restart_storms() {
     let policy = policy(4);
     let (board, told) = (policy.board.clone(), Arc::new(Notify::new()));
     let (supervisor, over) = Supervisor::start(policy, vec![ends_when_told(&told)]).await.unwrap();
-    assert_eq!(board.trouble(), None);
+    assert_eq!(board.worst_problem(), None);
     for time in 1..=3 {
         told.notify_one();
-        let down = standing(&board, |standing| matches!(standing, Standing::Restarting { .. })).await;
-        assert_eq!(down, Standing::Restarting { restarts: time, last: "told to end".to_owned() });
-        let trouble = board.trouble().unwrap();
-        assert!(matches!(trouble, Trouble::Down { child: "mortal", .. }), "{trouble:?}");
+        let down = standing(&board, |standing| matches!(standing, ActorStatus::Restarting { .. })).await;
+        assert_eq!(down, ActorStatus::Restarting { restarts: time, last: "told to end".to_owned() });
+        let trouble = board.worst_problem().unwrap();
+        assert!(matches!(trouble, ActorProblem::Down { child: "mortal", .. }), "{trouble:?}");
         let storm = time > 2;
         let last = "told to end".to_owned();
-        let up = Standing::Running { restarts: time, storm, last };
+        let up = ActorStatus::Running { restarts: time, storm, last };
         standing(&board, |standing| *standing == up).await;
-        assert_eq!(board.trouble().is_some(), storm, "{:?}", board.trouble());
+        assert_eq!(board.worst_problem().is_some(), storm, "{:?}", board.worst_problem());
     }
-    let words = board.trouble().unwrap().to_string();
+    let words = board.worst_problem().unwrap().to_string();
     assert_eq!(words, "mortal was restarted 3 times within 3600s; last failure: told to end");
     supervisor.stop_and_wait(None, None).await.unwrap();
     over.await.unwrap();
-    assert_eq!(board.standings(), [], "stopped children are not listed");
+    assert_eq!(board.statuses(), [], "stopped children are not listed");
 }
 
 #[tokio::test]

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use containers::beside::Volume;
+use containers::sidecar::Volume;
 use domain::{
-    Access, Blob, BootId, CacheMode, Capacity, ClusterState, Command, Entry, Event, EventKind, Labels, Merge,
-    NodeFacts, NodeId, Release, Reply, RepoId, Resource, Sealed, Timestamp, TrustLevel, TrustSettings,
-    Verified,
+    Blob, BootId, CacheMode, Capacity, ClusterState, Command, Entry, Event, EventKind, Labels, Merge, NodeId,
+    NodeRegistration, Release, Reply, RepoId, Resource, Sealed, Timestamp, TrustLevel, TrustSettings,
+    VerifiedFacts,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -55,7 +55,7 @@ impl History {
             flows: BTreeSet::new(),
         };
         history.state.release = Release::THIRD;
-        history.apply(Command::RegisterNode(NodeFacts {
+        history.apply(Command::RegisterNode(NodeRegistration {
             node: NODE,
             name: "n1".parse().unwrap(),
             boot: BootId(1),
@@ -84,23 +84,16 @@ impl History {
         let patterns =
             ["release/*", "next", "refs/tags/v*"].into_iter().filter(|_| self.random.random_bool(0.4));
         let protected_refs = patterns.map(str::to_owned).collect();
-        let reply = self.apply(Command::PutRepo {
-            id: RepoId(u128::from(self.index)),
-            name: "app".parse().unwrap(),
-            clone_url: format!("https://forge.example/team/app{}", self.source),
-            webhook_secret: Sealed(Arc::from(&b"sealed"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            checks: Default::default(),
+        let reply = self.apply(Command::from(domain::PutRepo {
             trust: TrustSettings { protected_refs, separates_volumes: true, ..TrustSettings::default() }
                 .into(),
-            renamed: false.into(),
-            over: None,
-        });
+            ..domain::PutRepo::new(
+                RepoId(u128::from(self.index)),
+                "app".parse().unwrap(),
+                format!("https://forge.example/team/app{}", self.source),
+                Sealed(Arc::from(&b"sealed"[..])),
+            )
+        }));
         let Reply::Repo { id, .. } = reply else { panic!("{reply:?}") };
         self.repo = id;
     }
@@ -109,14 +102,14 @@ impl History {
     fn event(&mut self) -> Event {
         let common = [EventKind::Push, EventKind::PullRequest, EventKind::WorkflowRun];
         let kinds = if self.random.random_bool(0.6) { &common } else { EventKind::ALL };
-        let mut event = Event::of(self.pick(kinds));
+        let mut event = Event::new(self.pick(kinds));
         event.sender = self.pick(&["ann", "ann", "ann", "dependabot[bot]"]).to_owned();
         event.git_ref =
-            if event.kind.is_of_default_branch() { self.default_ref } else { self.pick(&REFS) }.to_owned();
-        if event.kind.is_of_pull_request() || event.kind == EventKind::PullRequestTarget {
+            if event.kind.builds_default_branch() { self.default_ref } else { self.pick(&REFS) }.to_owned();
+        if event.kind.builds_pull_request() || event.kind == EventKind::PullRequestTarget {
             event.base_ref = self.pick(&REFS[..3]).to_owned();
         }
-        if event.kind.is_of_pull_request() {
+        if event.kind.builds_pull_request() {
             (event.git_ref, event.from_fork) = ("refs/pull/1/head".to_owned(), self.random.random_bool(0.3));
             let merged =
                 Merge { git_ref: event.base_ref.clone(), commit: String::new(), object: String::new() };
@@ -125,11 +118,11 @@ impl History {
         let cause = self.events.choose(&mut self.random).filter(|_| event.kind == EventKind::WorkflowRun);
         event.from_fork |= cause.is_some_and(|cause| cause.from_fork);
         let is_protected =
-            self.state.repos.get(&self.repo).unwrap().protects(event.built().0, self.default_ref);
+            self.state.repos.get(&self.repo).unwrap().protects(event.ref_and_commit().0, self.default_ref);
         let level = TrustLevel::decide(&event, is_protected, cause.map(Event::trust));
         let (default_ref, pull_request_head) = (self.default_ref.to_owned(), String::new());
         event.verified =
-            Some(Arc::new(Verified { level, is_protected, default_ref, pull_request_head })).into();
+            Some(Arc::new(VerifiedFacts { level, is_protected, default_ref, pull_request_head })).into();
         event
     }
 
@@ -146,7 +139,7 @@ impl History {
     /// A job that reads and writes all that it can.
     fn run(&mut self, event: &Event) {
         let me = (event.trust(), self.source);
-        let stated = CacheMode::named(self.pick(&["", "", "", "write", "write-only", "read", "none"]));
+        let stated = CacheMode::from_name(self.pick(&["", "", "", "write", "write-only", "read", "none"]));
         let access = CacheAccess::new(&self.state, self.repo, event, stated);
         for size in Vec::from_iter(access.restorable(&self.state).iter().map(|entry| entry.size)) {
             self.read("cache", self.caches[&size], event);
@@ -155,7 +148,7 @@ impl History {
             let (key, size, mut digest) = (self.pick(&KEYS), self.index, [0; 32]);
             digest[..8].copy_from_slice(&size.to_be_bytes());
             let entry = access.entry(key.to_owned(), VERSION, Blob { digest, size }, NODE);
-            self.apply(Command::PutCache { repo: self.repo, entry, most_bytes: u64::MAX });
+            self.apply(Command::from(domain::PutCache { repo: self.repo, entry, max_bytes: u64::MAX }));
             self.caches.insert(size, me);
             let found = access.find(&self.state, VERSION, &[key.to_owned()]);
             let is_blocked = access.mode().restores() && found.is_none();
@@ -167,7 +160,7 @@ impl History {
         let name = self.pick(&["data", "protected-data", "troupe.protected-data", "troupe.tools-0-i"]);
         let scope = self.state.repos.get(&self.repo).unwrap().volume_scope(event);
         let named =
-            Volume::parse(&format!("{name}:/x"), Some(self.repo)).ok().map(|volume| volume.within(scope));
+            Volume::parse(&format!("{name}:/x"), Some(self.repo)).ok().map(|volume| volume.scoped_to(scope));
         let tools =
             event.may_use(Resource::InstalledTools).then(|| Volume::for_tools(self.repo, 0, "i", "/t"));
         for (way, volume) in [("volume", named), ("tool", tools)] {

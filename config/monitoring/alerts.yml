@@ -1,4 +1,4 @@
-# Alert rules for Prometheus; see docs/monitoring.md.
+# Alert rules for Prometheus; see docs/operations/monitoring.md.
 # Each cluster is one scrape job whose name starts with "troupe".
 # A former leader keeps its last values, so rules about the whole cluster select the present leader.
 groups:
@@ -193,7 +193,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The CA's certificate on {{ $labels.instance }} expires within 14 days"
-          description: Replace the CA, as docs/operations.md says.
+          description: Replace the CA, as docs/operations/certificates.md says.
 
       - alert: TroupeCertificateExpiring
         expr: >-

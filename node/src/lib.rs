@@ -1,16 +1,12 @@
-//! The node: wiring, configuration, HTTP API, CLI and telemetry.
+//! The node: configuration, wiring, the HTTP listener, the command line and telemetry.
 //!
 //! It is a library only so that tests can use its parts. The binary is `troupe`.
 
-pub mod api;
-mod backup;
 pub mod cli;
 pub mod config;
-mod health;
 mod http;
+mod logging;
 mod open_files;
 pub mod server;
-mod surviving;
 pub mod telemetry;
-pub mod tree;
-mod web;
+pub mod wiring;

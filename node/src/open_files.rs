@@ -1,6 +1,4 @@
 //! Adjusts HTTP connections to the limit of open files, which they share with logs, links and jobs.
-//!
-//! Must not depend on what the files are used for.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -8,11 +6,11 @@ use crate::config;
 
 /// Open files reserved for everything except HTTP connections: the log, links to other nodes, git, and
 /// following containers.
-const OTHERS: u64 = 1024;
+const RESERVED_FILES: u64 = 1024;
 
 /// Raises the limit of open files as far as the system allows. If that is not enough, lowers the limit of
-/// HTTP connections: strangers who connect must not be able to use up the files that the log needs.
-pub fn leave_room(http: &mut config::Http) {
+/// HTTP connections: unauthenticated clients must not be able to use up the files that the log needs.
+pub fn fit_connection_limit(http: &mut config::Http) {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
@@ -20,7 +18,7 @@ pub fn leave_room(http: &mut config::Http) {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
     let allowed = getrlimit(Resource::Nofile).current;
-    let room = connections(allowed);
+    let room = max_connections(allowed);
     if room < http.max_connections {
         let (files, wanted) = (allowed.unwrap_or(u64::MAX), http.max_connections);
         tracing::warn!(
@@ -35,8 +33,8 @@ pub fn leave_room(http: &mut config::Http) {
 }
 
 /// The number of HTTP connections that fit; at least half of the files.
-fn connections(files: Option<u64>) -> usize {
-    let room = |files: u64| files.saturating_sub(OTHERS).max(files / 2);
+fn max_connections(files: Option<u64>) -> usize {
+    let room = |files: u64| files.saturating_sub(RESERVED_FILES).max(files / 2);
     files.map_or(usize::MAX, |files| usize::try_from(room(files)).unwrap_or(usize::MAX))
 }
 
@@ -45,8 +43,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_always_room_for_what_is_no_connection() {
-        let room = [None, Some(1 << 20), Some(9216), Some(1024), Some(256)].map(connections);
+    fn files_are_reserved_for_other_uses() {
+        let room = [None, Some(1 << 20), Some(9216), Some(1024), Some(256)].map(max_connections);
         assert_eq!(room, [usize::MAX, (1 << 20) - 1024, 8192, 512, 128]);
     }
 }

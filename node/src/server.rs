@@ -1,6 +1,4 @@
 //! Starts a node (identity, cluster port, store, HTTP, metrics) and stops it in order.
-//!
-//! Must not depend on requests or commands.
 
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -9,25 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeName;
-use links::HttpsCertificate;
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
+use secrets::Vault;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use vault::Vault;
+use transport::HttpsCertificate;
 
-use crate::api::Api;
 use crate::config::{Config, Mail, OnStop};
-use crate::health::{Examined, Monitor};
 use crate::http::Routes;
 use crate::telemetry;
-use crate::tree::{self, Tree};
+use crate::wiring::{self, RunningActors};
+use api::Api;
+use api::health::{LocalNode, Monitor};
 
 /// How long running requests may take when the node stops.
-const GRACE: Duration = Duration::from_secs(5);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Interval for checking the files with certificates and secret keys for changes.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -43,13 +41,13 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] raft_store::identity::Error),
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Links(#[from] transport::Error),
     #[error(
         "cannot use the certificates of cluster.ca, cluster.cert and cluster.key: {0}; make them with `troupe ca init` and `troupe ca issue`"
     )]
-    Certificates(#[source] links::Error),
+    Certificates(#[source] transport::Error),
     #[error("cannot serve HTTPS with http.cert and http.key: {0}")]
-    Https(#[source] links::Error),
+    Https(#[source] transport::Error),
     #[error(
         "cannot serve HTTPS with only one of http.cert and http.key; set both, even if they are the same file"
     )]
@@ -67,12 +65,12 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] raft_store::OpenError),
     #[error(transparent)]
-    Secrets(#[from] vault::BadKeyFile),
+    Secrets(#[from] secrets::KeyFileError),
     #[error(transparent)]
-    Tree(#[from] tree::Error),
+    Tree(#[from] wiring::Error),
     /// The actors were restarted too often.
     #[error("stopping this node, because its actors keep failing: {why}; see its log")]
-    GaveUp {
+    ActorsFailed {
         /// The actor and its last error.
         why: String,
     },
@@ -81,12 +79,12 @@ pub enum Error {
         "this node can no longer take part in its cluster: {why} (check the disk of {}, then start it again)",
         data_dir.display()
     )]
-    NoMember { why: String, data_dir: PathBuf },
+    RaftFailed { why: String, data_dir: PathBuf },
     #[error(
         "cannot use the CA's key of cluster.ca_key with cluster.ca: {0}; leave \
          cluster.ca_key empty on nodes without this key"
     )]
-    CaKey(#[source] links::Error),
+    CaKey(#[source] transport::Error),
     /// This node was removed from its cluster.
     #[error(
         "this node ({name}, id {node}) was removed from its cluster, and its id is never \
@@ -109,8 +107,8 @@ pub struct Server {
     actors: actors::root::Handle,
     data_dir: PathBuf,
     on_stop: OnStop,
-    links: Arc<dyn Fn() -> links::Counters + Send + Sync>,
-    identity: links::Identity,
+    links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
+    identity: transport::Identity,
     https: Option<HttpsCertificate>,
     /// One for each task that watches files.
     reloads: [Arc<Notify>; 3],
@@ -127,7 +125,7 @@ impl Server {
     /// # Errors
     /// [`Error`]. Everything started before the error stops when it is dropped.
     pub async fn start(config: &Config) -> Result<Self, Error> {
-        // Unlike the path of the binary, this leads to the running release even after an upgrade has replaced it.
+        // Unlike the binary's path, this still points to the running release after an upgrade replaces the file.
         Self::start_with(config, Path::new("/proc/self/exe")).await
     }
 
@@ -138,18 +136,19 @@ impl Server {
     /// As [`Server::start`].
     pub async fn start_with(config: &Config, program: &Path) -> Result<Self, Error> {
         let name: NodeName = config.node.name.parse()?;
-        let files = links::Files {
+        let files = transport::Files {
             ca: config.cluster.ca.clone(),
             cert: config.cluster.cert.clone(),
             key: config.cluster.key.clone(),
         };
-        let identity = links::Identity::load(files).map_err(Error::Certificates)?;
+        let identity = transport::Identity::load(files).map_err(Error::Certificates)?;
         if identity.name().as_str() != name.as_str() {
             let certificate = identity.name().as_str().to_owned();
             return Err(Error::WrongCertificate { certificate, name: name.to_string() });
         }
-        let (vault, https, mailer) = (vault(config)?, https(config)?, mailer(config)?);
-        let lock = lock(&config.node.data_dir)?;
+        let (vault, https, mailer) =
+            (load_vault(config)?, load_https_certificate(config)?, build_mailer(config)?);
+        let lock = lock_data_dir(&config.node.data_dir)?;
         // Must happen before the store applies anything.
         actors::plant_faults();
         let node = raft_store::identity::load_or_create(&LocalDisk, &config.node.data_dir)?;
@@ -161,21 +160,22 @@ impl Server {
             source,
         })?;
         let port =
-            links::Port::bind(&config.cluster.listen, identity.clone(), links::Limits::default()).await?;
+            transport::Port::bind(&config.cluster.listen, identity.clone(), transport::Limits::default())
+                .await?;
         let local = port.local_addr()?.to_string();
         let cluster_addr =
             if config.cluster.advertise.is_empty() { local } else { config.cluster.advertise.clone() };
-        let incoming = port.incoming(links::Protocol::Raft)?;
-        let of_actors = port.incoming(links::Protocol::Actors)?;
-        let of_bulk = port.incoming(links::Protocol::Bulk)?;
-        let (strangers, signer) = (port.strangers()?, signer(config)?);
-        let dialer = links::Dialer::new(identity.clone());
+        let incoming = port.incoming(transport::Protocol::Raft)?;
+        let actor_links = port.incoming(transport::Protocol::Actors)?;
+        let bulk_links = port.incoming(transport::Protocol::Bulk)?;
+        let (strangers, signer) = (port.join_connections()?, load_signer(config)?);
+        let dialer = transport::Dialer::new(identity.clone());
         let (shutdown, tasks, streams) = (CancellationToken::new(), TaskTracker::new(), TaskTracker::new());
         let links = Arc::new(port.counters());
         tasks.spawn(port.run(shutdown.child_token()));
         let reload = Arc::new(Notify::new());
-        let watched = (identity.clone(), Arc::clone(&reload), shutdown.child_token());
-        tasks.spawn(async move { watched.0.watch(FILE_CHECK_INTERVAL, &watched.1, &watched.2).await });
+        let (watched, signal, stop) = (identity.clone(), Arc::clone(&reload), shutdown.child_token());
+        tasks.spawn(async move { watched.watch(FILE_CHECK_INTERVAL, &signal, &stop).await });
         let store = Box::pin(Store::open(Options {
             data_dir: config.node.data_dir.clone(),
             node,
@@ -187,17 +187,17 @@ impl Server {
             incoming: Box::new(incoming),
             disk: Arc::new(LocalDisk),
             clock: Arc::new(SystemClock),
-            timings: timings(config),
+            timings: raft_timings(config),
             log_sizes: LogSizes { segment: config.raft.log_segment_mib << 20, ..LogSizes::default() },
             min_free: config.raft.min_free_mib << 20,
-            voting: voting(config),
+            voting: voting_options(config),
             compaction: Compaction::default(),
         }))
         .await?;
-        store.let_in(strangers, signer);
-        let (of_actors, of_bulk) = (store.members_only(of_actors), store.members_only(of_bulk));
-        let reload_keys = keep_keys(config, &vault, (node, &store), &tasks, &shutdown);
-        let reloads = [reload, reload_keys, keep_https(https.clone(), &tasks, &shutdown)];
+        store.accept_joins(strangers, signer);
+        let (actor_links, bulk_links) = (store.members_only(actor_links), store.members_only(bulk_links));
+        let reload_keys = watch_secret_keys(config, &vault, node, &store, &tasks, &shutdown);
+        let reloads = [reload, reload_keys, watch_https_certificate(https.clone(), &tasks, &shutdown)];
         let advertised = if config.http.advertise.is_empty() {
             http_addr.to_string()
         } else {
@@ -205,20 +205,20 @@ impl Server {
         };
         let base_url = config.http.base_url(&advertised);
         let notify = notify::Settings { base_url, vault: vault.clone(), mailer, ..Default::default() };
-        let context = tree::NodeContext {
+        let context = wiring::NodeContext {
             node,
             name,
             cluster_addr,
             http_addr: advertised,
             dialer,
-            actors: of_actors,
-            bulk: of_bulk,
+            actors: actor_links,
+            bulk: bulk_links,
             vault: vault.clone(),
             notify: notify.clone(),
         };
-        let Tree { actors, storage, fitness, guard } =
-            Box::pin(tree::start(config, &store, context, program)).await?;
-        let own = Examined {
+        let RunningActors { actors, storage, fitness, guard } =
+            Box::pin(wiring::start(config, &store, context, program)).await?;
+        let examined = LocalNode {
             node,
             store: store.clone(),
             fitness,
@@ -226,16 +226,16 @@ impl Server {
             identity: identity.clone(),
             https: https.clone(),
         };
-        let health = Monitor::new(own.clone(), actors.gateway().clone(), storage.clone());
-        actors.answer_checkups(move || own.checkup());
+        let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
+        actors.answer_checkups(move || examined.checkup());
         tasks.spawn(shutdown.child_token().run_until_cancelled_owned(guard));
         tasks.spawn(shutdown.child_token().run_until_cancelled_owned(health.clone().run()));
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
-            hook_room: crate::api::hook_room(),
-            hook_readers: crate::api::hook_readers(),
-            body_room: crate::api::request::room(),
+            hook_memory: api::hook_memory_budget(),
+            hook_readers: api::hook_readers(),
+            body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),
@@ -252,9 +252,9 @@ impl Server {
             http,
             https.clone(),
             config.http.clone(),
-            Routes::new(api),
+            Routes::new(api, &config.log),
             shutdown.clone(),
-            GRACE,
+            SHUTDOWN_GRACE,
         ));
         tracing::info!(%node, %http_addr, "the node is running");
         let data_dir = config.node.data_dir.clone();
@@ -276,7 +276,7 @@ impl Server {
         })
     }
 
-    /// Also serves metrics.
+    /// Serves `/metrics` on a listener of its own.
     ///
     /// # Errors
     /// [`Error::Bind`].
@@ -306,19 +306,19 @@ impl Server {
     /// Resolves when the node must exit, because the actors or Raft failed for good or the node was removed.
     pub async fn failed(&mut self) -> Error {
         tokio::select! {
-            why = self.actors.failed() => Error::GaveUp { why },
+            why = self.actors.failed() => Error::ActorsFailed { why },
             removed = self.store.removed() => Error::Removed {
                 node: removed.node,
                 name: removed.name,
                 data_dir: self.data_dir.clone(),
             },
-            why = self.store.failed() => Error::NoMember { why, data_dir: self.data_dir.clone() },
+            why = self.store.failed() => Error::RaftFailed { why, data_dir: self.data_dir.clone() },
         }
     }
 
-    /// Ends the attempts on this node after it was removed from the cluster. Waits for `GRACE` at most.
+    /// Ends the attempts on this node after it was removed from the cluster. Waits for `SHUTDOWN_GRACE` at most.
     pub async fn end_attempts(&self) {
-        if tokio::time::timeout(GRACE, self.actors.runners().end_all()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_GRACE, self.actors.runners().end_all()).await.is_err() {
             tracing::warn!("timed out ending attempts; their containers may still be running");
         }
     }
@@ -328,14 +328,14 @@ impl Server {
     /// remaining attempts are left for the next start.
     pub fn leave(&self) -> impl Future<Output = ()> + Send + use<> {
         let (store, on_stop) = (self.store.clone(), self.on_stop);
-        let left = self.actors.leave(on_stop == OnStop::Requeue);
+        let jobs_ended = self.actors.leave(on_stop == OnStop::Requeue);
         async move {
             if on_stop == OnStop::Leave {
                 return;
             }
             store.hand_over().await;
             tracing::info!("this node takes no new jobs and waits for the running ones");
-            match left.await {
+            match jobs_ended.await {
                 Ok(()) => tracing::info!("no jobs are running on this node any more"),
                 Err(error) => {
                     tracing::warn!(%error, "cannot announce that this node is stopping; its jobs keep running")
@@ -358,14 +358,14 @@ impl Server {
     }
 }
 
-fn mailer(config: &Config) -> Result<Option<notify::Mailer>, notify::Error> {
+fn build_mailer(config: &Config) -> Result<Option<notify::Mailer>, notify::Error> {
     let Mail { url, user, password_file, from } = config.mail.clone();
     (!url.is_empty())
         .then(|| notify::Mailer::new(&notify::MailSettings { url, user, password_file, from }))
         .transpose()
 }
 
-fn https(config: &Config) -> Result<Option<HttpsCertificate>, Error> {
+fn load_https_certificate(config: &Config) -> Result<Option<HttpsCertificate>, Error> {
     let http = &config.http;
     if http.is_tls() == http.key.as_os_str().is_empty() {
         return Err(Error::HttpsIncomplete);
@@ -374,7 +374,7 @@ fn https(config: &Config) -> Result<Option<HttpsCertificate>, Error> {
 }
 
 /// Watches the files of the certificate for a renewal. Notify the returned handle to read them at once.
-fn keep_https(
+fn watch_https_certificate(
     https: Option<HttpsCertificate>,
     tasks: &TaskTracker,
     shutdown: &CancellationToken,
@@ -388,7 +388,7 @@ fn keep_https(
 }
 
 /// Reads the keys that seal secrets, if a key file is configured.
-fn vault(config: &Config) -> Result<Vault, Error> {
+fn load_vault(config: &Config) -> Result<Vault, Error> {
     let file = &config.secrets.key_file;
     if file.as_os_str().is_empty() {
         tracing::warn!("secrets.key_file is not set: repositories cannot be registered through this node");
@@ -399,10 +399,11 @@ fn vault(config: &Config) -> Result<Vault, Error> {
 
 /// Watches the key file for changes and tells the cluster which keys and settings this node has. Notify the returned
 /// handle to read the file at once.
-fn keep_keys(
+fn watch_secret_keys(
     config: &Config,
     vault: &Vault,
-    (node, store): (domain::NodeId, &Store),
+    node: domain::NodeId,
+    store: &Store,
     tasks: &TaskTracker,
     shutdown: &CancellationToken,
 ) -> Arc<Notify> {
@@ -418,21 +419,21 @@ fn keep_keys(
     reload
 }
 
-fn voting(config: &Config) -> Voting {
+fn voting_options(config: &Config) -> Voting {
     let dead_after = Duration::from_millis(config.cluster.dead_after_ms);
     Voting { max_voters: config.cluster.max_voters, dead_after }
 }
 
 /// Signs the certificates of nodes that join, if this node has the CA's key.
-fn signer(config: &Config) -> Result<Option<links::ca::Signer>, Error> {
+fn load_signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> {
     let (ca, key) = (&config.cluster.ca, &config.cluster.ca_key);
     if key.as_os_str().is_empty() {
         return Ok(None);
     }
-    links::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
+    transport::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
 }
 
-fn timings(config: &Config) -> Timings {
+fn raft_timings(config: &Config) -> Timings {
     Timings {
         heartbeat: Duration::from_millis(config.raft.heartbeat_ms),
         election: Duration::from_millis(config.raft.election_ms),
@@ -444,8 +445,8 @@ async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(addr).await.map_err(|source| Error::Bind { field, addr: addr.to_owned(), source })
 }
 
-/// Closes the data directory to other users. The files in it have the modes that containers need.
-fn close(path: &Path) -> std::io::Result<()> {
+/// Keeps other users out of the data directory. The files in it cannot: their modes must suit containers.
+fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
     let mode = std::fs::metadata(path)?.permissions().mode();
     if mode & 0o1000 != 0 {
         return Err(std::io::Error::other("it has the sticky bit, so it is meant for all users"));
@@ -457,10 +458,10 @@ fn close(path: &Path) -> std::io::Result<()> {
 }
 
 /// Ensures that only one process uses the data directory, and no other user.
-pub(crate) fn lock(path: &std::path::Path) -> Result<File, Error> {
+pub(crate) fn lock_data_dir(path: &std::path::Path) -> Result<File, Error> {
     let failed = |source| Error::DataDir { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
-    if let Err(error) = close(path) {
+    if let Err(error) = restrict_to_owner(path) {
         tracing::warn!(path = %path.display(), %error, "cannot close node.data_dir to other users, who can read it");
     }
     let file =

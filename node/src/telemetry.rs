@@ -1,18 +1,13 @@
-//! Sets up the logs and metrics of the process, and serves metrics on their own listener.
-//!
-//! Describes the metrics of this crate. Must not depend on the metrics of other crates.
+//! Sets up the metrics of the process, describes those of this crate, and serves them on their own listener.
 
-use std::io::IsTerminal as _;
 use std::time::{Duration, SystemTime};
 
+use api::WEBHOOKS;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 use warp::Filter;
-
-use crate::config;
 
 /// HTTP requests by class of status.
 pub const HTTP_REQUESTS: &str = "troupe_http_requests_total";
@@ -22,7 +17,6 @@ pub const HTTP_SECONDS: &str = "troupe_http_request_duration_seconds";
 pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
 /// Always 1. The labels say which build runs: `version` and `commit`.
 pub const BUILD_INFO: &str = "troupe_build_info";
-pub const WEBHOOKS: &str = "troupe_webhooks_total";
 pub const LINKS: &str = "troupe_links_total";
 /// When this node's certificate or that of its CA expires, whichever comes first, in seconds since 1970.
 pub const CERTIFICATE_EXPIRY: &str = "troupe_certificate_expiry_timestamp_seconds";
@@ -41,46 +35,21 @@ const COUNT_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 2
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid log.level {level:?}: {why}")]
-    Level { level: String, why: String },
+    InvalidLevel { level: String, why: String },
     /// Telemetry was already set up in this process.
     #[error("telemetry is already set up: {why}")]
-    Twice { why: String },
-}
-
-/// Starts logging to stderr.
-pub fn log(log: &config::Log) -> Result<(), Error> {
-    let level = |why: tracing_subscriber::filter::ParseError| Error::Level {
-        level: log.level.clone(),
-        why: why.to_string(),
-    };
-    // At info, openraft logs each step of an election and dumps its state, and ractor identifies actors only
-    // by number, so both are limited to warnings unless log.level names them. Below info, ractor_cluster logs
-    // whole payloads, so log.level cannot lower its level. If a member is unreachable, openraft warns several
-    // times a second; raft-store logs it once.
-    let filter = format!(
-        "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,openraft::engine::handler=error,\
-         ractor=warn,{},ractor_cluster=warn",
-        log.level
-    );
-    let filter = EnvFilter::try_new(filter).map_err(level)?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(
-        std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
-    );
-    let started = match log.format {
-        config::LogFormat::Text => builder.try_init(),
-        config::LogFormat::Json => builder.json().try_init(),
-    };
-    started.map_err(|why| Error::Twice { why: why.to_string() })
+    AlreadySetUp { why: String },
 }
 
 /// Starts collecting metrics.
-pub fn metrics() -> Result<PrometheusHandle, Error> {
-    let twice = |why: metrics_exporter_prometheus::BuildError| Error::Twice { why: why.to_string() };
+pub fn start_metrics() -> Result<PrometheusHandle, Error> {
+    let already_set_up =
+        |why: metrics_exporter_prometheus::BuildError| Error::AlreadySetUp { why: why.to_string() };
     let handle = PrometheusBuilder::new()
         .set_buckets(&BUCKETS)
         .and_then(|b| b.set_buckets_for_metric(Matcher::Suffix(COUNT_SUFFIX.to_owned()), &COUNT_BUCKETS))
         .and_then(PrometheusBuilder::install_recorder)
-        .map_err(twice)?;
+        .map_err(already_set_up)?;
     describe();
     start_counters();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "commit" => env!("TROUPE_COMMIT")).set(1.0);
@@ -129,10 +98,10 @@ pub fn describe() {
         CA_EXPIRY,
         "When the first certificate in this node's cluster.ca expires, in seconds since 1970."
     );
-    crate::health::describe_metrics();
+    api::health::describe_metrics();
     raft_store::describe_metrics();
     actors::metrics::describe();
-    copies::metrics::describe();
+    replication::metrics::describe();
     metrics_process::Collector::default().describe();
 }
 
@@ -144,8 +113,8 @@ pub fn render(handle: &PrometheusHandle) -> String {
 }
 
 /// Records the connections to the cluster port by outcome, and when this node's certificates expire. The
-/// crate links counts them itself and does not depend on metrics.
-pub fn record_links(links: &links::Counters, expiry: links::Expiry) {
+/// crate `transport` counts them itself, so that it need not depend on `metrics`.
+pub fn record_links(links: &transport::Counters, expiry: transport::Expiry) {
     for (name, time) in [(CERTIFICATE_EXPIRY, expiry.earliest()), (CA_EXPIRY, expiry.ca)] {
         gauge!(name).set(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     }

@@ -256,7 +256,7 @@ async fn held(node: &Alone) -> TcpStream {
     }
 }
 
-/// Row 10 of docs/bad-input.md: even with all connections in use, the cluster port and running jobs work as
+/// Row 10 of docs/internals/bad-input.md: even with all connections in use, the cluster port and running jobs work as
 /// before.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_over_the_total_limit_are_closed_and_builds_continue() {

@@ -1,4 +1,4 @@
-//! Deliveries that would exhaust a node or never end: rows 8 and 16 of docs/bad-input.md.
+//! Deliveries that would exhaust a node or never end: rows 8 and 16 of docs/internals/bad-input.md.
 
 use fixtures::GitServer;
 use reqwest::StatusCode;

@@ -1,5 +1,5 @@
 //! Bad requests from forges, clients and strangers to the HTTP address: rows 1, 6, 8, 9, 11, 15, 20, 22, 37
-//! and 55 of docs/bad-input.md. After each, nothing is stored and the node answers as before.
+//! and 55 of docs/internals/bad-input.md. After each, nothing is stored and the node answers as before.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Malicious pushes and pull requests, from the signed webhook to the job's output: rows 12, 13, 14 and 16 of
-//! docs/bad-input.md. What attackers write is only ever data, and a fork runs the workflow of the base
+//! docs/internals/bad-input.md. What attackers write is only ever data, and a fork runs the workflow of the base
 //! branch.
 
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! Pushes with invalid content in the repository: rows 17, 18, 19, 20, 21, 22, 25 and 37 of
-//! docs/bad-input.md, through a real git server. The run says what is wrong and where, and nothing of it
+//! docs/internals/bad-input.md, through a real git server. The run says what is wrong and where, and nothing of it
 //! runs.
 
 use std::io::Write;

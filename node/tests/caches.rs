@@ -1,6 +1,6 @@
 //! Lists and removes caches of a repository over the API and the command line.
 
-use domain::{CacheEntry, Command, Reply, RepoName, Timestamp};
+use domain::{CacheEntry, Reply, RepoName, Timestamp};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -24,7 +24,8 @@ async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    let kept = node.store().propose(Command::PutCache { repo, entry, most_bytes: 1 << 20 }).await.unwrap();
+    let kept =
+        node.store().propose(domain::PutCache { repo, entry, max_bytes: 1 << 20 }.into()).await.unwrap();
     assert_eq!(kept.reply, Reply::Done);
 }
 

@@ -16,7 +16,7 @@ const END: &str = "event:end\ndata:\n\n";
 
 /// Answers for a job that is first queued, whose first attempt is lost, and whose second fails.
 fn two_attempts(line: &str, nth: usize) -> Vec<u8> {
-    let log = |number: u16, from: u16| format!("GET /v1/attempts/{JOB}/{number}/log?follow=true&from={from}");
+    let log = |number: u16, from: u16| format!("GET /v1/attempts/{JOB}/{number}/log?from={from}&follow=true");
     if line == format!("GET /v1/runs/{RUN}") {
         ok(&run(&[("queued", 0)]))
     } else if line == format!("GET /v1/runs/{RUN}/events") {
@@ -89,8 +89,8 @@ async fn a_stream_that_ends_before_its_attempt_is_taken_up_again() {
         "events" => run_events(&[run(&[("succeeded", 1)])]),
         "1" if nth < 3 => ok(&attempt(1, None, 0)),
         "1" => ok(&attempt(1, Some("succeeded"), 4)),
-        "log?follow=true&from=0" => stream((output(0, b"ab") + END).as_bytes(), true),
-        "log?follow=true&from=2" => stream((output(2, b"cd") + END).as_bytes(), true),
+        "log?from=0&follow=true" => stream((output(0, b"ab") + END).as_bytes(), true),
+        "log?from=2&follow=true" => stream((output(2, b"cd") + END).as_bytes(), true),
         _ => ok(&run(&[("running", 1)])),
     })
     .await;
@@ -103,7 +103,7 @@ async fn what_is_missing_at_the_end_is_said_and_does_not_hold_up() {
     let server = StandIn::start(|line, _| match line.rsplit('/').next().unwrap() {
         "events" => run_events(&[run(&[("succeeded", 1)])]),
         "1" => ok(&attempt(1, Some("succeeded"), 10)),
-        "log?follow=true&from=0" => stream((output(0, b"abcd") + END).as_bytes(), true),
+        "log?from=0&follow=true" => stream((output(0, b"abcd") + END).as_bytes(), true),
         _ => ok(&run(&[("succeeded", 1)])),
     })
     .await;
@@ -117,7 +117,7 @@ async fn a_gap_is_an_error_and_not_skipped() {
     let server = StandIn::start(|line, _| match line.rsplit('/').next().unwrap() {
         "events" => run_events(&[run(&[("running", 1)])]),
         "1" => ok(&attempt(1, None, 0)),
-        "log?follow=true&from=0" => stream((output(0, b"ab") + &output(5, b"x")).as_bytes(), true),
+        "log?from=0&follow=true" => stream((output(0, b"ab") + &output(5, b"x")).as_bytes(), true),
         _ => ok(&run(&[("running", 1)])),
     })
     .await;

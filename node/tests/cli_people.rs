@@ -75,14 +75,14 @@ async fn a_job_that_waits_says_why_and_what_is_made_prints_its_id_alone() {
 #[tokio::test]
 async fn an_attempt_whose_node_is_away_is_waited_for_until_it_is_lost() {
     let server = StandIn::start(|line, nth| match line.rsplit('/').next().unwrap() {
-        "log?follow=true&from=0" if line.contains("/1/log") => match nth {
+        "log?from=0&follow=true" if line.contains("/1/log") => match nth {
             0 => stream(output(0, b"begun\n").as_bytes(), false),
             _ => problem(503, "output_unavailable", "node-2 cannot be reached: connection refused"),
         },
-        "log?follow=true&from=6" => {
+        "log?from=6&follow=true" => {
             problem(503, "output_unavailable", "node-2 cannot be reached: connection refused")
         }
-        "log?follow=true&from=0" => stream((output(0, b"again\n") + END).as_bytes(), true),
+        "log?from=0&follow=true" => stream((output(0, b"again\n") + END).as_bytes(), true),
         // This is more often than a broken connection would be retried: only the cluster decides when it is
         // over.
         "1" if nth < 4 => ok(&attempt(1, None, 0)),
@@ -109,7 +109,7 @@ async fn output_that_ends_badly_is_followed_by_the_reason() {
             "runs" => ok(&json!({ "id": RUN, "number": 1, "duplicate": false })),
             "events" => run_events(&[failed]),
             "1" => ok(&attempt(1, Some("failed"), 4)),
-            "log?follow=true&from=0" => stream((output(0, b"out\n") + END).as_bytes(), true),
+            "log?from=0&follow=true" => stream((output(0, b"out\n") + END).as_bytes(), true),
             _ => ok(&failed),
         }
     })

@@ -1,4 +1,4 @@
-//! Each cell of the table in docs/security.md, with real containers: a run of every level tries every resource.
+//! Each cell of the table in docs/operations/security.md, with real containers: a run of every level tries every resource.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

@@ -100,7 +100,7 @@ async fn gitlab_token_is_accepted_but_not_for_another_repository() {
     node.stop().await;
 }
 
-/// Rows 12, 13 and 14 of docs/bad-input.md: the sender is the one that the forge names, commits from forks
+/// Rows 12, 13 and 14 of docs/internals/bad-input.md: the sender is the one that the forge names, commits from forks
 /// are marked, and texts written by others are only data.
 #[tokio::test(flavor = "multi_thread")]
 async fn fork_pull_request_is_marked_and_its_texts_stay_data() {
@@ -130,7 +130,7 @@ async fn fork_pull_request_is_marked_and_its_texts_stay_data() {
     node.stop().await;
 }
 
-/// Row 7 of docs/bad-input.md: nothing is decompressed.
+/// Row 7 of docs/internals/bad-input.md: nothing is decompressed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compressed_webhook_is_not_read() {
     let node = Alone::start().await;

@@ -114,9 +114,9 @@ async fn the_copy_in_docs_is_fresh() {
     node.stop().await;
 }
 
-/// Requests and rights from the first two columns of the table in `docs/api.md`.
+/// Requests and rights from the first two columns of the table in `docs/reference/api.md`.
 fn requests_in_docs() -> BTreeMap<String, String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/api.md");
     let text = std::fs::read_to_string(path).unwrap();
     let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let requests = rows.filter(|(request, _)| request.contains(" /"));

@@ -1,11 +1,11 @@
 //! Secrets and credentials over HTTP: they are stored sealed and never shown. Omitted ones are kept; null
 //! removes them.
 
-use actors::secrets::kept;
 use domain::{Event, EventKind};
+use expansion::job_secrets::stored_secrets;
 use reqwest::{Method, StatusCode};
+use secrets::{Vault, sealing_key_id};
 use serde_json::{Value, json};
-use vault::{Vault, sealed_with};
 
 use crate::cli_support;
 use crate::support::{Alone, SECRET, sign};
@@ -171,7 +171,7 @@ async fn webhook_answers_do_not_reveal_which_repositories_exist() {
     node.stop().await;
 }
 
-/// Follows docs/operations.md, "Rotate the key of secrets".
+/// Follows docs/operations/certificates.md, "Rotate the key of secrets".
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_is_rotated_while_the_node_serves() {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -204,7 +204,8 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert!(shown.contains(&row(ids[1], "0        -         -           -\n")), "{shown}");
 
     let [second, _] = *use_keys(&[&new, &old]).await else { panic!("two keys") };
-    let anew = |_: &u64| kept(&store.state()).all(|one| sealed_with(&one.sealed.0) == Some(second));
+    let anew =
+        |_: &u64| stored_secrets(&store.state()).all(|one| sealing_key_id(&one.sealed.0) == Some(second));
     store.applied().wait_for(anew).await.unwrap();
     let keys = node.get("/v1/cluster").await.1["secret_keys"].clone();
     let id = store.state().nodes.first().unwrap().0.to_string();
@@ -222,9 +223,15 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert_eq!(hook.status(), StatusCode::OK);
     let (vault, state) = (Vault::read(file.path()).unwrap(), store.state());
     let repo = state.repos.first().unwrap().0;
-    let given =
-        actors::secrets::JobSecrets::open(&vault, &state, *repo, (&Event::of(EventKind::Push), ""), None)
-            .repository;
+    let given = expansion::job_secrets::JobSecrets::open(
+        &vault,
+        &state,
+        *repo,
+        &Event::new(EventKind::Push),
+        "",
+        None,
+    )
+    .repository;
     assert_eq!(given["TOKEN"], Ok("s3cret".to_owned()));
     node.stop().await;
 }

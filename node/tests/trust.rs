@@ -1,4 +1,4 @@
-//! What runs may touch, from the signed webhook to the job's output (docs/security.md).
+//! What runs may touch, from the signed webhook to the job's output (docs/operations/security.md).
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;

@@ -51,7 +51,11 @@ impl Load {
 
 fn entry(index: u64, load: Load) -> EntryOf<TypeConfig> {
     let command = match index {
-        1 => Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] },
+        1 => Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [7; 32],
+        }),
         _ => submit(index, load),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));
@@ -62,21 +66,21 @@ fn submit(index: u64, load: Load) -> Command {
     let job = NewJob {
         labels: Labels::from_iter(["linux", "nowhere"]),
         resources: Resources { cpu_millis: 1000, memory_mib: 512 },
-        retry: domain::Retry::of_losses(3),
+        retry: domain::Retry::only_on_loss(3),
         ..NewJob::named("build")
     };
     let id = RunId(u128::from(index) << 64 | u128::from(index.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
     let specs = vec![SpecBytes(noise(index, load.spec_bytes))];
-    let run = NewRun::of(id, "a job of the bench", vec![job], specs);
+    let run = NewRun::new(id, "a job of the bench", vec![job], specs);
     let mut digest = [0; 32];
     digest[..8].copy_from_slice(&index.to_le_bytes());
-    Command::SubmitRun {
+    Command::from(domain::SubmitRun {
         key: format!("token:bench-{index:016x}"),
         digest,
         sender: "bench".to_owned(),
         run,
         max_open_jobs: u32::MAX,
-    }
+    })
 }
 
 /// Incompressible bytes: a Weyl sequence, mixed as in SplitMix64.

@@ -16,50 +16,50 @@ use rand::Rng;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-use crate::birth;
 use crate::clock::SharedClock;
-use crate::connection::Caller;
-use crate::disk::{self, Disk, SharedDisk, whole};
+use crate::connection::Connector;
+use crate::disk::{self, Disk, SharedDisk, atomic_file};
+use crate::markers;
 use crate::planted::{self, Bug};
 use crate::random::Random;
-use crate::server::Node;
+use crate::state_machine::RaftHandle;
 use crate::store::{Store, WeakStore, upgrade};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{self, Probe, Request, Response};
 
 /// Pause between two rounds of probes.
-const INTERVAL: Duration = Duration::from_millis(200);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The file with the admin token, in the data directory of the first leader.
 pub const TOKEN_FILE: &str = "admin-token";
 
-pub(crate) struct Plan {
+pub(crate) struct Bootstrap {
     pub store: WeakStore,
-    pub raft: Node,
-    pub caller: Caller,
+    pub raft: RaftHandle,
+    pub caller: Connector,
     pub me: Probe,
     pub clock: SharedClock,
     pub disk: SharedDisk,
     /// The nodes that this one sees. The server reports them to the other nodes.
-    pub sees: watch::Sender<Vec<u64>>,
+    pub visible_nodes: watch::Sender<Vec<u64>>,
     /// The last full set of nodes that this node has seen. It is stored before anyone is told, because those
     /// nodes may form the cluster from then on.
-    pub begins: watch::Sender<Vec<u64>>,
+    pub founders: watch::Sender<Vec<u64>>,
     pub seeds: Vec<String>,
     pub data_dir: PathBuf,
 }
 
 /// Runs until the cluster has its id.
-pub(crate) async fn run(plan: Plan) {
+pub(crate) async fn run(plan: Bootstrap) {
     // A node that joined belongs to the cluster that admitted it, and waits for a call of its leader.
-    let begins = plan.caller.joined.0.is_none();
-    let mut said = Said::default();
+    let may_found = plan.caller.joined.0.is_none();
+    let mut errors = ErrorLog::default();
     while !plan.raft.is_initialized().await.unwrap_or(true) {
-        if !begins {
-            tokio::time::sleep(INTERVAL).await;
+        if !may_found {
+            tokio::time::sleep(PROBE_INTERVAL).await;
             continue;
         }
-        match plan.members(&mut said).await {
+        match plan.members(&mut errors).await {
             Some(members) => {
                 let first = members.keys().next() == Some(&plan.me.node);
                 if first && let Err(error) = plan.initialize(members).await {
@@ -68,17 +68,17 @@ pub(crate) async fn run(plan: Plan) {
             }
             None => tracing::debug!(expect = plan.me.expect, "waiting for the other nodes of a new cluster"),
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
-    plan.remember_the_log().await;
-    if begins {
+    plan.record_membership().await;
+    if may_found {
         plan.commit_cluster_id().await;
     }
 }
 
-impl Plan {
+impl Bootstrap {
     /// All members of the new cluster, if all of them answer, are new, and see the same set.
-    async fn members(&self, said: &mut Said) -> Option<BTreeMap<u64, NodeAddress>> {
+    async fn members(&self, errors: &mut ErrorLog) -> Option<BTreeMap<u64, NodeAddress>> {
         let mut found = BTreeMap::from([(self.me.node, address(&self.me))]);
         let mut views = Vec::new();
         for seed in self.seeds.iter().filter(|seed| **seed != self.me.cluster_addr) {
@@ -87,7 +87,7 @@ impl Plan {
                 // The seed answers but takes this node for another one. A person must look at this before a
                 // cluster begins.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    said.once(format!("cannot form a cluster: {error}"));
+                    errors.log_once(format!("cannot form a cluster: {error}"));
                     return None;
                 }
                 Err(error) => {
@@ -99,60 +99,60 @@ impl Plan {
             if (probe.node, &probe.name) == (self.me.node, &self.me.name) {
                 continue;
             }
-            if probe.initialized && self.begins.borrow().contains(&probe.node) {
+            if probe.initialized && self.founders.borrow().contains(&probe.node) {
                 // The seed has formed the cluster with this node, and will call it soon.
                 return None;
             }
             if probe.initialized {
-                said.once(format!(
-                    "{seed} already belongs to a cluster, and this node is new: to add it, run `troupe \
-                     cluster remove {name}` if it was a member before, `troupe token create {name} --right \
-                     join`, then here `troupe node --join TOKEN` with the present certificate and key moved \
-                     away",
+                errors.log_once(format!(
+                    "{seed} already belongs to a cluster, and this node is new\n\
+                     hint: if it was a member before, run `troupe cluster remove {name}`\n\
+                     hint: create a join token with `troupe token create {name} --right join`\n\
+                     hint: move this node's certificate and key away, then run `troupe node --join TOKEN` here",
                     name = self.me.name
                 ));
                 return None;
             }
             if probe.expect != self.me.expect {
-                said.once(format!(
+                errors.log_once(format!(
                     "{} at {seed} expects {} nodes for a new cluster, this node expects {}: \
                      cluster.bootstrap_expect must be the same on all",
                     probe.name, probe.expect, self.me.expect
                 ));
                 return None;
             }
-            if let Some(twin) =
-                found.insert(probe.node, address(&probe)).filter(|twin| twin.name != probe.name)
+            if let Some(duplicate) =
+                found.insert(probe.node, address(&probe)).filter(|duplicate| duplicate.name != probe.name)
             {
-                said.once(format!(
-                    "{twin} and {} at {seed} have the same node id: a data directory was copied; empty one \
+                errors.log_once(format!(
+                    "{duplicate} and {} at {seed} have the same node id: a data directory was copied; empty one \
                      of the two",
                     probe.name
                 ));
                 return None;
             }
-            views.push(probe.sees);
+            views.push(probe.visible_nodes);
         }
         let ids: Vec<u64> = found.keys().copied().collect();
-        if ids.len() as u64 == self.me.expect && *self.begins.borrow() != ids {
+        if ids.len() as u64 == self.me.expect && *self.founders.borrow() != ids {
             let (disk, data_dir, nodes) = (Arc::clone(&self.disk), self.data_dir.clone(), ids.clone());
-            let remember = move || birth::remember(&*disk, &data_dir, &nodes);
-            if let Err(error) = disk::blocking(&*self.disk, remember).await {
-                said.once(format!("cannot write in {}: {error}", self.data_dir.display()));
+            let save_founders = move || markers::save_founders(&*disk, &data_dir, &nodes);
+            if let Err(error) = disk::blocking(&*self.disk, save_founders).await {
+                errors.log_once(format!("cannot write in {}: {error}", self.data_dir.display()));
                 return None;
             }
-            self.begins.send_replace(ids.clone());
+            self.founders.send_replace(ids.clone());
         }
-        self.sees.send_replace(ids.clone());
+        self.visible_nodes.send_replace(ids.clone());
         if ids.len() as u64 > self.me.expect {
-            said.once(format!(
+            errors.log_once(format!(
                 "found {} new nodes, but cluster.bootstrap_expect is {}: no cluster is formed until the \
                  numbers match",
                 ids.len(),
                 self.me.expect
             ));
         } else {
-            *said = Said::default();
+            *errors = ErrorLog::default();
         }
         let agreed = planted::is(Bug::BeginWithFewer)
             || ids.len() as u64 == self.me.expect && views.iter().all(|view| *view == ids);
@@ -160,9 +160,9 @@ impl Plan {
     }
 
     /// From here on, other nodes rely on the votes and entries of this node.
-    async fn remember_the_log(&self) {
+    async fn record_membership(&self) {
         let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
-        let mark = move || birth::has_log(&*disk, &data_dir);
+        let mark = move || markers::mark_as_member(&*disk, &data_dir);
         if let Err(error) = disk::blocking(&*self.disk, mark).await {
             tracing::error!(%error, "cannot record membership in {}", self.data_dir.display());
         }
@@ -209,21 +209,21 @@ impl Plan {
                 }
             }
             drop(store);
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }
 
     async fn try_commit(&self, store: &Store) -> io::Result<()> {
         let path = self.data_dir.join(TOKEN_FILE);
         let (disk, file) = (Arc::clone(&self.disk), path.clone());
-        let secret = disk::blocking(&*self.disk, move || keep_secret(&*disk, &file)).await?;
+        let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();
-        let command = Command::InitCluster {
+        let command = Command::from(domain::InitCluster {
             cluster: ClusterId::from_parts(at, random()),
             token: TokenId::from_parts(at, random()),
             token_hash,
-        };
+        });
         let committed = store.propose(command).await.map_err(io::Error::other)?;
         match committed.reply {
             Reply::Refused(_) if store.state().find_token(&token_hash).is_none() => self.disk.remove(&path),
@@ -237,10 +237,10 @@ impl Plan {
 
 /// The last message logged, so that it is not repeated in every round.
 #[derive(Debug, Default)]
-struct Said(String);
+struct ErrorLog(String);
 
-impl Said {
-    fn once(&mut self, why: String) {
+impl ErrorLog {
+    fn log_once(&mut self, why: String) {
         if self.0 != why {
             tracing::error!("{why}");
             self.0 = why;
@@ -262,12 +262,12 @@ fn new_secret() -> String {
 
 /// Returns the secret in the file, or creates one. A secret left by an earlier attempt is used again, because
 /// that attempt may have been committed.
-fn keep_secret(disk: &dyn Disk, path: &std::path::Path) -> io::Result<String> {
-    match whole::read(disk, path) {
+fn load_or_create_secret(disk: &dyn Disk, path: &std::path::Path) -> io::Result<String> {
+    match atomic_file::read(disk, path) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).trim().to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let secret = new_secret();
-            whole::write(disk, path, format!("{secret}\n").as_bytes())?;
+            atomic_file::write(disk, path, format!("{secret}\n").as_bytes())?;
             Ok(secret)
         }
         Err(error) => Err(error),

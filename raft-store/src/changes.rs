@@ -1,14 +1,14 @@
 //! Keeps the latest changes of runs, jobs and nodes in this node's memory.
 //!
-//! Must not depend on who reads them. A slow reader holds nothing up: it finds a gap.
+//! A slow reader holds nothing up: it finds a gap.
 
 use std::collections::VecDeque;
 
 use domain::{Change, ChangeId, LogIndex};
 
 /// The number of changes that a node keeps.
-const KEPT: usize = 65_536;
-const _: () = assert!(KEPT * size_of::<Change>() <= 4 << 20);
+const CAPACITY: usize = 65_536;
+const _: () = assert!(CAPACITY * size_of::<Change>() <= 4 << 20);
 
 /// The result of [`crate::Store::changes_after`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,37 +22,37 @@ pub struct Changes {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Ring {
-    /// `kept` has all changes after this id.
+pub(crate) struct ChangeRing {
+    /// `changes` has all changes after this id.
     horizon: ChangeId,
-    kept: VecDeque<Change>,
+    changes: VecDeque<Change>,
 }
 
-impl Ring {
+impl ChangeRing {
     /// An empty ring for a state that comes from a snapshot of this index.
     pub(crate) fn after_snapshot(index: LogIndex) -> Self {
-        Self { horizon: ChangeId::end_of(index), kept: VecDeque::new() }
+        Self { horizon: ChangeId::end_of(index), changes: VecDeque::new() }
     }
 
     pub(crate) fn extend(&mut self, batch: &[Change]) {
         // Allocate once. Pages take memory only when they are written.
-        self.kept.reserve_exact(KEPT - self.kept.len());
-        for part in batch.chunks(KEPT) {
-            let excess = (self.kept.len() + part.len()).saturating_sub(KEPT);
-            if let Some(last) = self.kept.drain(..excess).next_back() {
+        self.changes.reserve_exact(CAPACITY - self.changes.len());
+        for part in batch.chunks(CAPACITY) {
+            let excess = (self.changes.len() + part.len()).saturating_sub(CAPACITY);
+            if let Some(last) = self.changes.drain(..excess).next_back() {
                 self.horizon = last.id;
             }
-            self.kept.extend(part);
+            self.changes.extend(part);
         }
     }
 
     pub(crate) fn last(&self) -> ChangeId {
-        self.kept.back().map_or(self.horizon, |change| change.id)
+        self.changes.back().map_or(self.horizon, |change| change.id)
     }
 
     pub(crate) fn after(&self, id: ChangeId, limit: usize) -> Changes {
-        let first = self.kept.partition_point(|change| change.id <= id);
-        let items: Vec<_> = self.kept.range(first..).take(limit).copied().collect();
+        let first = self.changes.partition_point(|change| change.id <= id);
+        let items: Vec<_> = self.changes.range(first..).take(limit).copied().collect();
         let next = items.last().map_or(id.max(self.horizon), |change| change.id);
         Changes { gap: (id < self.horizon).then_some(self.horizon), items, next }
     }
@@ -60,7 +60,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use domain::{Changed, NodeChange, NodeId, Timestamp};
+    use domain::{ChangeSubject, NodeChange, NodeId, Timestamp};
 
     use super::*;
 
@@ -69,25 +69,25 @@ mod tests {
     }
 
     fn changes(indices: std::ops::RangeInclusive<usize>) -> Vec<Change> {
-        let subject = Changed::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
+        let subject = ChangeSubject::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
         indices.map(|index| Change { id: id(index), at: Timestamp(0), subject }).collect()
     }
 
     #[test]
     fn reader_finds_a_gap_only_if_it_missed_a_change() {
-        let mut ring = Ring::default();
+        let mut ring = ChangeRing::default();
         ring.extend(&changes(1..=3));
         assert_eq!(ring.after(id(0), 2), Changes { gap: None, items: changes(1..=2), next: id(2) });
         assert_eq!(ring.after(id(9), 2), Changes { gap: None, items: Vec::new(), next: id(9) });
-        ring.extend(&changes(4..=KEPT + 10));
-        assert_eq!((ring.kept.capacity(), ring.last()), (KEPT, id(KEPT + 10)));
+        ring.extend(&changes(4..=CAPACITY + 10));
+        assert_eq!((ring.changes.capacity(), ring.last()), (CAPACITY, id(CAPACITY + 10)));
         assert_eq!(ring.after(id(10), 1), Changes { gap: None, items: changes(11..=11), next: id(11) });
         assert_eq!(ring.after(id(9), 1).gap, Some(id(10)));
     }
 
     #[test]
     fn gap_of_a_snapshot_is_reported_once() {
-        let ring = Ring::after_snapshot(7);
+        let ring = ChangeRing::after_snapshot(7);
         let first = ring.after(id(7), 1);
         assert_eq!((first.gap, ring.after(first.next, 1).gap), (Some(ring.last()), None));
     }

@@ -1,7 +1,6 @@
 //! A client that proposes from outside a cluster, over the same links and in the same batches as its nodes.
 //!
-//! It needs a certificate of the cluster's CA and a token, and may do what the token allows. Must not depend
-//! on what a command means.
+//! It needs a certificate of the cluster's CA and a token, and may do what the token allows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +11,23 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asked::Bearer;
+use crate::authorization::Bearer;
 use crate::clock::SystemClock;
-use crate::connection::{Caller, Connection};
+use crate::connection::{Connection, Connector};
 use crate::disk::LocalDisk;
-use crate::members::{Book, Joined};
+use crate::disk_space::Space;
+use crate::members::{AddressBook, JoinedCluster};
+use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer};
-use crate::space::Space;
 use crate::state_machine::View;
-use crate::store::{Committed, Leadership, ProposeError};
+use crate::status::Leadership;
 use crate::transport::Transport;
-use crate::wire::{Request, Response, Standing};
+use crate::wire::{RaftStatus, Request, Response};
 
 /// Pause between two requests to a node for its leader.
-const INTERVAL: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout of such a request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ClientOptions {
@@ -43,7 +43,7 @@ pub struct ClientOptions {
 
 /// The state of one node, as it reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeStanding {
+pub struct NodeRaftStatus {
     /// The node's cluster port, as given in the options.
     pub addr: String,
     /// Raft's term and leader, as this node knows them. None when it did not answer.
@@ -57,7 +57,7 @@ pub struct Client {
     bearer: Bearer,
     proposals: Proposals,
     leadership: watch::Receiver<Leadership>,
-    standings: watch::Receiver<Vec<NodeStanding>>,
+    standings: watch::Receiver<Vec<NodeRaftStatus>>,
     shutdown: CancellationToken,
     tasks: TaskTracker,
 }
@@ -68,23 +68,23 @@ impl Client {
     pub fn open(options: ClientOptions) -> Self {
         // Use a random id: a member's id with another certificate would be refused.
         let from = rand::random();
-        let caller = Caller {
+        let caller = Connector {
             transport: options.transport,
             disk: Arc::new(LocalDisk),
             from,
             view: View::empty(),
-            book: Book::default(),
-            joined: Joined::default(),
-            connect_timeout: PATIENCE,
+            addresses: AddressBook::default(),
+            joined: JoinedCluster::default(),
+            connect_timeout: REQUEST_TIMEOUT,
             guest: true,
         };
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
         let (leaders, leadership) = watch::channel(Leadership::default());
-        let silent = |addr: &String| NodeStanding { addr: addr.clone(), leader: None, applied: 0 };
+        let silent = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
         let (all, standings) = watch::channel(options.nodes.iter().map(silent).collect());
         let (leaders, all) = (Arc::new(leaders), Arc::new(all));
         for (number, addr) in options.nodes.into_iter().enumerate() {
-            let ask = follow(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
+            let ask = poll_leader(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
             let shutdown = shutdown.clone();
             tasks.spawn(async move {
                 tokio::select! {
@@ -124,7 +124,7 @@ impl Client {
     }
 
     #[must_use]
-    pub fn standings(&self) -> watch::Receiver<Vec<NodeStanding>> {
+    pub fn standings(&self) -> watch::Receiver<Vec<NodeRaftStatus>> {
         self.standings.clone()
     }
 
@@ -137,17 +137,17 @@ impl Client {
 }
 
 /// Asks one node for the leader again and again.
-async fn follow(
-    caller: Caller,
+async fn poll_leader(
+    caller: Connector,
     addr: String,
     number: usize,
     leaders: Arc<watch::Sender<Leadership>>,
-    standings: Arc<watch::Sender<Vec<NodeStanding>>>,
+    standings: Arc<watch::Sender<Vec<NodeRaftStatus>>>,
 ) {
     let mut connection = Connection::to_any(caller, addr);
     loop {
-        let next = Instant::now() + INTERVAL;
-        let answer = match connection.call(&Request::Standing, PATIENCE).await {
+        let next = Instant::now() + LEADER_POLL_INTERVAL;
+        let answer = match connection.call(&Request::Standing, REQUEST_TIMEOUT).await {
             Ok(Response::Standing(standing)) => Some(standing),
             Ok(other) => {
                 tracing::debug!(?other, "unexpected response to a request for the leader");
@@ -159,12 +159,12 @@ async fn follow(
             }
         };
         publish(&leaders, answer.as_ref());
-        standings.send_if_modified(|all| note(&mut all[number], answer.as_ref()));
+        standings.send_if_modified(|all| update_status(&mut all[number], answer.as_ref()));
         tokio::time::sleep_until(next).await;
     }
 }
 
-fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&Standing>) {
+fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&RaftStatus>) {
     let Some((standing, leader)) = answer.and_then(|standing| Some((standing, standing.leader.clone()?)))
     else {
         return;
@@ -178,7 +178,7 @@ fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&Standing>) {
     });
 }
 
-fn note(standing: &mut NodeStanding, answer: Option<&Standing>) -> bool {
+fn update_status(standing: &mut NodeRaftStatus, answer: Option<&RaftStatus>) -> bool {
     let leader =
         answer.and_then(|now| now.leader.as_ref().map(|(_, leader)| (now.term, leader.name.clone())));
     let applied = answer.map_or(standing.applied, |now| now.applied);

@@ -15,40 +15,40 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::disk::{SharedDisk, blocking};
-use crate::members::{Book, Joined};
+use crate::members::{AddressBook, JoinedCluster};
 use crate::snapshot::SnapshotFile;
 use crate::state_machine::View;
 use crate::transport::{Channel, Transport};
 use crate::types::{NodeAddress, TypeConfig};
-use crate::wire::{self, CHUNK, Frame, Hello, Request, Response, Welcome};
+use crate::wire::{self, Frame, Hello, Request, Response, SNAPSHOT_CHUNK_BYTES, Welcome};
 
 /// A link that was idle for this long is not used again, because the other side will soon close it
-/// ([`crate::server::IDLE`]).
-const REST: Duration = Duration::from_secs(30);
+/// ([`crate::server::IDLE_TIMEOUT`]).
+const MAX_IDLE_REUSE: Duration = Duration::from_secs(30);
 /// The minimum speed at which a member is expected to check and install a snapshot, in bytes per second.
-const SLOW_INSTALL: u64 = 8 * 1024 * 1024;
+const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
 /// Entries are sent again only after the other node's disk had at least this much time.
-const SLOW_DISK: Duration = Duration::from_secs(2);
+const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum speed expected of the network between nodes, in bytes per second.
-const SLOW_NETWORK: u64 = 1024 * 1024;
+const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
 
 /// Opens connections on behalf of this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
+pub(crate) struct Connector {
     pub transport: Arc<dyn Transport>,
     pub disk: SharedDisk,
     pub from: u64,
     pub view: View,
     /// The addresses of the members.
-    pub book: Book,
+    pub addresses: AddressBook,
     /// The cluster that this node joined with a token. Used until the node has a state of its own.
-    pub joined: Joined,
+    pub joined: JoinedCluster,
     pub connect_timeout: Duration,
     /// The caller is not a member and says so.
     pub guest: bool,
 }
 
-impl Caller {
+impl Connector {
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.view.current().state.cluster.or(self.joined.0)
     }
@@ -56,19 +56,22 @@ impl Caller {
     /// Opens a connection and sends the greeting. With a target, connects only to that node.
     pub(crate) async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
         let name = target.map(|(_, name)| name);
-        let found = target.and_then(|(id, _)| self.book.find(id));
+        let found = target.and_then(|(id, _)| self.addresses.find(id));
         let addr = found.as_deref().unwrap_or(addr);
-        let meant = target.map(|(id, _)| id).filter(|_| !self.guest);
-        let note = |why: Option<String>| meant.map(|id| self.book.set_refusal(id, why));
-        let mut link =
-            self.transport.dial(addr, name, self.connect_timeout).await.inspect_err(|_| _ = note(None))?;
-        let hello = Hello { cluster: self.cluster(), from: self.from, target: meant };
+        let target_id = target.map(|(id, _)| id).filter(|_| !self.guest);
+        let record_refusal = |why: Option<String>| target_id.map(|id| self.addresses.set_refusal(id, why));
+        let mut link = self
+            .transport
+            .dial(addr, name, self.connect_timeout)
+            .await
+            .inspect_err(|_| _ = record_refusal(None))?;
+        let hello = Hello { cluster: self.cluster(), from: self.from, target: target_id };
         let greet = async {
             wire::send(&mut link.stream, &hello).await?;
             wire::receive::<Welcome>(&mut link.stream).await
         };
-        let welcome = within(self.connect_timeout, greet).await?;
-        note(welcome.refused.clone());
+        let welcome = with_timeout(self.connect_timeout, greet).await?;
+        record_refusal(welcome.refused.clone());
         match welcome.refused {
             None => Ok(link),
             Some(why) => Err(io::Error::new(
@@ -79,7 +82,7 @@ impl Caller {
     }
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_timeout<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for an answer"));
     tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out)
 }
@@ -87,48 +90,48 @@ async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -
 /// A connection to one node. It is opened again after an error.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    caller: Caller,
+    caller: Connector,
     /// Connect only to this node. None accepts any node at the address.
     target: Option<u64>,
     address: NodeAddress,
-    link: Option<Kept>,
-    unfinished: Unfinished,
+    link: Option<IdleLink>,
+    pending: PendingExchange,
     frame: Frame,
 }
 
 /// An open link and the time of its last use.
-type Kept = (Channel, Instant);
+type IdleLink = (Channel, Instant);
 
 /// Opening a link, or waiting for an answer on it. This work must outlive the call that began it: a heartbeat is
 /// abandoned after one interval, but on a slow network or a busy machine the work takes several. If every call
 /// started again with a new link, none would ever get through.
 #[derive(Default)]
-struct Unfinished(Mutex<Option<BoxFuture<'static, io::Result<Kept>>>>);
+struct PendingExchange(Mutex<Option<BoxFuture<'static, io::Result<IdleLink>>>>);
 
-impl Unfinished {
+impl PendingExchange {
     async fn run(
         &mut self,
         work: impl Future<Output = io::Result<Channel>> + Send + 'static,
-    ) -> io::Result<Kept> {
-        let begun = Instant::now();
-        let done = self.slot().insert(async move { Ok((work.await?, begun)) }.boxed()).await;
+    ) -> io::Result<IdleLink> {
+        let started = Instant::now();
+        let done = self.slot().insert(async move { Ok((work.await?, started)) }.boxed()).await;
         *self.slot() = None;
         done
     }
 
     /// Finishes the work of an abandoned call. Returns its link, unless the work failed.
-    async fn resume(&mut self) -> Option<Kept> {
+    async fn resume(&mut self) -> Option<IdleLink> {
         let done = self.slot().as_mut()?.await;
         *self.slot() = None;
         done.ok()
     }
 
-    fn slot(&mut self) -> &mut Option<BoxFuture<'static, io::Result<Kept>>> {
+    fn slot(&mut self) -> &mut Option<BoxFuture<'static, io::Result<IdleLink>>> {
         self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Debug for Unfinished {
+impl fmt::Debug for PendingExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Unfinished")
     }
@@ -151,22 +154,22 @@ impl CallError {
 }
 
 impl Connection {
-    pub(crate) fn new(caller: Caller, target: u64, address: NodeAddress) -> Self {
-        let (unfinished, frame) = Default::default();
-        Self { caller, target: Some(target), address, link: None, unfinished, frame }
+    pub(crate) fn new(caller: Connector, target: u64, address: NodeAddress) -> Self {
+        let (pending, frame) = Default::default();
+        Self { caller, target: Some(target), address, link: None, pending, frame }
     }
 
     /// Connects to any node at an address. For questions only.
-    pub(crate) fn to_any(caller: Caller, cluster_addr: String) -> Self {
+    pub(crate) fn to_any(caller: Connector, cluster_addr: String) -> Self {
         let address = NodeAddress { name: String::new(), cluster_addr };
-        let (unfinished, frame) = Default::default();
-        Self { caller, target: None, address, link: None, unfinished, frame }
+        let (pending, frame) = Default::default();
+        Self { caller, target: None, address, link: None, pending, frame }
     }
 
     /// Takes the link out, so that an abandoned call leaves no half-read connection behind.
     async fn take_link(&mut self) -> io::Result<Channel> {
-        let kept = self.unfinished.resume().await.or_else(|| self.link.take());
-        if let Some(link) = kept.and_then(idle) {
+        let cached = self.pending.resume().await.or_else(|| self.link.take());
+        if let Some(link) = cached.and_then(if_reusable) {
             return Ok(link);
         }
         let (caller, target, address) = (self.caller.clone(), self.target, self.address.clone());
@@ -174,7 +177,7 @@ impl Connection {
             let target = target.map(|id| (id, address.name.as_str()));
             caller.open(&address.cluster_addr, target).await
         };
-        Ok(self.unfinished.run(open).await?.0)
+        Ok(self.pending.run(open).await?.0)
     }
 
     /// Sends one request and waits at most `limit` for the response.
@@ -200,8 +203,8 @@ impl Connection {
             let _ = respond.send(frame.receive(&mut link.stream).await?);
             Ok(link)
         };
-        let exchange = within(self.caller.connect_timeout.max(limit), exchange);
-        self.link = Some(within(limit, self.unfinished.run(exchange)).await?);
+        let exchange = with_timeout(self.caller.connect_timeout.max(limit), exchange);
+        self.link = Some(with_timeout(limit, self.pending.run(exchange)).await?);
         response.await.map_err(io::Error::other)
     }
 
@@ -213,7 +216,8 @@ impl Connection {
         interval: Duration,
     ) -> io::Result<Response> {
         let bytes = self.frame.put(request)? as u64;
-        let limit = interval.max(SLOW_DISK) + Duration::from_micros(bytes * 1_000_000 / SLOW_NETWORK);
+        let limit = interval.max(MIN_APPEND_TIMEOUT)
+            + Duration::from_micros(bytes * 1_000_000 / MIN_NETWORK_BYTES_PER_SECOND);
         self.exchange(limit).await.map_err(CallError::into_io)
     }
 
@@ -224,7 +228,7 @@ impl Connection {
             self.frame.send(&mut link.stream).await?;
             self.frame.receive::<Response>(&mut link.stream).await
         };
-        let response = within(limit, exchange).await.map_err(CallError::NoAnswer)?;
+        let response = with_timeout(limit, exchange).await.map_err(CallError::NoAnswer)?;
         self.link = Some((link, Instant::now()));
         Ok(response)
     }
@@ -239,29 +243,29 @@ impl Connection {
         let bytes = file.size()?;
         let mut link = self.take_link().await?;
         wire::send(&mut link.stream, &Request::Snapshot { vote, meta: snapshot.meta, bytes }).await?;
-        let mut at = match within(limit, wire::receive(&mut link.stream)).await? {
+        let mut at = match with_timeout(limit, wire::receive(&mut link.stream)).await? {
             Response::SnapshotFrom(at) if at <= bytes => at,
             other => return Err(unexpected(other)),
         };
         while at < bytes {
             let file = Arc::clone(&file);
-            let mut chunk = vec![0; CHUNK.min((bytes - at) as usize)];
+            let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES.min((bytes - at) as usize)];
             let read = move || file.read_exact_at(&mut chunk, at).map(|()| chunk);
             let chunk = blocking(&*self.caller.disk, read).await?;
             // The limit applies to each chunk, not to the whole transfer.
-            within(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
+            with_timeout(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
             at += chunk.len() as u64;
         }
         // The member answers after it has read the snapshot again, checked it and installed it.
-        let limit = limit + Duration::from_secs(bytes / SLOW_INSTALL);
-        within(limit, wire::receive(&mut link.stream)).await
+        let limit = limit + Duration::from_secs(bytes / MIN_INSTALL_BYTES_PER_SECOND);
+        with_timeout(limit, wire::receive(&mut link.stream)).await
     }
 }
 
 /// Returns the link if it is still usable. No answer is outstanding, so anything that can be read means that
 /// the link has ended.
-fn idle((mut link, used): Kept) -> Option<Channel> {
-    if used.elapsed() >= REST {
+fn if_reusable((mut link, used): IdleLink) -> Option<Channel> {
+    if used.elapsed() >= MAX_IDLE_REUSE {
         return None;
     }
     let mut byte = [0];

@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use domain::NodeId;
 use rand::Rng;
 
-use crate::disk::{Disk, whole};
+use crate::disk::{Disk, atomic_file};
 use crate::planted::{self, Bug};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::random::Random;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("data directory: {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    #[error("invalid node id in {}. {REPAIR}", path.display())]
+    #[error("invalid node id in {}. {REPAIR_HINT}", path.display())]
     Damaged { path: PathBuf },
-    #[error("{} is missing, but the node has a log. Put the file back if you have it. {REPAIR}", path.display())]
+    #[error("{} is missing, but the node has a log. Put the file back if you have it. {REPAIR_HINT}", path.display())]
     Missing { path: PathBuf },
 }
 
@@ -31,7 +31,7 @@ pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error>
         let path = path.clone();
         move |source| Error::Io { action, path, source }
     };
-    match whole::read(disk, &path) {
+    match atomic_file::read(disk, &path) {
         Ok(bytes) => {
             let text = std::str::from_utf8(&bytes).ok();
             text.and_then(|text| text.trim().parse().ok()).ok_or(Error::Damaged { path })
@@ -40,11 +40,11 @@ pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error>
             if disk.list(&data_dir.join("log")).is_ok_and(|files| !files.is_empty()) {
                 return Err(Error::Missing { path });
             }
-            let made = NodeId(Random.next_u64() >> 1);
-            let id = if planted::is(Bug::ReuseId) { of_the_directory(data_dir) } else { made };
-            whole::make_dir(disk, data_dir).map_err(failed("create"))?;
+            let random = NodeId(Random.next_u64() >> 1);
+            let id = if planted::is(Bug::ReuseId) { id_from_path(data_dir) } else { random };
+            atomic_file::make_dir(disk, data_dir).map_err(failed("create"))?;
             // After a crash there is either no id or a complete one.
-            whole::write(disk, &path, format!("{id}\n").as_bytes()).map_err(failed("write"))?;
+            atomic_file::write(disk, &path, format!("{id}\n").as_bytes()).map_err(failed("write"))?;
             Ok(id)
         }
         Err(source) => Err(failed("read")(source)),
@@ -52,7 +52,7 @@ pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error>
 }
 
 /// Always returns the same id for a directory. Only [`Bug::ReuseId`] uses it.
-fn of_the_directory(data_dir: &Path) -> NodeId {
+fn id_from_path(data_dir: &Path) -> NodeId {
     NodeId(u64::from(crc32fast::hash(data_dir.as_os_str().as_encoded_bytes())))
 }
 

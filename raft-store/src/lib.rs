@@ -1,10 +1,9 @@
 //! Consensus and storage: openraft with our own log store, state machine adapter and snapshots.
 //!
-//! Must not depend on actors, HTTP or Docker. The `domain` crate defines what a command means.
+//! The `domain` crate defines what a command means.
 
-mod asked;
+mod authorization;
 pub mod backup;
-mod birth;
 mod bootstrap;
 mod changes;
 mod checkpoints;
@@ -12,14 +11,17 @@ mod client;
 pub mod clock;
 mod connection;
 pub mod disk;
-mod forms;
+mod disk_space;
+mod encoding;
 pub mod identity;
 mod log;
+mod markers;
 mod members;
 mod metrics;
 mod network;
 mod on_behalf;
 mod options;
+mod outcome;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
 #[cfg(not(feature = "planted-bugs"))]
@@ -33,31 +35,33 @@ mod runtime;
 mod server;
 mod snapshot;
 mod snapshot_dir;
-mod snapshot_due;
-mod space;
+mod snapshot_trigger;
+mod startup_check;
 mod state_machine;
+mod status;
 mod store;
-mod stored;
 pub mod transport;
 mod types;
 mod wire;
 
-pub use asked::Bearer;
+pub use authorization::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
 pub use checkpoints::StateHashes;
-pub use client::{Client, ClientOptions, NodeStanding};
-pub use log::{Doubt, LogSizes, LogStore};
+pub use client::{Client, ClientOptions, NodeRaftStatus};
+pub use disk_space::Space;
+pub use log::{LogDoubt, LogSizes, LogStore};
 pub use members::{
-    JoinError, Member, MembersError, Newcomer, NoTicket, Papers, Removed, Role, Ticket, Voting, mark_joined,
-    marked_joined,
+    InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket, JoiningNode, Member, MembersError,
+    RemovalNotice, Role, Voting, joined_cluster, mark_joined,
 };
 pub use metrics::describe as describe_metrics;
-pub use on_behalf::OnBehalf;
+pub use on_behalf::AuthorizedStore;
 pub use options::{Compaction, OpenError, Options, Timings};
+pub use outcome::{Committed, ProposeError};
 pub use runtime::Runtime;
 pub use snapshot::{SnapshotError, SnapshotFile};
-pub use space::Space;
-pub use state_machine::{Applied, StateMachine, View};
-pub use store::{Committed, Leadership, ProposeError, Status, Store};
+pub use state_machine::{AppliedState, StateMachine, View};
+pub use status::{Leadership, Status};
+pub use store::Store;
 pub use types::{NodeAddress, Proposal, TypeConfig};

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
 
-use crate::store::{Status, Store};
+use crate::status::Status;
 
 /// Histogram: seconds from the append of log entries until they are synced on this node's disk.
 pub(crate) const APPEND_SECONDS: &str = "troupe_raft_append_seconds";
@@ -22,7 +22,7 @@ pub(crate) const REFUSED_PROPOSALS: &str = "troupe_raft_refused_proposals_total"
 /// Gauge: bytes that can still be written to the disk of the data directory.
 pub(crate) const DISK_FREE: &str = "troupe_disk_free_bytes";
 const TERM: &str = "troupe_raft_term";
-const LEADER: &str = "troupe_raft_leader";
+pub(crate) const LEADER: &str = "troupe_raft_leader";
 const VOTERS: &str = "troupe_raft_voters";
 const VOTER: &str = "troupe_raft_voter";
 const LAST_LOG: &str = "troupe_raft_last_log_index";
@@ -81,13 +81,6 @@ pub(crate) fn record(status: &Status, me: domain::NodeId) {
     gauge!(APPLIED).set(number(status.applied));
     for (node, lag) in &status.lag {
         gauge!(LAG, "node" => node.to_string()).set(number(*lag));
-    }
-}
-
-impl Store {
-    /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
-    pub fn record_leadership(&self) {
-        gauge!(LEADER).set(f64::from(u8::from(self.leads())));
     }
 }
 

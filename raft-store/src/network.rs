@@ -19,17 +19,17 @@ use openraft::raft::{
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::connection::{CallError, Caller, Connection, unexpected};
+use crate::connection::{CallError, Connection, Connector, unexpected};
 use crate::metrics::{HEARTBEAT_SECONDS, REPLICATE_SECONDS};
 use crate::quarantine::Quarantine;
 use crate::snapshot::SnapshotFile;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Request, Response};
-use acknowledged::Acknowledged;
+use acknowledged::AcknowledgedEntry;
 
 #[derive(Debug)]
 pub(crate) struct Network {
-    caller: Caller,
+    caller: Connector,
     quarantine: Quarantine,
     losses: Arc<AtomicU64>,
     peers: BTreeMap<u64, Arc<Peer>>,
@@ -42,11 +42,11 @@ struct Peer {
     /// Openraft makes a new client for each vote and allows it two fifths of the election time. That may be too
     /// short to open a link, so all votes for one node use one connection.
     votes: Mutex<Connection>,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgedEntry,
 }
 
 impl Network {
-    pub(crate) fn new(caller: Caller, quarantine: Quarantine) -> Self {
+    pub(crate) fn new(caller: Connector, quarantine: Quarantine) -> Self {
         Self { caller, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
     }
 
@@ -66,17 +66,17 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             _ => Arc::new(Peer {
                 address: node.clone(),
                 votes: Mutex::new(connection()),
-                acknowledged: Acknowledged::new(node.clone(), self.losses()),
+                acknowledged: AcknowledgedEntry::new(node.clone(), self.losses()),
             }),
         };
         self.peers.insert(target, Arc::clone(&peer));
-        Client { own: connection(), peer, quarantine: self.quarantine.clone() }
+        Client { replication: connection(), peer, quarantine: self.quarantine.clone() }
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Client {
-    own: Connection,
+    replication: Connection,
     peer: Arc<Peer>,
     quarantine: Quarantine,
 }
@@ -87,8 +87,8 @@ fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
 
 /// Accepts only the kind of response that belongs to the request.
 macro_rules! expect {
-    ($answered:expr, $answer:path) => {
-        match $answered {
+    ($on_response:expr, $answer:path) => {
+        match $on_response {
             Ok($answer(response)) => Ok(response),
             Ok(other) => Err(unreachable(&unexpected(other))),
             Err(error) => Err(unreachable(&error)),
@@ -119,19 +119,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (since, idle) = (Instant::now(), rpc.entries.is_empty());
-        let sent = self.peer.acknowledged.sending(&rpc);
+        let (since, is_heartbeat) = (Instant::now(), rpc.entries.is_empty());
+        let sent = self.peer.acknowledged.on_send(&rpc);
         let (request, interval) = (Request::Append(rpc), option.hard_ttl());
-        let answered = if idle {
-            self.own.call_and_keep_link(&request, interval).await
+        let on_response = if is_heartbeat {
+            self.replication.call_and_keep_link(&request, interval).await
         } else {
-            self.own.send_entries(&request, interval).await
+            self.replication.send_entries(&request, interval).await
         };
-        let answer = expect!(answered, Response::Append)?;
-        self.peer.acknowledged.answered(&sent, &answer);
+        let answer = expect!(on_response, Response::Append)?;
+        self.peer.acknowledged.on_response(&sent, &answer);
         // Heartbeats carry no entries. They measure the network and the load of both nodes, but not the
         // disks.
-        let name = if idle { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
+        let name = if is_heartbeat { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
         metrics::histogram!(name).record(since.elapsed());
         Ok(answer)
     }
@@ -157,8 +157,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answered = self.own.call(&Request::TransferLeader(request), option.hard_ttl()).await;
-        expect!(answered.map_err(CallError::into_io), Response::TransferLeader)
+        let on_response = self.replication.call(&Request::TransferLeader(request), option.hard_ttl()).await;
+        expect!(on_response.map_err(CallError::into_io), Response::TransferLeader)
     }
 
     async fn full_snapshot(
@@ -172,7 +172,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.own.send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(network)? {
+            sent = self.replication.send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(network)? {
                 Response::Snapshot(response) => Ok(response),
                 other => Err(network(unexpected(other))),
             },

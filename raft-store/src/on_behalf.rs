@@ -2,25 +2,26 @@
 
 use domain::{Command, NodeId};
 
-use crate::asked::Bearer;
-use crate::members::{Ask, MembersError, Told};
-use crate::store::{Committed, ProposeError, Store};
+use crate::authorization::Bearer;
+use crate::members::{MembersError, MembersReply, MembersRequest};
+use crate::outcome::{Committed, ProposeError};
+use crate::store::Store;
 
 /// Makes the changes that the holder of a token may make.
 #[derive(Clone, Copy)]
-pub struct OnBehalf<'a> {
+pub struct AuthorizedStore<'a> {
     store: &'a Store,
     bearer: &'a Bearer,
 }
 
 impl Store {
     #[must_use]
-    pub fn on_behalf_of<'a>(&'a self, bearer: &'a Bearer) -> OnBehalf<'a> {
-        OnBehalf { store: self, bearer }
+    pub fn on_behalf_of<'a>(&'a self, bearer: &'a Bearer) -> AuthorizedStore<'a> {
+        AuthorizedStore { store: self, bearer }
     }
 }
 
-impl OnBehalf<'_> {
+impl AuthorizedStore<'_> {
     /// Like [`Store::propose`]. Fails with [`ProposeError::Denied`] when the leader finds that the token does
     /// not allow the command.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
@@ -29,13 +30,22 @@ impl OnBehalf<'_> {
 
     /// Like [`Store::remove_member`].
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.store.membership().ask_for_change(Ask::Remove(node), Some(self.bearer)).await.map(drop)
+        self.store
+            .membership()
+            .request_change(MembersRequest::Remove(node), Some(self.bearer))
+            .await
+            .map(drop)
     }
 
     /// Like [`Store::transfer_leader`].
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self.store.membership().ask_for_change(Ask::TransferLeader(to), Some(self.bearer)).await? {
-            Told::Leader(leader) => Ok(leader),
+        match self
+            .store
+            .membership()
+            .request_change(MembersRequest::TransferLeader(to), Some(self.bearer))
+            .await?
+        {
+            MembersReply::Leader(leader) => Ok(leader),
             _ => Err(MembersError::Unknown),
         }
     }

@@ -11,9 +11,9 @@ use crate::clock::SharedClock;
 use crate::disk::SharedDisk;
 use crate::members::Voting;
 use crate::planted::{self, Bug};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
-use crate::{Doubt, LogSizes};
+use crate::{LogDoubt, LogSizes};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
@@ -93,7 +93,7 @@ pub enum OpenError {
     /// The node had a log and a vote, but they are missing now.
     #[error(
         "{} belongs to a member of a cluster, but its log is missing: the node may not vote again under its \
-         old id. {REPAIR}",
+         old id. {REPAIR_HINT}",
         path.display()
     )]
     Wiped { path: PathBuf },
@@ -104,10 +104,10 @@ pub enum OpenError {
          left, or `troupe cluster restore BACKUP --config FILE --replace`",
         path.display()
     )]
-    Shortened { path: PathBuf, doubt: Doubt },
+    Shortened { path: PathBuf, doubt: LogDoubt },
     /// The log does not go back as far as the snapshot.
     #[error(
-        "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR}",
+        "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR_HINT}",
         path.display()
     )]
     NoSnapshot { path: PathBuf, purged: u64 },

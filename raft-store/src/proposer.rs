@@ -17,17 +17,17 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::asked::{Asked, Bearer, Group, Judged, Source, group};
+use crate::authorization::{Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, group};
 use crate::clock::{Clock, SharedClock};
-use crate::connection::{CallError, Caller, Connection};
+use crate::connection::{CallError, Connection, Connector};
+use crate::disk_space::Space;
 use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
+use crate::outcome::{Committed, ProposeError};
 use crate::planted::{self, Bug};
-use crate::server::Node;
-use crate::space::Space;
-use crate::state_machine::View;
-use crate::store::{Committed, Leadership, ProposeError};
+use crate::state_machine::{RaftHandle, View};
+use crate::status::Leadership;
 use crate::types::{NodeAddress, Proposal};
-use crate::wire::{Proposed, Request, Response};
+use crate::wire::{ProposalResult, Request, Response};
 
 /// Limits the commands in a batch.
 pub(crate) const MAX_BATCH: usize = 1024;
@@ -39,21 +39,21 @@ const MAX_IN_FLIGHT: usize = 8;
 /// The minimum time between two batches while one is in flight, unless a batch is large. Near the leader, a
 /// few large batches are cheaper than many small ones. Far from the leader, no batch waits for the answer to
 /// another one.
-const PACE: Duration = Duration::from_millis(5);
+const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// A batch with this many commands gains little by waiting for more.
 const LARGE_BATCH: usize = 256;
 /// How often a batch lets other tasks run before it is sent, if they keep adding commands.
 const GATHER_ROUNDS: usize = 8;
 
 /// Limits the commands that wait for a batch. Callers beyond that limit wait.
-const PENDING: usize = 8192;
+const MAX_PENDING: usize = 8192;
 /// A proposal that is certainly not in the log is abandoned this long before its caller times out, so that
 /// the caller still gets the answer.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
+const REPLY_MARGIN: Duration = Duration::from_millis(500);
 
 /// A command in flight and the channel for its answer.
-pub(crate) struct Pending {
-    asked: Asked,
+pub(crate) struct PendingProposal {
+    request: PendingCommand,
     /// The encoded size of the command in bytes, measured once.
     size: u64,
     deadline: Instant,
@@ -63,15 +63,15 @@ pub(crate) struct Pending {
 /// Hands commands to a [`Proposer`]. Clones share the queue.
 #[derive(Debug, Clone)]
 pub(crate) struct Proposals {
-    pending: mpsc::Sender<Pending>,
-    patience: Duration,
+    pending: mpsc::Sender<PendingProposal>,
+    timeout: Duration,
 }
 
 impl Proposals {
-    /// Every proposal is answered within `patience`.
-    pub(crate) fn channel(patience: Duration) -> (Self, mpsc::Receiver<Pending>) {
-        let (pending, receiver) = mpsc::channel(PENDING);
-        (Self { pending, patience }, receiver)
+    /// Every proposal is answered within `timeout`.
+    pub(crate) fn channel(timeout: Duration) -> (Self, mpsc::Receiver<PendingProposal>) {
+        let (pending, receiver) = mpsc::channel(MAX_PENDING);
+        (Self { pending, timeout }, receiver)
     }
 
     /// `bearer` is the token secret of the asker. None for commands that the node proposes itself. `release` is one
@@ -84,7 +84,7 @@ impl Proposals {
     ) -> Result<Committed, ProposeError> {
         let size = codec::size_of(&command);
         let limit = match command {
-            Command::ExpandDelivery { .. } | Command::DecideJob { .. } => 2 * limits::spec_bytes(release),
+            Command::ExpandDelivery(_) | Command::DecideJob(_) => 2 * limits::spec_bytes(release),
             _ => limits::MAX_COMMAND_BYTES,
         };
         if size > limit as u64 {
@@ -92,9 +92,9 @@ impl Proposals {
         }
         let (answer, committed) = oneshot::channel();
         let since = Instant::now();
-        let deadline = since + self.patience;
-        let asked = Asked { command: Arc::new(command), bearer };
-        let pending = Pending { asked, size, deadline: deadline - ANSWER_TIME, answer };
+        let deadline = since + self.timeout;
+        let request = PendingCommand { command: Arc::new(command), bearer };
+        let pending = PendingProposal { request, size, deadline: deadline - REPLY_MARGIN, answer };
         tokio::time::timeout_at(deadline, self.pending.send(pending))
             .await
             .map_err(|_| ProposeError::Unavailable)?
@@ -112,40 +112,43 @@ impl Proposals {
 /// Writes commands if this node leads, its disk has room, and the asker is allowed to. Returns one answer for
 /// each command, in order.
 pub(crate) async fn write(
-    raft: &Node,
+    raft: &RaftHandle,
     view: &View,
     clock: &dyn Clock,
     space: Space,
-    (source, groups): (Source, Vec<Group>),
+    source: CommandOrigin,
+    groups: Vec<CommandGroup>,
     deadline: Instant,
-) -> Vec<Proposed> {
-    let (mut kept, mut held) = (Vec::new(), Vec::new());
-    let is_sure = knows_all(raft);
+) -> Vec<ProposalResult> {
+    let (mut admitted, mut rejections) = (Vec::new(), Vec::new());
+    let is_current = is_current_leader(raft);
     {
         let state = &view.current().state;
-        for judged in source.judge(state, groups) {
-            match hold_back(state, space, judged) {
+        for checked in source.authorize(state, groups) {
+            match check_admission(state, space, checked) {
                 Ok(allowed) => {
-                    kept.push(allowed);
-                    held.push(None);
+                    admitted.push(allowed);
+                    rejections.push(None);
                 }
                 // This node may lack recent state. Report it as not leading, so that the command is sent to
                 // the leader again.
-                Err(Proposed::Denied(_) | Proposed::NotYet { .. }) if !is_sure => {
-                    held.push(Some(Proposed::NotLeader));
+                Err(ProposalResult::Denied(_) | ProposalResult::NotYet { .. }) if !is_current => {
+                    rejections.push(Some(ProposalResult::NotLeader));
                 }
-                Err(answer) => held.push(Some(answer)),
+                Err(answer) => rejections.push(Some(answer)),
             }
         }
     }
-    let mut answers = append(raft, clock, kept, deadline).await.into_iter();
-    let answer = |held: Option<_>| held.unwrap_or_else(|| answers.next().unwrap_or(Proposed::Unknown));
-    held.into_iter().map(answer).collect()
+    let mut answers = append(raft, clock, admitted, deadline).await.into_iter();
+    let answer = |rejections: Option<_>| {
+        rejections.unwrap_or_else(|| answers.next().unwrap_or(ProposalResult::Unknown))
+    };
+    rejections.into_iter().map(answer).collect()
 }
 
 /// Whether this node leads and has applied everything that earlier leaders committed. Only then may it refuse
 /// a command because of its state.
-fn knows_all(raft: &Node) -> bool {
+fn is_current_leader(raft: &RaftHandle) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let applied = now.last_applied.as_ref().map(|last| last.leader_id.term);
@@ -153,21 +156,30 @@ fn knows_all(raft: &Node) -> bool {
 }
 
 /// A command that may enter the log, and the token that allows it.
-type Allowed = (Arc<Command>, Option<TokenId>);
+type AuthorizedCommand = (Arc<Command>, Option<TokenId>);
 
 /// Refuses a command that must not enter the log: the asker is not allowed to, the disk has no room, or the
 /// cluster has not agreed on a release that knows the command. The proposing node has checked this too, but
 /// its state may be older.
-fn hold_back(state: &ClusterState, space: Space, (command, judged): Judged) -> Result<Allowed, Proposed> {
-    state.knows(&command).map_err(|(needed, release)| Proposed::NotYet { needed, release })?;
-    match judged {
-        Err(denial) => Err(Proposed::Denied(denial.to_string())),
-        Ok(_) if !space.allows(&command) => Err(Proposed::NoSpace),
+fn check_admission(
+    state: &ClusterState,
+    space: Space,
+    (command, checked): CheckedCommand,
+) -> Result<AuthorizedCommand, ProposalResult> {
+    state.check_release(&command).map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
+    match checked {
+        Err(denial) => Err(ProposalResult::Denied(denial.to_string())),
+        Ok(_) if !space.allows(&command) => Err(ProposalResult::NoSpace),
         Ok(token) => Ok((command, token)),
     }
 }
 
-async fn append(raft: &Node, clock: &dyn Clock, commands: Vec<Allowed>, deadline: Instant) -> Vec<Proposed> {
+async fn append(
+    raft: &RaftHandle,
+    clock: &dyn Clock,
+    commands: Vec<AuthorizedCommand>,
+    deadline: Instant,
+) -> Vec<ProposalResult> {
     let count = commands.len();
     if count == 0 {
         return Vec::new();
@@ -182,28 +194,28 @@ async fn append(raft: &Node, clock: &dyn Clock, commands: Vec<Allowed>, deadline
             && raft.metrics().borrow_watched().state == ServerState::Leader
         {
             let last = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
-            let done = |n| Proposed::Committed { index: last + n, reply: Reply::Done };
+            let done = |n| ProposalResult::Committed { index: last + n, reply: Reply::Done };
             return (1..=count as u64).map(done).collect();
         }
         // A leader without a quorum never answers. What is not answered in time is unknown.
         while let Ok(Some(result)) = tokio::time::timeout_at(deadline, results.next()).await {
             answers.push(match result {
                 Ok(Ok(written)) => {
-                    Proposed::Committed { index: written.log_id.index, reply: written.response }
+                    ProposalResult::Committed { index: written.log_id.index, reply: written.response }
                 }
                 // Refused before it was appended. An entry that was truncated later has an unknown outcome.
-                Ok(Err(ClientWriteError::ForwardToLeader(_))) => Proposed::NotLeader,
-                Ok(Err(_)) | Err(_) => Proposed::Unknown,
+                Ok(Err(ClientWriteError::ForwardToLeader(_))) => ProposalResult::NotLeader,
+                Ok(Err(_)) | Err(_) => ProposalResult::Unknown,
             });
         }
         metrics::histogram!(WRITE_SECONDS).record(since.elapsed());
     }
-    answers.resize(count, Proposed::Unknown);
+    answers.resize(count, ProposalResult::Unknown);
     answers
 }
 
 /// The index that a linearizable read must wait for. Only the leader knows it.
-pub(crate) async fn read_index(raft: &Node) -> Result<LogIndex, String> {
+pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
     if planted::is(Bug::StaleRead) {
         return Ok(0);
     }
@@ -214,9 +226,9 @@ pub(crate) async fn read_index(raft: &Node) -> Result<LogIndex, String> {
 /// Takes pending commands and answers each of them exactly once.
 pub(crate) struct Proposer {
     /// This node's Raft. None for a client that is not a member; it forwards everything.
-    pub raft: Option<Node>,
+    pub raft: Option<RaftHandle>,
     pub clock: SharedClock,
-    pub caller: Caller,
+    pub caller: Connector,
     pub leadership: watch::Receiver<Leadership>,
     /// The free space on this node's disk.
     pub space: watch::Receiver<Space>,
@@ -226,15 +238,16 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     /// Runs until `shutdown`, or until every sender of proposals is dropped.
-    pub(crate) async fn run(self, mut pending: mpsc::Receiver<Pending>, shutdown: CancellationToken) {
+    pub(crate) async fn run(self, mut pending: mpsc::Receiver<PendingProposal>, shutdown: CancellationToken) {
         let (mut in_flight, mut last) = (JoinSet::new(), Instant::now());
         let mut idle: Vec<(u64, Connection)> = Vec::new();
         let mut batch = Vec::new();
         loop {
-            let (paced, room) = (!in_flight.is_empty() && batch.len() < LARGE_BATCH, MAX_BATCH - batch.len());
+            let (paced, capacity) =
+                (!in_flight.is_empty() && batch.len() < LARGE_BATCH, MAX_BATCH - batch.len());
             let due = async {
                 if paced {
-                    tokio::time::sleep_until(last + PACE).await;
+                    tokio::time::sleep_until(last + MIN_BATCH_INTERVAL).await;
                 }
             };
             tokio::select! {
@@ -246,7 +259,7 @@ impl Proposer {
                     continue;
                 }
                 () = due, if !batch.is_empty() && in_flight.len() < MAX_IN_FLIGHT => {}
-                taken = pending.recv_many(&mut batch, room), if room > 0 => {
+                taken = pending.recv_many(&mut batch, capacity), if capacity > 0 => {
                     if taken == 0 {
                         return;
                     }
@@ -256,7 +269,7 @@ impl Proposer {
             gather(&mut pending, &mut batch).await;
             last = Instant::now();
             for part in split(std::mem::take(&mut batch)) {
-                let route = Route {
+                let route = BatchSender {
                     clock: self.clock.clone(),
                     caller: self.caller.clone(),
                     leadership: self.leadership.clone(),
@@ -264,7 +277,7 @@ impl Proposer {
                     connection: idle.pop(),
                     timeout: self.forward_timeout,
                 };
-                in_flight.spawn(route.carry(self.raft.clone(), part));
+                in_flight.spawn(route.deliver(self.raft.clone(), part));
             }
         }
     }
@@ -283,73 +296,84 @@ async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
     }
 }
 
-struct Route {
+struct BatchSender {
     clock: SharedClock,
-    caller: Caller,
+    caller: Connector,
     space: watch::Receiver<Space>,
     leadership: watch::Receiver<Leadership>,
     connection: Option<(u64, Connection)>,
     timeout: Duration,
 }
 
-impl Route {
+impl BatchSender {
     /// Carries a batch until every command is answered. Returns the connection to the leader if it still
     /// works.
-    async fn carry(mut self, raft: Option<Node>, mut batch: Vec<Pending>) -> Option<(u64, Connection)> {
+    async fn deliver(
+        mut self,
+        raft: Option<RaftHandle>,
+        mut batch: Vec<PendingProposal>,
+    ) -> Option<(u64, Connection)> {
         loop {
-            // Commands whose callers have timed out are certainly not in the log. Drop them.
+            // Drop commands whose callers have timed out. None of them is in the log.
             batch = expire(batch);
             if batch.is_empty() {
                 return self.connection;
             }
             let leadership = self.leadership.borrow_and_update().clone();
-            let groups = group(batch.iter().map(|pending| pending.asked.clone()).collect());
+            let groups = group(batch.iter().map(|pending| pending.request.clone()).collect());
             let answers = match (&leadership.leader, raft.as_ref().filter(|_| leadership.is_me)) {
                 (_, Some(raft)) => {
                     let space = *self.space.borrow();
                     let (view, clock) = (&self.caller.view, &*self.clock);
-                    write(raft, view, clock, space, (Source::Here, groups), last_deadline(&batch)).await
+                    write(raft, view, clock, space, CommandOrigin::Here, groups, last_deadline(&batch)).await
                 }
                 (Some((leader, address)), None) => self.forward(*leader, address.clone(), groups).await,
-                (None, None) => vec![Proposed::NotLeader; batch.len()],
+                (None, None) => vec![ProposalResult::NotLeader; batch.len()],
             };
-            batch = settle(batch, answers);
+            batch = send_answers(batch, answers);
             if let Some(deadline) = batch.iter().map(|pending| pending.deadline).min() {
                 wait_for_leader(&mut self.leadership, deadline).await;
             }
         }
     }
 
-    async fn forward(&mut self, leader: u64, address: NodeAddress, groups: Vec<Group>) -> Vec<Proposed> {
+    async fn forward(
+        &mut self,
+        leader: u64,
+        address: NodeAddress,
+        groups: Vec<CommandGroup>,
+    ) -> Vec<ProposalResult> {
         let count = groups.iter().map(|(_, commands)| commands.len()).sum();
         let mut connection = match self.connection.take() {
             Some((node, connection)) if node == leader => connection,
             _ => Connection::new(self.caller.clone(), leader, address),
         };
         // Nodes of release 0.1 accept only commands without a token.
-        let named = self.caller.guest || self.caller.view.current().state.names_persons();
-        let request = if named {
+        let sends_tokens = self.caller.guest || self.caller.view.current().state.forwards_tokens();
+        let request = if sends_tokens {
             Request::ProposeFor(groups)
         } else {
             Request::Propose(groups.into_iter().flat_map(|(_, commands)| commands).collect())
         };
         match connection.call(&request, self.timeout).await {
-            Ok(Response::Proposed(answers)) if answers.len() == count => {
+            Ok(Response::ProposalResult(answers)) if answers.len() == count => {
                 self.connection = Some((leader, connection));
                 answers
             }
             Ok(other) => {
                 tracing::warn!(?other, "unexpected response of the leader to a proposal");
-                vec![Proposed::Unknown; count]
+                vec![ProposalResult::Unknown; count]
             }
             Err(CallError::NotSent(error)) => {
                 tracing::debug!(%error, "cannot reach the leader");
-                vec![Proposed::NotLeader; count]
+                vec![ProposalResult::NotLeader; count]
             }
-            Err(CallError::NoAnswer(_)) if planted::is(Bug::RetryUnknown) => vec![Proposed::NotLeader; count],
+            Err(CallError::NoAnswer(_)) if planted::is(Bug::RetryUnknown) => {
+                vec![ProposalResult::NotLeader; count]
+            }
             Err(CallError::NoAnswer(error)) => {
                 tracing::warn!(%error, count, "no answer from the leader; outcome unknown");
-                vec![Proposed::Unknown; count]
+                vec![ProposalResult::Unknown; count]
             }
         }
     }
@@ -366,7 +390,7 @@ pub(crate) async fn wait_for_leader(leadership: &mut watch::Receiver<Leadership>
 }
 
 /// Splits a batch into parts of about [`BATCH_BYTES`].
-fn split(batch: Vec<Pending>) -> Vec<Vec<Pending>> {
+fn split(batch: Vec<PendingProposal>) -> Vec<Vec<PendingProposal>> {
     let mut parts = vec![Vec::new()];
     let mut bytes = 0;
     for pending in batch {
@@ -382,48 +406,38 @@ fn split(batch: Vec<Pending>) -> Vec<Vec<Pending>> {
     parts
 }
 
-fn last_deadline(batch: &[Pending]) -> Instant {
+fn last_deadline(batch: &[PendingProposal]) -> Instant {
     batch.iter().map(|pending| pending.deadline).max().unwrap_or_else(Instant::now)
 }
 
 /// Sends the final answers. Returns the commands that must be retried.
-fn settle(batch: Vec<Pending>, answers: Vec<Proposed>) -> Vec<Pending> {
-    let mut again = Vec::new();
+fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Vec<PendingProposal> {
+    let mut retries = Vec::new();
     for (pending, answer) in batch.into_iter().zip(answers) {
         let result = match answer {
-            Proposed::Committed { index, reply } => Ok(Committed { index, reply }),
-            Proposed::Unknown => Err(ProposeError::Unknown),
-            Proposed::NoSpace => Err(ProposeError::NoSpace),
-            Proposed::NotYet { needed, release } => Err(ProposeError::NotYet { needed, release }),
-            Proposed::Denied(why) => Err(ProposeError::Denied { why }),
-            Proposed::NotLeader => {
-                again.push(pending);
+            ProposalResult::Committed { index, reply } => Ok(Committed { index, reply }),
+            ProposalResult::Unknown => Err(ProposeError::Unknown),
+            ProposalResult::NoSpace => Err(ProposeError::NoSpace),
+            ProposalResult::NotYet { needed, release } => Err(ProposeError::NotYet { needed, release }),
+            ProposalResult::Denied(why) => Err(ProposeError::Denied { why }),
+            ProposalResult::NotLeader => {
+                retries.push(pending);
                 continue;
             }
         };
         // The caller may have gone. Then nobody needs the answer.
         drop(pending.answer.send(result));
     }
-    again
+    retries
 }
 
-fn expire(batch: Vec<Pending>) -> Vec<Pending> {
+fn expire(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
     let now = Instant::now();
-    let (late, rest): (Vec<_>, Vec<_>) = batch.into_iter().partition(|pending| pending.deadline <= now);
-    for pending in late {
+    let (expired, rest): (Vec<_>, Vec<_>) = batch.into_iter().partition(|pending| pending.deadline <= now);
+    for pending in expired {
         drop(pending.answer.send(Err(ProposeError::Unavailable)));
     }
     rest
-}
-
-impl Committed {
-    /// Returns the reply, or the refusal of the state machine as an error.
-    pub fn accepted(self) -> Result<Reply, domain::Refusal> {
-        match self.reply {
-            Reply::Refused(refusal) => Err(refusal),
-            reply => Ok(reply),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -432,7 +446,7 @@ mod tests {
 
     #[tokio::test]
     async fn batch_gathers_the_commands_of_ready_tasks() {
-        let ((sender, mut pending), mut batch) = (mpsc::channel(PENDING), vec![0]);
+        let ((sender, mut pending), mut batch) = (mpsc::channel(MAX_PENDING), vec![0]);
         let mut callers = JoinSet::new();
         for (number, sender) in (1..100).zip(std::iter::repeat(sender)) {
             callers.spawn(async move { sender.send(number).await });
@@ -443,7 +457,7 @@ mod tests {
 
     #[tokio::test]
     async fn full_batch_leaves_further_commands_pending() {
-        let ((sender, mut pending), mut batch) = (mpsc::channel(PENDING), vec![0]);
+        let ((sender, mut pending), mut batch) = (mpsc::channel(MAX_PENDING), vec![0]);
         assert!((1..=MAX_BATCH).all(|number| sender.try_send(number).is_ok()));
         gather(&mut pending, &mut batch).await;
         assert_eq!((batch.len(), pending.try_recv()), (MAX_BATCH, Ok(MAX_BATCH)));

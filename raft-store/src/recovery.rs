@@ -21,11 +21,11 @@ use openraft::{LogId, Membership};
 use rand::Rng;
 
 use crate::disk::{LocalDisk, SharedDisk};
-use crate::members::{mark_joined, marked_joined};
-use crate::quarantine::REPAIR;
+use crate::members::{joined_cluster, mark_joined};
+use crate::quarantine::REPAIR_HINT;
 use crate::random::Random;
 use crate::types::{NodeAddress, TypeConfig};
-use crate::{Doubt, LogSizes, LogStore, StateMachine, identity};
+use crate::{LogDoubt, LogSizes, LogStore, StateMachine, identity};
 
 /// The number of entries that are read and applied at once.
 const BATCH: u64 = 1000;
@@ -34,10 +34,10 @@ const BATCH: u64 = 1000;
 pub enum RecoverError {
     /// The directory does not hold the data of a member.
     #[error(
-        "no cluster data in {}: {why}; recover the node with the most complete data (see docs/operations.md)",
+        "no cluster data in {}: {why}; recover the node with the most complete data (see docs/operations/recovery.md)",
         path.display()
     )]
-    Nothing { path: PathBuf, why: &'static str },
+    NoClusterData { path: PathBuf, why: &'static str },
     /// The directory already holds the data of a node.
     #[error("{} is not empty: {found} is there; use --replace to set that node aside, or choose another node.data_dir", path.display())]
     NotEmpty {
@@ -53,7 +53,7 @@ pub enum RecoverError {
 
 /// What a stopped node has on its disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct StoredCluster {
     pub cluster: ClusterId,
     /// The Raft term of the last log entry.
     pub term: u64,
@@ -68,7 +68,7 @@ pub struct Found {
     /// The replicated time of the last entry.
     pub at: Timestamp,
     /// Why the log may lack entries that this node has acknowledged.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<LogDoubt>,
 }
 
 /// The opened data of a stopped node.
@@ -79,15 +79,15 @@ pub struct Recovery {
     log: LogStore,
     machine: StateMachine,
     last: LogIdOf<TypeConfig>,
-    found: Found,
+    found: StoredCluster,
 }
 
 impl Recovery {
     /// Opens the data of a stopped node and applies its log to the end, in memory. Changes nothing. The
     /// caller must hold the lock of the data directory.
-    pub async fn look(data_dir: &Path) -> Result<Self, RecoverError> {
+    pub async fn open(data_dir: &Path) -> Result<Self, RecoverError> {
         let failed = |action| failed(data_dir, action);
-        let nothing = |why| RecoverError::Nothing { path: data_dir.to_owned(), why };
+        let nothing = |why| RecoverError::NoClusterData { path: data_dir.to_owned(), why };
         for (file, why) in [("node-id", "there is no node id"), ("log", "there is no log")] {
             if !data_dir.join(file).exists() {
                 return Err(nothing(why));
@@ -113,8 +113,10 @@ impl Recovery {
                 .await
                 .map_err(failed("cannot read the log"))?;
             if entries.is_empty() {
-                let why =
-                    io::Error::new(io::ErrorKind::InvalidData, format!("entry {from} is missing. {REPAIR}"));
+                let why = io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("entry {from} is missing. {REPAIR_HINT}"),
+                );
                 return Err(failed("cannot read the log")(why));
             }
             let entries = stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
@@ -124,7 +126,7 @@ impl Recovery {
         let last = applied.ok_or_else(|| nothing("the log and the state are empty"))?;
         let state = machine.view().current().state.clone();
         let cluster = state.cluster.ok_or_else(|| nothing("the cluster was never formed"))?;
-        let found = Found {
+        let found = StoredCluster {
             cluster,
             term: last.leader_id.term,
             last_log: last.index,
@@ -143,7 +145,7 @@ impl Recovery {
     }
 
     #[must_use]
-    pub fn found(&self) -> &Found {
+    pub fn found(&self) -> &StoredCluster {
         &self.found
     }
 
@@ -156,8 +158,8 @@ impl Recovery {
     /// Makes this node, under this name and address, the only member of a new cluster, and returns the
     /// cluster's id. An interruption leaves either the old cluster or the new one. Running it again makes
     /// another new cluster.
-    pub async fn carry_out(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
-        let cluster = new_cluster(at);
+    pub async fn recover(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
+        let cluster = new_cluster_id(at);
         let others: Vec<(NodeId, NodeName)> = self
             .found
             .members
@@ -167,18 +169,18 @@ impl Recovery {
         // Continue after one more entry, which no other log has.
         let last = LogId { index: self.last.index + 1, ..self.last };
         let mut state = (*self.machine.view().current().state).clone();
-        state.recover((last.index, at), cluster, self.node, &others);
+        state.recover(last.index, at, cluster, self.node, &others);
         let data_dir = &self.data_dir;
-        if marked_joined(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
+        if joined_cluster(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;
         }
-        go_on_alone(data_dir, (self.log, self.machine), last, (self.node, me), &state).await?;
+        become_sole_member(data_dir, self.log, self.machine, last, self.node, me, &state).await?;
         Ok(cluster)
     }
 }
 
 /// Creates the id of a new cluster.
-pub(crate) fn new_cluster(at: Timestamp) -> ClusterId {
+pub(crate) fn new_cluster_id(at: Timestamp) -> ClusterId {
     let mut random = Random;
     ClusterId::from_parts(at, u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()))
 }
@@ -193,11 +195,13 @@ pub(crate) fn failed(
 
 /// Makes a node the only member of a cluster. The cluster has this state as of the entry `last`, and an empty
 /// log.
-pub(crate) async fn go_on_alone(
+pub(crate) async fn become_sole_member(
     data_dir: &Path,
-    (mut log, machine): (LogStore, StateMachine),
+    mut log: LogStore,
+    machine: StateMachine,
     last: LogIdOf<TypeConfig>,
-    (node, me): (NodeId, NodeAddress),
+    node: NodeId,
+    me: NodeAddress,
     state: &ClusterState,
 ) -> Result<(), RecoverError> {
     let alone = Membership::new(vec![BTreeSet::from([node.0])], BTreeMap::from([(node.0, me)]));

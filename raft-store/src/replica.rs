@@ -1,7 +1,5 @@
 //! What actors need from the replicated state: read it, change it, and follow its changes. A node uses
 //! [`Store`]; tests use a single copy in memory.
-//!
-//! Must not depend on how consensus is reached.
 
 use std::sync::Arc;
 

@@ -5,46 +5,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeId;
+use openraft::Snapshot;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{Raft, Snapshot};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asked::Source;
+use crate::authorization::CommandOrigin;
 use crate::clock::SharedClock;
 use crate::disk::blocking;
+use crate::disk_space::Space;
 use crate::members::Members;
 use crate::proposer;
 use crate::quarantine::{self, Quarantine};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot_dir::SnapshotDir;
-use crate::space::Space;
-use crate::state_machine::{StateMachine, View};
+use crate::state_machine::{RaftHandle, View};
 use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
-use crate::wire::{self, Frame, Hello, Probe, Request, Response, Standing, Welcome};
+use crate::wire::{self, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
 
 /// Timeout for the greeting of the other side, and for each chunk of a snapshot.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A link without a request for this long is closed. The calling side stops using it earlier
-/// ([`crate::connection::REST`]), so that no request meets a closing link.
-pub(crate) const IDLE: Duration = Duration::from_secs(60);
-
-pub(crate) type Node = Raft<TypeConfig, StateMachine>;
+/// ([`crate::connection::MAX_IDLE_REUSE`]), so that no request meets a closing link.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Server {
-    pub raft: Node,
+    pub raft: RaftHandle,
     pub view: View,
     pub me: Probe,
     /// The nodes of a new cluster that this node sees.
-    pub sees: watch::Receiver<Vec<u64>>,
+    pub visible_nodes: watch::Receiver<Vec<u64>>,
     /// The nodes with which this one may form a cluster.
-    pub begins: watch::Receiver<Vec<u64>>,
+    pub founders: watch::Receiver<Vec<u64>>,
     /// Holds the node's own snapshots.
     pub snapshots: Arc<SnapshotDir>,
     /// Receives snapshots of other nodes.
@@ -58,7 +56,7 @@ pub(crate) struct Server {
     /// Answers requests about members.
     pub members: Arc<Members>,
     /// Updated whenever a leader is heard.
-    pub heard: watch::Sender<Instant>,
+    pub leader_contact: watch::Sender<Instant>,
     pub quarantine: Quarantine,
 }
 
@@ -92,10 +90,10 @@ impl Server {
     }
 
     async fn serve(&self, mut link: Channel) -> io::Result<()> {
-        let hello: Hello = tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream))
+        let hello: Hello = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream))
             .await
-            .map_err(|_| too_slow("greeting"))??;
-        let refused = self.refuses(&hello, &link).await;
+            .map_err(|_| peer_timeout("greeting"))??;
+        let refused = self.refusal_reason(&hello, &link).await;
         let refuse = refused.is_some();
         if let Some(why) = &refused {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
@@ -108,7 +106,7 @@ impl Server {
         loop {
             // Close the link of a peer that is silent or stops in the middle of a frame, so that it cannot
             // hold its place forever.
-            let next = tokio::time::timeout(IDLE, frame.receive(&mut link.stream)).await;
+            let next = tokio::time::timeout(IDLE_TIMEOUT, frame.receive(&mut link.stream)).await;
             let request = match next {
                 Err(_) => return Ok(()),
                 Ok(Ok(request)) => request,
@@ -116,7 +114,7 @@ impl Server {
                 Ok(Err(error)) => return Err(error),
             };
             let is_guest = hello.target.is_none();
-            let response = if is_guest && !is_for_guests(&request) {
+            let response = if is_guest && !is_allowed_for_guests(&request) {
                 Response::Failed("this link is for probes only".to_owned())
             } else if !is_guest && self.was_removed(hello.from) {
                 Response::Failed(format!("node {:016x} was removed from this cluster", hello.from))
@@ -125,7 +123,9 @@ impl Server {
             };
             frame.put(&response)?;
             let sent = frame.send(&mut link.stream);
-            tokio::time::timeout(PATIENCE, sent).await.map_err(|_| too_slow("receiving a response"))??;
+            tokio::time::timeout(PEER_TIMEOUT, sent)
+                .await
+                .map_err(|_| peer_timeout("receiving a response"))??;
         }
     }
 
@@ -134,7 +134,7 @@ impl Server {
         let failed = |error: &dyn std::fmt::Display| Response::Failed(error.to_string());
         Ok(match request {
             Request::Append(_) | Request::Snapshot { .. } | Request::TransferLeader(_)
-                if !self.quarantine.may_follow() =>
+                if !self.quarantine.may_accept_leader() =>
             {
                 Response::Failed("this node is in quarantine".to_owned())
             }
@@ -143,12 +143,12 @@ impl Server {
                 Response::Failed("the disk of this node is full".to_owned())
             }
             Request::Append(rpc) => {
-                self.heard.send_replace(Instant::now());
+                self.leader_contact.send_replace(Instant::now());
                 self.quarantine.note_committed(rpc.leader_commit);
                 self.raft.append_entries(rpc).await.map_or_else(|e| failed(&e), Response::Append)
             }
             Request::Vote(rpc) | Request::PreVote(rpc)
-                if quarantine::is_question(&rpc) || !self.quarantine.may_elect(rpc.last_log_id) =>
+                if quarantine::is_status_query(&rpc) || !self.quarantine.may_elect(rpc.last_log_id) =>
             {
                 self.withhold_vote(&rpc).await
             }
@@ -180,11 +180,12 @@ impl Server {
                 installed.map_or_else(|e| failed(&e), Response::Snapshot)
             }
             Request::Propose(commands) => {
-                Response::Proposed(self.propose_unnamed(from, commands, link).await)
+                Response::ProposalResult(self.propose_without_token(from, commands, link).await)
             }
             Request::ProposeFor(groups) => {
-                let source = hello.target.map_or(Source::Guest, |_| Source::Member(NodeId(from)));
-                Response::Proposed(self.propose(source, groups, link).await)
+                let source =
+                    hello.target.map_or(CommandOrigin::Guest, |_| CommandOrigin::Member(NodeId(from)));
+                Response::ProposalResult(self.propose(source, groups, link).await)
             }
             Request::Standing => Response::Standing(self.standing()),
             Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
@@ -194,8 +195,8 @@ impl Server {
             }
             Request::Probe => {
                 let initialized = self.raft.is_initialized().await.map_err(io::Error::other)?;
-                let sees = self.sees.borrow().clone();
-                Response::Probe(Probe { initialized, sees, ..self.me.clone() })
+                let visible_nodes = self.visible_nodes.borrow().clone();
+                Response::Probe(Probe { initialized, visible_nodes, ..self.me.clone() })
             }
         })
     }
@@ -203,20 +204,20 @@ impl Server {
     /// Answers with this node's vote and last entry, and changes neither.
     async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
         // Look first: a log that is read before the quarantine ends must not count as complete.
-        let is_unsound = self.quarantine.is_on() && quarantine::is_question(request);
-        match self.raft.pre_vote(quarantine::question()).await {
-            Ok(own) if is_unsound => Response::InQuarantine(own),
+        let is_quarantined = self.quarantine.is_on() && quarantine::is_status_query(request);
+        match self.raft.pre_vote(quarantine::status_query()).await {
+            Ok(own) if is_quarantined => Response::InQuarantine(own),
             Ok(own) => Response::Vote(VoteResponse { vote_granted: false, ..own }),
             Err(error) => Response::Failed(error.to_string()),
         }
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> RaftStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let leader = metrics.current_leader;
-        Standing {
+        RaftStatus {
             term: metrics.current_term,
             leader: leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
             applied: metrics.last_applied.map_or(0, |id| id.index),
@@ -224,13 +225,13 @@ impl Server {
     }
 }
 
-fn too_slow(what: &str) -> io::Error {
+fn peer_timeout(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting for the other side: {what}"))
 }
 
-mod door;
+mod admission;
 mod receive;
-use door::is_for_guests;
+use admission::is_allowed_for_guests;
 pub(crate) use receive::Receiver;
 
 #[cfg(test)]

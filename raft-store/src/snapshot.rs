@@ -8,11 +8,11 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::whole::Cursor;
+use crate::disk::atomic_file::Cursor;
 use crate::disk::{Disk, DiskFile};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
-use domain::{Added, ClusterState};
+use domain::{ClusterState, SinceFormat};
 use openraft::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
@@ -89,12 +89,12 @@ pub enum SnapshotError {
     #[error("snapshot {}: {action}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "snapshot {} is damaged: {why}; it was not used. {REPAIR}",
+        "snapshot {} is damaged: {why}; it was not used. {REPAIR_HINT}",
         path.display()
     )]
     Damaged { path: PathBuf, why: String },
     #[error("snapshot {} was written by a later release; start that release here again, or a later one", path.display())]
-    Later { path: PathBuf },
+    NewerFormat { path: PathBuf },
 }
 
 impl From<SnapshotError> for io::Error {
@@ -116,26 +116,26 @@ macro_rules! records {
 
         /// The borrowed form of [`Record`], for writing.
         #[derive(Serialize)]
-        enum Lying<'a> {
+        enum RecordRef<'a> {
             Scalars(Scalars),
             $($variant(&'a $key, &'a $value),)*
         }
 
-        impl Lying<'_> {
+        impl RecordRef<'_> {
             /// Passes on every record of a state. The order does not depend on the history of the state.
-            fn each(state: &ClusterState, mut take: impl FnMut(&Lying<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
-                take(&Lying::Scalars(Scalars::of(state)))?;
+            fn for_each_record(state: &ClusterState, mut take: impl FnMut(&RecordRef<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
+                take(&RecordRef::Scalars(Scalars::from_state(state)))?;
                 $(for (key, value) in state.$table.iter() {
-                    take(&Lying::$variant(key, value))?;
+                    take(&RecordRef::$variant(key, value))?;
                 })*
                 Ok(())
             }
         }
 
         impl Record {
-            fn put(self, state: &mut ClusterState) {
+            fn store_in(self, state: &mut ClusterState) {
                 match self {
-                    Record::Scalars(scalars) => scalars.put(state),
+                    Record::Scalars(scalars) => scalars.store_in(state),
                     // These tables store common parts of their values only once.
                     Record::Node(key, value) => state.put_node(key, value),
                     Record::Run(key, value) => state.put_run(key, value),
@@ -156,16 +156,16 @@ struct Scalars {
     now: domain::Timestamp,
     ad_hoc_number: u64,
     open_jobs: u32,
-    release: Added<2, domain::Release>,
+    release: SinceFormat<2, domain::Release>,
 }
 
 impl Scalars {
-    fn of(state: &ClusterState) -> Self {
+    fn from_state(state: &ClusterState) -> Self {
         let ClusterState { cluster, now, ad_hoc_number, open_jobs, release, .. } = *state;
         Self { cluster, now, ad_hoc_number, open_jobs, release: release.into() }
     }
 
-    fn put(self, state: &mut ClusterState) {
+    fn store_in(self, state: &mut ClusterState) {
         let Self { cluster, now, ad_hoc_number, open_jobs, release } = self;
         (state.cluster, state.now, state.release) = (cluster, now, *release);
         (state.ad_hoc_number, state.open_jobs) = (ad_hoc_number, open_jobs);
@@ -174,7 +174,7 @@ impl Scalars {
 
 #[derive(Serialize, Deserialize)]
 struct Header {
-    #[serde(with = "crate::forms")]
+    #[serde(with = "crate::encoding")]
     meta: SnapshotMetaOf<TypeConfig>,
     /// Written for nodes of the first release, which compare it. This build relies on the checksums instead,
     /// because Rust may change its hashes between versions.
@@ -202,7 +202,7 @@ pub(crate) fn write(
         path,
     };
     writer.record(&Header { meta: meta.clone(), state_hash: state.hash() })?;
-    Lying::each(state, |record| writer.record(record))?;
+    RecordRef::for_each_record(state, |record| writer.record(record))?;
     writer.flush()?;
     let end = End { records: writer.records, crc: writer.crc.clone().finalize() };
     writer.record(&end)?;
@@ -226,11 +226,12 @@ pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, Sna
         {
             break;
         }
-        let record: Record = codec::decode(&reader.body, MAX_RECORD).map_err(|_| reader.later())?;
-        record.put(&mut state);
+        let record: Record =
+            codec::decode(&reader.body, MAX_RECORD).map_err(|_| reader.newer_format_error())?;
+        record.store_in(&mut state);
         records += 1;
     }
-    reader.nothing_more()?;
+    reader.expect_end()?;
     state.recount();
     Ok(Content { meta: header.meta, state })
 }
@@ -283,19 +284,19 @@ impl<'a, R: Read> Reader<'a, R> {
         Self { input, crc: crc32fast::Hasher::new(), path, body: Vec::new() }
     }
 
-    fn exact(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
-        self.input.read_exact(bytes).map_err(|source| self.unread(source))?;
+    fn read_checked(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
+        self.input.read_exact(bytes).map_err(|source| self.read_error(source))?;
         self.crc.update(bytes);
         Ok(())
     }
 
     fn head(&mut self) -> Result<Header, SnapshotError> {
         let mut magic = [0; 8];
-        self.exact(&mut magic)?;
+        self.read_checked(&mut magic)?;
         if magic != *MAGIC {
-            let names_a_later = magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7];
-            return Err(match names_a_later {
-                true => self.later(),
+            let has_newer_magic = magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7];
+            return Err(match has_newer_magic {
+                true => self.newer_format_error(),
                 false => self.damaged("it does not begin like a snapshot"),
             });
         }
@@ -304,14 +305,14 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn next_body(&mut self) -> Result<(), SnapshotError> {
         let (mut length, mut crc) = ([0; 4], [0; 4]);
-        self.exact(&mut length)?;
-        self.exact(&mut crc)?;
+        self.read_checked(&mut length)?;
+        self.read_checked(&mut crc)?;
         let length = u32::from_le_bytes(length) as usize;
         if length > MAX_RECORD {
             return Err(self.damaged(format!("a record of {length} bytes, the limit is {MAX_RECORD}")));
         }
         self.body.resize(length, 0);
-        self.input.read_exact(&mut self.body).map_err(|source| self.unread(source))?;
+        self.input.read_exact(&mut self.body).map_err(|source| self.read_error(source))?;
         self.crc.update(&self.body);
         if crc32fast::hash(&self.body) != u32::from_le_bytes(crc) {
             return Err(self.damaged("the checksum of a record does not match"));
@@ -321,10 +322,10 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn decode<T: serde::de::DeserializeOwned>(&mut self) -> Result<T, SnapshotError> {
         self.next_body()?;
-        codec::decode(&self.body, MAX_RECORD).map_err(|_| self.later())
+        codec::decode(&self.body, MAX_RECORD).map_err(|_| self.newer_format_error())
     }
 
-    fn nothing_more(&mut self) -> Result<(), SnapshotError> {
+    fn expect_end(&mut self) -> Result<(), SnapshotError> {
         match self.input.read(&mut [0]) {
             Ok(0) => Ok(()),
             Ok(_) => Err(self.damaged("there is data after its end")),
@@ -332,7 +333,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    fn unread(&self, source: io::Error) -> SnapshotError {
+    fn read_error(&self, source: io::Error) -> SnapshotError {
         match source.kind() {
             io::ErrorKind::UnexpectedEof => self.damaged("unexpected end of file"),
             _ => SnapshotError::Io { action: "read", path: self.path.to_owned(), source },
@@ -340,8 +341,8 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 
     /// For a record that cannot be decoded. Its checksum is right, so a later release wrote it.
-    fn later(&self) -> SnapshotError {
-        SnapshotError::Later { path: self.path.to_owned() }
+    fn newer_format_error(&self) -> SnapshotError {
+        SnapshotError::NewerFormat { path: self.path.to_owned() }
     }
 
     fn damaged(&self, why: impl ToString) -> SnapshotError {

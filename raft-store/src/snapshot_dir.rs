@@ -2,8 +2,6 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and then the directory is synced. So a
 //! visible snapshot is always complete.
-//!
-//! Must not depend on what is in a snapshot.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,18 +24,18 @@ pub(crate) struct SnapshotDir {
     /// The number of the next temporary file. Files of an earlier process were removed at the start.
     next: AtomicU64,
     /// Held while the current snapshot is replaced, so that an older one never replaces a newer one.
-    turn: Mutex<()>,
+    replace_lock: Mutex<()>,
 }
 
 /// A file that is not a snapshot yet. It is removed on drop unless it was renamed to become one.
 #[derive(Debug)]
-pub(crate) struct Temporary {
+pub(crate) struct TemporarySnapshot {
     disk: SharedDisk,
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
 }
 
-impl Drop for Temporary {
+impl Drop for TemporarySnapshot {
     fn drop(&mut self) {
         match self.disk.remove(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -56,7 +54,8 @@ impl SnapshotDir {
     /// Blocking.
     pub(crate) fn open(disk: SharedDisk, dir: &Path) -> io::Result<Self> {
         disk.make_dir(dir)?;
-        let opened = Self { disk, dir: dir.to_owned(), next: AtomicU64::new(0), turn: Mutex::default() };
+        let opened =
+            Self { disk, dir: dir.to_owned(), next: AtomicU64::new(0), replace_lock: Mutex::default() };
         let current = opened.path();
         for file in opened.disk.list(dir)? {
             if file == current {
@@ -80,10 +79,10 @@ impl SnapshotDir {
     }
 
     /// Creates a file into which a snapshot is written or received. Blocking.
-    pub(crate) fn temporary(&self) -> io::Result<Temporary> {
+    pub(crate) fn temporary(&self) -> io::Result<TemporarySnapshot> {
         let path = self.dir.join(format!("new-{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let file = self.disk.create(&path)?;
-        Ok(Temporary { disk: Arc::clone(&self.disk), path, file })
+        Ok(TemporarySnapshot { disk: Arc::clone(&self.disk), path, file })
     }
 
     /// The newest snapshot, if there is one. Blocking.
@@ -108,7 +107,7 @@ impl SnapshotDir {
         if !planted::is(Bug::SkipSnapshotSync) {
             temporary.file.sync().map_err(failed("sync", &path))?;
         }
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.replace_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(current) = self.current()?
             && current.meta()?.last_log_id > meta.last_log_id
         {
@@ -128,7 +127,7 @@ impl SnapshotDir {
         if !planted::is(Bug::SkipSnapshotSync) {
             received.file.sync().map_err(failed("sync", &received.path))?;
         }
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.replace_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.disk.rename(&received.path, &path).map_err(failed("rename", &path))?;
         self.sync()
     }

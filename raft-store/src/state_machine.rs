@@ -17,7 +17,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 use tokio::sync::{broadcast, watch};
 
-use crate::changes::Ring;
+use crate::changes::ChangeRing;
 use crate::checkpoints::{Checkpoints, StateHashes};
 use crate::disk::{SharedDisk, blocking};
 use crate::planted::{self, Bug};
@@ -26,15 +26,17 @@ use crate::snapshot_dir::SnapshotDir;
 use crate::types::TypeConfig;
 
 /// Pause before writing a snapshot again when the disk was full.
-const ROOM: Duration = Duration::from_secs(5);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The number of effects kept for a slow receiver. A receiver that lags loses effects. That only costs time,
 /// because effects are hints.
-const EFFECTS_KEPT: usize = 4096;
+const EFFECTS_CAPACITY: usize = 4096;
 /// The buffer for the changes of a batch keeps room for this many.
 const BATCH_CHANGES: usize = 4096;
 
+pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
+
 #[derive(Debug, Clone, Default)]
-pub struct Applied {
+pub struct AppliedState {
     /// The index of the last applied entry. 0 before the first one.
     pub index: LogIndex,
     /// Shared by all readers of this index.
@@ -44,10 +46,10 @@ pub struct Applied {
 /// The read side of the state machine. Clones share it.
 #[derive(Debug, Clone)]
 pub struct View {
-    current: Arc<ArcSwap<Applied>>,
+    current: Arc<ArcSwap<AppliedState>>,
     index: watch::Sender<LogIndex>,
     effects: broadcast::Sender<(LogIndex, Effect)>,
-    changes: Arc<Mutex<Ring>>,
+    changes: Arc<Mutex<ChangeRing>>,
     checkpoints: Arc<Mutex<Checkpoints>>,
 }
 
@@ -57,7 +59,7 @@ impl View {
         Self {
             current: Arc::default(),
             index: watch::Sender::new(0),
-            effects: broadcast::Sender::new(EFFECTS_KEPT),
+            effects: broadcast::Sender::new(EFFECTS_CAPACITY),
             changes: Arc::default(),
             checkpoints: Arc::default(),
         }
@@ -65,7 +67,7 @@ impl View {
 
     /// The last published state. Cheap.
     #[must_use]
-    pub fn current(&self) -> Arc<Applied> {
+    pub fn current(&self) -> Arc<AppliedState> {
         self.current.load_full()
     }
 
@@ -93,12 +95,13 @@ impl View {
         self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn changes(&self) -> MutexGuard<'_, Ring> {
+    pub(crate) fn changes(&self) -> MutexGuard<'_, ChangeRing> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whoever sees the index finds its changes, and whoever sees a change finds its state.
-    fn publish(&self, applied: Applied, record: impl FnOnce(&mut Ring)) {
+    /// Publishes the state, then the changes, then the index, so that a reader never sees one without the earlier
+    /// ones.
+    fn publish(&self, applied: AppliedState, record: impl FnOnce(&mut ChangeRing)) {
         let index = applied.index;
         self.current.store(Arc::new(applied));
         record(&mut self.changes());
@@ -162,13 +165,13 @@ impl StateMachine {
         {
             last.index -= 1;
         }
-        self.publish(|ring| *ring = Ring::after_snapshot(self.index()));
+        self.publish(|ring| *ring = ChangeRing::after_snapshot(self.index()));
     }
 
     /// Refuses to continue on a build older than the agreed release: it would apply entries differently from
     /// the other nodes.
     fn check_release(&self) -> io::Result<()> {
-        let (agreed, present) = (self.state.release, Release::present());
+        let (agreed, present) = (self.state.release, Release::current());
         if agreed <= present {
             return Ok(());
         }
@@ -183,16 +186,19 @@ impl StateMachine {
         self.last_applied.map_or(0, |id| id.index)
     }
 
-    fn publish(&self, record: impl FnOnce(&mut Ring)) {
+    fn publish(&self, record: impl FnOnce(&mut ChangeRing)) {
         self.view.publish(
-            Applied { index: self.index(), state: Arc::new(ClusterState::clone(&self.state)) },
+            AppliedState { index: self.index(), state: Arc::new(ClusterState::clone(&self.state)) },
             record,
         );
     }
 }
 
-/// Checks the invariants of docs/invariants.md. Runs in every debug build, for example in `tests/chaos`.
-fn hold(before: &ClusterState, after: &ClusterState) -> Result<(), domain::invariants::Violation> {
+/// Checks the invariants of docs/internals/invariants.md. Runs in every debug build, for example in `tests/chaos`.
+fn check_invariants(
+    before: &ClusterState,
+    after: &ClusterState,
+) -> Result<(), domain::invariants::Violation> {
     domain::invariants::check_step(before, after)?;
     domain::invariants::check_state(after)
 }
@@ -232,7 +238,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     if self.state.release != agreed {
                         self.check_release()?;
                     }
-                    debug_assert_eq!(before.map_or(Ok(()), |before| hold(&before, &self.state)), Ok(()));
+                    debug_assert_eq!(
+                        before.map_or(Ok(()), |before| check_invariants(&before, &self.state)),
+                        Ok(())
+                    );
                     effects.extend(new.into_iter().map(|effect| (index, effect)));
                     reply
                 }
@@ -290,7 +299,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let before = self.state.clone();
         self.restore(&content);
         // Dropping a large state takes time. Do it in the background.
-        disk.later(Box::new(move || drop((before, content))));
+        disk.spawn_blocking(Box::new(move || drop((before, content))));
         Ok(())
     }
 
@@ -325,8 +334,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 // Do not return this error: Raft would stop for good. The incomplete file is already removed,
                 // and the log is not purged until a snapshot succeeds.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                    tracing::error!(%error, "no space for a snapshot; retrying in {} s", ROOM.as_secs());
-                    tokio::time::sleep(ROOM).await;
+                    tracing::error!(%error, "no space for a snapshot; retrying in {}", common::duration::format(DISK_FULL_RETRY_DELAY.as_millis() as u64));
+                    tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
                 }
                 done => return done,
             }

@@ -5,104 +5,39 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId, Release, Reply};
+use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Config, Raft, RaftMetrics, ServerState};
+use openraft::{Config, Raft};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asked::Bearer;
-use crate::birth;
+use crate::authorization::Bearer;
 use crate::changes::Changes;
-use crate::connection::{Caller, Connection};
+use crate::connection::{Connection, Connector};
 use crate::disk::{self, SharedDisk};
-use crate::members::{self, Book, Joined, Members, Rules};
+use crate::markers;
+use crate::members::{self, AddressBook, JoinedCluster, Members, VotingRules};
 use crate::network::Network;
 use crate::options::{OpenError, Options, Timings, config};
+use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer, read_index};
 use crate::quarantine::{self, Quarantine};
-use crate::server::{Node, Receiver, Server};
-use crate::types::{NodeAddress, TypeConfig};
+use crate::server::{Receiver, Server};
+use crate::state_machine::RaftHandle;
+use crate::status::{Leadership, Status};
+use crate::types::NodeAddress;
 use crate::wire::{Probe, Request, Response};
-use crate::{LogStore, Space, StateMachine, View, bootstrap, metrics, snapshot_due, space, stored};
+use crate::{
+    LogStore, Space, StateMachine, View, bootstrap, disk_space, metrics, snapshot_trigger, startup_check,
+};
 
 /// Pause between two requests for the index of a linearizable read while there is no leader.
-const READ_AGAIN: Duration = Duration::from_millis(50);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Timeout for the last users of the log to stop after Raft has ended.
-const CLOSING: Duration = Duration::from_secs(30);
-
-/// Why a proposal was not confirmed as committed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// Certainly not committed: no leader was found in time. Try again later.
-    #[error("timed out looking for a leader; nothing was changed, try again")]
-    Unavailable,
-    /// May or may not be committed: the connection to the leader was lost.
-    #[error("lost the leader during the change; it may or may not have been made")]
-    Unknown,
-    /// Certainly not committed.
-    #[error("command too large: {size} bytes, the limit is {limit}")]
-    TooLarge { size: usize, limit: usize },
-    /// Certainly not committed: the leader's disk is nearly full.
-    #[error("not enough disk space on the leader (raft.min_free_mib); nothing was changed")]
-    NoSpace,
-    /// Certainly not committed: a node of the cluster runs a release that does not know the command.
-    #[error(
-        "this needs release {needed} on every node, and the cluster is at {release}; upgrade all nodes, then try again"
-    )]
-    NotYet {
-        /// The first release that knows the command.
-        needed: Release,
-        /// The release that the cluster has agreed on.
-        release: Release,
-    },
-    #[error("this node is shutting down")]
-    Stopped,
-    /// Certainly not committed: the asker is not allowed to.
-    #[error("the leader refused this: {why}")]
-    Denied { why: String },
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Committed {
-    /// The reply of the state machine.
-    pub reply: Reply,
-    /// The index of the log entry.
-    pub index: LogIndex,
-}
-
-/// The leader as this node knows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Leadership {
-    pub term: u64,
-    /// The leader's id and address. None during an election.
-    pub leader: Option<(u64, NodeAddress)>,
-    /// Whether this node leads.
-    pub is_me: bool,
-}
-
-/// The status of a store, for people.
-#[derive(Debug, Clone)]
-pub struct Status {
-    pub leadership: Leadership,
-    /// The index of the last log entry. 0 before the first one.
-    pub last_log: LogIndex,
-    /// The index of the last applied entry.
-    pub applied: LogIndex,
-    /// The index of the last entry in the newest snapshot. 0 without a snapshot.
-    pub snapshot: LogIndex,
-    pub voters: Vec<NodeId>,
-    /// A change of the voters is in progress. Until it ends, a majority of the old voters is needed as well.
-    pub changing: bool,
-    pub learners: Vec<NodeId>,
-    /// How many entries each member is behind. Only set on the leader.
-    pub lag: Vec<(NodeId, u64)>,
-    /// Set when Raft has stopped for good. The process must end then.
-    pub fatal: Option<String>,
-}
+const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The replicated state of the cluster as this node has it. Clones share the store.
 #[derive(Clone)]
@@ -111,9 +46,9 @@ pub struct Store {
 }
 
 pub(crate) struct Inner {
-    raft: Node,
+    raft: RaftHandle,
     view: View,
-    caller: Caller,
+    caller: Connector,
     proposals: Proposals,
     leadership: watch::Receiver<Leadership>,
     timings: Timings,
@@ -138,30 +73,32 @@ impl Store {
         let disk = options.disk;
         let sizes = options.log_sizes;
         let open_log = move |disk: SharedDisk, dir: &Path| LogStore::open(disk, dir, sizes);
-        let log = open_at(&disk, "the log", options.data_dir.join("log"), open_log).await?;
-        let mut machine = open_at(&disk, "the state", state_dir, StateMachine::open).await?;
-        stored::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
+        let log = open_blocking(&disk, "the log", options.data_dir.join("log"), open_log).await?;
+        let mut machine = open_blocking(&disk, "the state", state_dir, StateMachine::open).await?;
+        startup_check::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
         // Make the new names in the directory survive a power failure. Without them, a node could vote twice
         // in one term.
         let sync = |disk: SharedDisk, dir: &Path| disk.sync_dir(dir);
-        open_at(&disk, "the data directory", options.data_dir.clone(), sync).await?;
-        let read = |disk: SharedDisk, dir: &Path| Joined::read(&*disk, dir);
-        let joined = open_at(&disk, "the mark of joining", options.data_dir.clone(), read).await?;
-        let read =
-            |disk: SharedDisk, dir: &Path| Ok((birth::seen(&*disk, dir)?, birth::had_log(&*disk, dir)?));
-        let (seen_before, had_log) = open_at(&disk, "the marks", options.data_dir.clone(), read).await?;
+        open_blocking(&disk, "the data directory", options.data_dir.clone(), sync).await?;
+        let read = |disk: SharedDisk, dir: &Path| JoinedCluster::read(&*disk, dir);
+        let joined = open_blocking(&disk, "the mark of joining", options.data_dir.clone(), read).await?;
+        let read = |disk: SharedDisk, dir: &Path| {
+            Ok((markers::load_founders(&*disk, dir)?, markers::is_marked_as_member(&*disk, dir)?))
+        };
+        let (stored_founders, is_marked_as_member) =
+            open_blocking(&disk, "the marks", options.data_dir.clone(), read).await?;
         let snapshots = machine.snapshots();
         let view = machine.view();
         let log_open = log.watch_open();
         let timings = options.timings;
         let me = options.node.0;
         let connect_timeout = timings.election;
-        let caller = Caller {
+        let caller = Connector {
             transport: options.transport,
             disk: disk.clone(),
             from: me,
             view: view.clone(),
-            book: Book::default(),
+            addresses: AddressBook::default(),
             joined,
             connect_timeout,
             guest: false,
@@ -172,12 +109,17 @@ impl Store {
         let config =
             Arc::new(Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? });
         let (space_sender, space) = watch::channel(Space::default());
-        let looks =
-            space::watch(disk.clone(), options.data_dir.clone(), options.min_free, log.clone(), space_sender);
+        let space_watch = disk_space::watch(
+            disk.clone(),
+            options.data_dir.clone(),
+            options.min_free,
+            log.clone(),
+            space_sender,
+        );
         let raft = Raft::new(me, config, network, log.clone(), machine)
             .await
             .map_err(|e| OpenError::Raft { why: e.to_string() })?;
-        if had_log && !raft.is_initialized().await.unwrap_or(true) {
+        if is_marked_as_member && !raft.is_initialized().await.unwrap_or(true) {
             // Ignore errors here, because the node does not start anyway.
             let _ = raft.shutdown().await;
             return Err(OpenError::Wiped { path: options.data_dir });
@@ -185,22 +127,28 @@ impl Store {
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
         let (proposals, pending) = Proposals::channel(timings.propose);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        let least = options.compaction.snapshot_every;
+        let snapshot_every = options.compaction.snapshot_every;
         let (failed_sender, failed) = watch::channel(None);
-        tasks.spawn(until(shutdown.clone(), looks));
-        tasks.spawn(until(shutdown.clone(), snapshot_due::run(raft.clone(), view.clone(), least)));
-        tasks.spawn(until(shutdown.clone(), watch_raft(raft.clone(), me, leadership_sender, failed_sender)));
+        tasks.spawn(until_shutdown(shutdown.clone(), space_watch));
+        tasks.spawn(until_shutdown(
+            shutdown.clone(),
+            snapshot_trigger::run(raft.clone(), view.clone(), snapshot_every),
+        ));
+        tasks.spawn(until_shutdown(
+            shutdown.clone(),
+            watch_raft(raft.clone(), me, leadership_sender, failed_sender),
+        ));
         let probe = Probe {
             node: me,
             name: options.name.to_string(),
             cluster_addr: options.cluster_addr,
             initialized: false,
             expect: options.bootstrap_expect as u64,
-            sees: Vec::new(),
+            visible_nodes: Vec::new(),
         };
-        let (sees, seen) = watch::channel(Vec::new());
-        let (begins, begun_with) = watch::channel(seen_before);
-        let (heard_sender, heard) = watch::channel(Instant::now());
+        let (visible_nodes, seen) = watch::channel(Vec::new());
+        let (founders, founders_receiver) = watch::channel(stored_founders);
+        let (leader_contact_sender, leader_contact) = watch::channel(Instant::now());
         let members = Arc::new(Members {
             raft: raft.clone(),
             view: view.clone(),
@@ -208,33 +156,33 @@ impl Store {
             clock: options.clock.clone(),
             leadership: leadership.clone(),
             timings,
-            rules: Rules::new(options.voting, timings.heartbeat),
+            rules: VotingRules::new(options.voting, timings.heartbeat),
             me: NodeAddress { name: probe.name.clone(), cluster_addr: probe.cluster_addr.clone() },
-            heard,
+            leader_contact,
             removed: watch::Sender::new(None),
-            memory: Mutex::default(),
-            vouching: tokio::sync::Mutex::default(),
+            observations: Mutex::default(),
+            confirmed_callers: tokio::sync::Mutex::default(),
             signer: OnceLock::new(),
         });
-        tasks.spawn(until(shutdown.clone(), members::manage(Arc::clone(&members))));
-        tasks.spawn(until(shutdown.clone(), members::watch_standing(Arc::clone(&members))));
+        tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
+        tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));
         if let Some(doubt) = log.doubt() {
             let inquiry = quarantine::run(quarantine.clone(), doubt, Arc::clone(&members), log);
-            tasks.spawn(until(shutdown.clone(), inquiry));
+            tasks.spawn(until_shutdown(shutdown.clone(), inquiry));
         }
         let server = Server {
             raft: raft.clone(),
             view: view.clone(),
             me: probe.clone(),
-            sees: seen,
-            begins: begun_with,
+            visible_nodes: seen,
+            founders: founders_receiver,
             receiver: Receiver::new(Arc::clone(&snapshots)),
             snapshots,
             clock: options.clock.clone(),
             space: space.clone(),
             propose_timeout: timings.propose,
             members: Arc::clone(&members),
-            heard: heard_sender,
+            leader_contact: leader_contact_sender,
             quarantine: quarantine.clone(),
         };
         tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
@@ -247,8 +195,9 @@ impl Store {
             forward_timeout: timings.propose,
         };
         tasks.spawn(proposer.run(pending, shutdown.clone()));
-        let way = space::give_way(space.clone(), leadership.clone(), Arc::clone(&members));
-        tasks.spawn(until(shutdown.clone(), way));
+        let hand_over =
+            members::hand_over_on_low_disk(space.clone(), leadership.clone(), Arc::clone(&members));
+        tasks.spawn(until_shutdown(shutdown.clone(), hand_over));
         let inner = Inner {
             raft: raft.clone(),
             view,
@@ -266,19 +215,19 @@ impl Store {
             losses,
         };
         let store = Self { inner: Arc::new(inner) };
-        let begin = bootstrap::run(bootstrap::Plan {
+        let begin = bootstrap::run(bootstrap::Bootstrap {
             store: store.downgrade(),
             raft,
             caller,
             me: probe,
             clock: options.clock,
             disk,
-            sees,
-            begins,
+            visible_nodes,
+            founders,
             seeds: options.seeds,
             data_dir: options.data_dir,
         });
-        store.inner.tasks.spawn(until(store.inner.shutdown.clone(), begin));
+        store.inner.tasks.spawn(until_shutdown(store.inner.shutdown.clone(), begin));
         Ok(store)
     }
 
@@ -315,7 +264,9 @@ impl Store {
         command: Command,
     ) -> Result<Committed, ProposeError> {
         // Check here as well, because the leader may run an older release that cannot decode the command.
-        self.state().knows(&command).map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
+        self.state()
+            .check_release(&command)
+            .map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
         let release = self.state().release;
         self.inner.proposals.propose(bearer, command, release).await
     }
@@ -375,7 +326,8 @@ impl Store {
                 match self.leaders_read_index().await {
                     Ok(index) => break index,
                     Err(ProposeError::Unavailable) => {
-                        if let Ok(Err(_)) = tokio::time::timeout(READ_AGAIN, leadership.changed()).await {
+                        if let Ok(Err(_)) = tokio::time::timeout(READ_RETRY_DELAY, leadership.changed()).await
+                        {
                             return Err(ProposeError::Stopped);
                         }
                     }
@@ -428,7 +380,7 @@ impl Store {
 
     #[must_use]
     pub fn status(&self) -> Status {
-        status_of(&self.inner.raft.metrics().borrow_watched(), self.inner.caller.from)
+        Status::from_metrics(&self.inner.raft.metrics().borrow_watched(), self.inner.caller.from)
     }
 
     /// Resolves with the reason when Raft has stopped for good, for example after a disk error. The process
@@ -454,8 +406,11 @@ impl Store {
         self.inner.tasks.wait().await;
         let mut open = self.inner.log_open.clone();
         let closed = async { while open.changed().await.is_ok() {} };
-        if tokio::time::timeout(CLOSING, closed).await.is_err() {
-            tracing::warn!("the log is still in use {} s after the store was stopped", CLOSING.as_secs());
+        if tokio::time::timeout(LOG_CLOSE_TIMEOUT, closed).await.is_err() {
+            tracing::warn!(
+                "the log is still in use {} after the store was stopped",
+                common::duration::format(LOG_CLOSE_TIMEOUT.as_millis() as u64)
+            );
         }
     }
 }
@@ -472,7 +427,7 @@ pub(crate) fn upgrade(weak: &WeakStore) -> Option<Store> {
     weak.upgrade().map(Inner::store)
 }
 
-async fn until(shutdown: CancellationToken, work: impl Future<Output = ()>) {
+async fn until_shutdown(shutdown: CancellationToken, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = shutdown.cancelled() => {}
@@ -480,7 +435,7 @@ async fn until(shutdown: CancellationToken, work: impl Future<Output = ()>) {
     }
 }
 
-async fn open_at<T: Send + 'static>(
+async fn open_blocking<T: Send + 'static>(
     on: &SharedDisk,
     what: &'static str,
     path: PathBuf,
@@ -491,39 +446,16 @@ async fn open_at<T: Send + 'static>(
     opened.map_err(|source| OpenError::Storage { what, path, source })
 }
 
-fn status_of(metrics: &RaftMetrics<TypeConfig>, me: u64) -> Status {
-    let membership = metrics.membership_config.membership();
-    let address = |id: u64| membership.get_node(&id).cloned().unwrap_or_default();
-    let last_log = metrics.last_log_index.unwrap_or(0);
-    let behind = |index: Option<u64>| last_log.saturating_sub(index.unwrap_or(0));
-    let replication = metrics.replication.iter().flatten();
-    Status {
-        leadership: Leadership {
-            term: metrics.current_term,
-            leader: metrics.current_leader.map(|id| (id, address(id))),
-            is_me: metrics.current_leader == Some(me) && metrics.state == ServerState::Leader,
-        },
-        last_log,
-        applied: metrics.last_applied.map_or(0, |id| id.index),
-        snapshot: metrics.snapshot.map_or(0, |id| id.index),
-        voters: membership.voter_ids().map(NodeId).collect(),
-        changing: membership.get_joint_config().len() > 1,
-        learners: membership.learner_ids().map(NodeId).collect(),
-        lag: replication.map(|(id, at)| (NodeId(*id), behind(at.map(|at| at.index)))).collect(),
-        fatal: metrics.running_state.as_ref().err().map(ToString::to_string),
-    }
-}
-
 /// Whenever Raft's metrics change, publishes the leader, the gauges and a failure of Raft.
 async fn watch_raft(
-    raft: Node,
+    raft: RaftHandle,
     me: u64,
     sender: watch::Sender<Leadership>,
     failed: watch::Sender<Option<String>>,
 ) {
     let mut receiver = raft.metrics();
     loop {
-        let status = status_of(&receiver.borrow_watched(), me);
+        let status = Status::from_metrics(&receiver.borrow_watched(), me);
         metrics::record(&status, NodeId(me));
         sender.send_if_modified(|before| {
             let changed = *before != status.leadership;

@@ -1,15 +1,15 @@
 //! How stores reach each other. It is a trait, so that a simulated network can carry the messages.
 //!
-//! A transport must authenticate the other side and report its name. It must not depend on what is sent.
+//! A transport must authenticate the other side and report its name.
 
 use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use links::{Dialer, Link, PeerName, Protocol};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
+use transport::{Dialer, Link, PeerName, Protocol};
 
 /// A stream in both directions.
 pub trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}

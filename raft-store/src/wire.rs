@@ -14,18 +14,18 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::asked::{Bearer, Group};
-use crate::members::{Ask, Told};
+use crate::authorization::{Bearer, CommandGroup};
+use crate::members::{MembersReply, MembersRequest};
 use crate::types::{NodeAddress, TypeConfig};
 
 /// Limits the size of a frame, in bytes.
 pub(crate) const MAX_FRAME: usize = codec::MAX_BYTES;
 /// The size of a frame's length field.
-const PREFIX: usize = size_of::<u32>();
+const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 /// A frame keeps its buffer for the next one up to this size, in bytes.
-const KEPT_FRAME: usize = 256 * 1024;
+const MAX_RETAINED_FRAME_BYTES: usize = 256 * 1024;
 /// The size of the raw frames that carry a snapshot, in bytes.
-pub(crate) const CHUNK: usize = 1024 * 1024;
+pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The first message of the dialling side.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,16 +47,16 @@ pub(crate) struct Welcome {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Append(#[serde(with = "crate::forms")] AppendEntriesRequest<TypeConfig>),
-    Vote(#[serde(with = "crate::forms")] VoteRequest<TypeConfig>),
-    PreVote(#[serde(with = "crate::forms")] VoteRequest<TypeConfig>),
-    TransferLeader(#[serde(with = "crate::forms")] TransferLeaderRequest<TypeConfig>),
+    Append(#[serde(with = "crate::encoding")] AppendEntriesRequest<TypeConfig>),
+    Vote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
+    PreVote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
+    TransferLeader(#[serde(with = "crate::encoding")] TransferLeaderRequest<TypeConfig>),
     /// The receiver answers with [`Response::SnapshotFrom`]. The rest of the `bytes` bytes then follows in
     /// raw frames.
     Snapshot {
-        #[serde(with = "crate::forms")]
+        #[serde(with = "crate::encoding")]
         vote: VoteOf<TypeConfig>,
-        #[serde(with = "crate::forms")]
+        #[serde(with = "crate::encoding")]
         meta: SnapshotMetaOf<TypeConfig>,
         bytes: u64,
     },
@@ -68,38 +68,38 @@ pub(crate) enum Request {
     /// Asks for the node's name, address and view of a new cluster.
     Probe,
     /// A request about members.
-    Members(Ask),
+    Members(MembersRequest),
     /// Asks for the leader and for the index that this node has applied.
     Standing,
     /// Commands for the leader, in order, with the tokens of their askers.
-    ProposeFor(Vec<Group>),
+    ProposeFor(Vec<CommandGroup>),
     /// A request about members on behalf of a person.
-    MembersFor(Bearer, Ask),
+    MembersFor(Bearer, MembersRequest),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    Append(#[serde(with = "crate::forms")] AppendEntriesResponse<TypeConfig>),
-    Vote(#[serde(with = "crate::forms")] VoteResponse<TypeConfig>),
-    TransferLeader(#[serde(with = "crate::forms")] openraft::raft::TransferLeaderResponse<TypeConfig>),
-    Snapshot(#[serde(with = "crate::forms")] SnapshotResponse<TypeConfig>),
-    Proposed(Vec<Proposed>),
+    Append(#[serde(with = "crate::encoding")] AppendEntriesResponse<TypeConfig>),
+    Vote(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
+    TransferLeader(#[serde(with = "crate::encoding")] openraft::raft::TransferLeaderResponse<TypeConfig>),
+    Snapshot(#[serde(with = "crate::encoding")] SnapshotResponse<TypeConfig>),
+    ProposalResult(Vec<ProposalResult>),
     ReadIndex(Result<LogIndex, String>),
     Probe(Probe),
     /// The request failed. Holds the reason.
     Failed(String),
-    Members(Told),
-    Standing(Standing),
+    Members(MembersReply),
+    Standing(RaftStatus),
     /// The number of bytes of the announced snapshot that the receiver already has. The sender continues from
     /// there.
     SnapshotFrom(u64),
     /// The answer of a node in quarantine to the question of another one. Earlier releases never ask.
-    InQuarantine(#[serde(with = "crate::forms")] VoteResponse<TypeConfig>),
+    InQuarantine(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
 }
 
 /// The result of one forwarded command.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Proposed {
+pub(crate) enum ProposalResult {
     Committed {
         index: LogIndex,
         reply: Reply,
@@ -133,11 +133,11 @@ pub(crate) struct Probe {
     pub expect: u64,
     /// The nodes of the new cluster that it sees, sorted. The cluster is formed when all nodes see the same
     /// set.
-    pub sees: Vec<u64>,
+    pub visible_nodes: Vec<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct RaftStatus {
     pub term: u64,
     pub leader: Option<(u64, NodeAddress)>,
     pub applied: LogIndex,
@@ -153,10 +153,10 @@ impl Frame {
     /// packets. Returns the size of the frame in bytes.
     pub(crate) fn put<T: Serialize>(&mut self, value: &T) -> io::Result<usize> {
         let bytes = self.empty();
-        bytes.extend_from_slice(&[0; PREFIX]);
+        bytes.extend_from_slice(&[0; LENGTH_PREFIX_BYTES]);
         codec::encode_into(value, bytes)?;
-        let length = (bytes.len() - PREFIX) as u32;
-        bytes[..PREFIX].copy_from_slice(&length.to_le_bytes());
+        let length = (bytes.len() - LENGTH_PREFIX_BYTES) as u32;
+        bytes[..LENGTH_PREFIX_BYTES].copy_from_slice(&length.to_le_bytes());
         Ok(bytes.len())
     }
 
@@ -177,7 +177,7 @@ impl Frame {
 
     fn empty(&mut self) -> &mut Vec<u8> {
         self.0.clear();
-        self.0.shrink_to(KEPT_FRAME);
+        self.0.shrink_to(MAX_RETAINED_FRAME_BYTES);
         &mut self.0
     }
 }

@@ -12,27 +12,9 @@ use domain::*;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The name of a variant. The match is exhaustive, so a new variant does not compile until it is named here.
-/// It must also get a sample below.
+/// The name of a sample. Each kind of report has its own.
 fn command_name(command: &Command) -> &'static str {
     match command {
-        Command::InitCluster { .. } => "InitCluster",
-        Command::RegisterNode(_) => "RegisterNode",
-        Command::SetDrain { .. } => "SetDrain",
-        Command::LoseNode { .. } => "LoseNode",
-        Command::PutRepo { .. } => "PutRepo",
-        Command::RemoveRepo { .. } => "RemoveRepo",
-        Command::CreateToken { .. } => "CreateToken",
-        Command::RevokeToken { .. } => "RevokeToken",
-        Command::AcceptDelivery { .. } => "AcceptDelivery",
-        Command::AssignExpansion { .. } => "AssignExpansion",
-        Command::ExpandDelivery { .. } => "ExpandDelivery",
-        Command::DeferDelivery { .. } => "DeferDelivery",
-        Command::SubmitRun { .. } => "SubmitRun",
-        Command::Rerun { .. } => "Rerun",
-        Command::CancelRun { .. } => "CancelRun",
-        Command::Place { .. } => "Place",
-        Command::Unplace { .. } => "Unplace",
         Command::Report(report) => match report.what {
             Progress::Started { .. } => "Report.Started",
             Progress::Steps { .. } => "Report.Steps",
@@ -40,32 +22,11 @@ fn command_name(command: &Command) -> &'static str {
             Progress::Paused { .. } => "Report.Paused",
             Progress::Resumed => "Report.Resumed",
         },
-        Command::NoticeSent { .. } => "NoticeSent",
-        Command::ForgetRuns { .. } => "ForgetRuns",
-        Command::CreateJoinToken { .. } => "CreateJoinToken",
-        Command::Join { .. } => "Join",
-        Command::RemoveMember { .. } => "RemoveMember",
-        Command::PauseRun { .. } => "PauseRun",
-        Command::ResumeRun { .. } => "ResumeRun",
-        Command::DecideJob { .. } => "DecideJob",
-        Command::ApproveRun { .. } => "ApproveRun",
-        Command::PutSecret { .. } => "PutSecret",
-        Command::RemoveSecret { .. } => "RemoveSecret",
-        Command::PutCache { .. } => "PutCache",
-        Command::UseCache { .. } => "UseCache",
-        Command::RemoveCaches { .. } => "RemoveCaches",
-        Command::Tick { .. } => "Tick",
-        Command::PutVariable { .. } => "PutVariable",
-        Command::RemoveVariable { .. } => "RemoveVariable",
-        Command::PutEnvironment { .. } => "PutEnvironment",
-        Command::RemoveEnvironment { .. } => "RemoveEnvironment",
-        Command::ReviewJob { .. } => "ReviewJob",
-        Command::EndBackoff { .. } => "EndBackoff",
-        Command::Later(later) => later.name(),
+        other => other.name(),
     }
 }
 
-/// The number of names above.
+/// The number of these names. A new command needs a sample below.
 const COMMANDS: usize = 79;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
@@ -118,7 +79,7 @@ fn new_run() -> NewRun {
         path: "p".to_owned(),
         concurrency,
         error: Some("e".to_owned()),
-        ..NewRun::of(RunId(5), "ci", vec![job], specs)
+        ..NewRun::new(RunId(5), "ci", vec![job], specs)
     }
 }
 
@@ -130,7 +91,7 @@ fn triggers() -> Triggers {
         last: Timestamp(1),
     };
     let workflows = vec!["w".to_owned()];
-    let follow = Follow { path: "p".to_owned(), workflows, requested: true, completed: false };
+    let follow = WorkflowRunTrigger { path: "p".to_owned(), workflows, requested: true, completed: false };
     Triggers {
         git_ref: "r".to_owned(),
         schedules: [schedule].into(),
@@ -177,8 +138,8 @@ fn report(what: Progress) -> Command {
 fn commands() -> Result<Vec<Command>> {
     let artifacts = vec![Artifact { name: "n".to_owned(), path: "a".to_owned(), size: 4, digest: [4; 32] }];
     Ok(vec![
-        Command::InitCluster { cluster: ClusterId(1), token: TokenId(2), token_hash: [3; 32] },
-        Command::RegisterNode(NodeFacts {
+        Command::from(domain::InitCluster { cluster: ClusterId(1), token: TokenId(2), token_hash: [3; 32] }),
+        Command::RegisterNode(NodeRegistration {
             node: NodeId(1),
             name: "n1".parse()?,
             boot: BootId(2),
@@ -188,43 +149,48 @@ fn commands() -> Result<Vec<Command>> {
             capacity: Capacity { resources: Resources { cpu_millis: 1, memory_mib: 2 }, slots: 3 },
             version: "0.1.0".to_owned(),
         }),
-        Command::SetDrain { node: NodeId(1), drain: true, until: Some(Timestamp(2)), life: Some(BootId(3)) },
-        Command::LoseNode { node: NodeId(1), boot: BootId(2) },
-        Command::PutRepo {
+        Command::from(domain::SetDrain {
+            node: NodeId(1),
+            drain: true,
+            until: Some(Timestamp(2)),
+            boot: Some(BootId(3)),
+        }),
+        Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(2) }),
+        Command::from(domain::PutRepo {
             id: RepoId(1),
             name: "o/r".parse()?,
             clone_url: "https://h/o/r".to_owned(),
             webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
             labels: labels(),
-            access: Access::default(),
+            access: ForgeAccess::default(),
             approve_forks: false,
             docker: false.into(),
             shares_actions: false.into(),
             public_badges: false.into(),
-            over: None,
+            expected_version: None,
             checks: Default::default(),
             trust: Default::default(),
             renamed: false.into(),
-        },
-        Command::RemoveRepo { id: RepoId(1) },
-        Command::CreateToken {
+        }),
+        Command::from(domain::RemoveRepo { id: RepoId(1) }),
+        Command::from(domain::CreateToken {
             id: TokenId(1),
             name: "t".to_owned(),
             hash: [1; 32],
             right: Right::Submit,
             expires_at: Some(Timestamp(7)),
-        },
-        Command::RevokeToken { id: TokenId(1) },
-        Command::AcceptDelivery {
+        }),
+        Command::from(domain::RevokeToken { id: TokenId(1) }),
+        Command::from(domain::AcceptDelivery {
             id: DeliveryId(1),
             repo: RepoId(2),
             key: "github:1".to_owned(),
             digest: [1; 32],
             event: event(),
             only_path: "p".to_owned(),
-        },
-        Command::AssignExpansion { delivery: DeliveryId(1), node: NodeId(2) },
-        Command::ExpandDelivery {
+        }),
+        Command::from(domain::AssignExpansion { delivery: DeliveryId(1), node: NodeId(2) }),
+        Command::from(domain::ExpandDelivery {
             delivery: DeliveryId(1),
             fence: Fence(2),
             commit: "c".to_owned(),
@@ -236,24 +202,29 @@ fn commands() -> Result<Vec<Command>> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        },
-        Command::DeferDelivery {
+        }),
+        Command::from(domain::DeferDelivery {
             delivery: DeliveryId(1),
             fence: Fence(2),
             reason: "r".to_owned(),
             not_before: Timestamp(3),
-        },
-        Command::SubmitRun {
+        }),
+        Command::from(domain::SubmitRun {
             key: "k".to_owned(),
             digest: [1; 32],
             sender: "s".to_owned(),
             run: new_run(),
             max_open_jobs: 1000,
-        },
-        Command::Rerun { id: RunId(1), of: RunId(2), sender: "s".to_owned(), key: String::new() },
-        Command::CancelRun { run: RunId(1), force: false },
-        Command::Place { placements: vec![Placement { job: JOB, number: 1, node: NodeId(1) }] },
-        Command::Unplace { attempt: ATTEMPT, fence: Fence(1), reason: "r".to_owned() },
+        }),
+        Command::from(domain::Rerun {
+            id: RunId(1),
+            of: RunId(2),
+            sender: "s".to_owned(),
+            key: String::new(),
+        }),
+        Command::from(domain::CancelRun { run: RunId(1), force: false }),
+        Command::from(domain::Place { placements: vec![Placement { job: JOB, number: 1, node: NodeId(1) }] }),
+        Command::from(domain::Unplace { attempt: ATTEMPT, fence: Fence(1), reason: "r".to_owned() }),
         report(Progress::Started { at: Timestamp(1) }),
         report(Progress::Steps { steps: steps() }),
         report(Progress::Finished {
@@ -265,59 +236,68 @@ fn commands() -> Result<Vec<Command>> {
             outputs: vec![("a".to_owned(), "b".to_owned())],
             annotations: vec![],
         }),
-        Command::NoticeSent { run: RunId(1), fence: Fence(2) },
-        Command::ForgetRuns { runs: vec![RunId(1)] },
-        Command::CreateJoinToken {
+        Command::from(domain::NoticeSent { run: RunId(1), fence: Fence(2) }),
+        Command::from(domain::ForgetRuns { runs: vec![RunId(1)] }),
+        Command::from(domain::CreateJoinToken {
             id: TokenId(1),
             name: "t".to_owned(),
             hash: [1; 32],
             expires_at: Timestamp(7),
-        },
-        Command::Join {
+        }),
+        Command::from(domain::Join {
             token_hash: [1; 32],
             node: NodeId(1),
             name: "n1".parse()?,
             cluster_addr: "h:1".to_owned(),
             request: [2; 32],
-        },
-        Command::RemoveMember { node: NodeId(1), name: "n1".parse()? },
-        Command::PauseRun { run: RunId(1), sender: "s".to_owned() },
-        Command::ResumeRun { run: RunId(1) },
+        }),
+        Command::from(domain::RemoveMember { node: NodeId(1), name: "n1".parse()? }),
+        Command::from(domain::PauseRun { run: RunId(1), sender: "s".to_owned() }),
+        Command::from(domain::ResumeRun { run: RunId(1) }),
         report(Progress::Paused { at: Timestamp(1) }),
         report(Progress::Resumed),
-        Command::DecideJob {
+        Command::from(domain::DecideJob {
             job: JOB,
             verdict: Verdict::Become { jobs: new_run().jobs, specs: vec![SpecBytes(Arc::from([7]))] },
-        },
-        Command::ApproveRun { run: RunId(1), sender: "s".to_owned() },
-        Command::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() },
-        Command::RemoveSecret { repo: RepoId(1), name: "N".to_owned() },
-        Command::PutCache { repo: RepoId(1), entry: cache(), most_bytes: 9 },
-        Command::UseCache { repo: RepoId(1), scope: "s".to_owned(), key: "k".to_owned(), version: [2; 32] },
-        Command::RemoveCaches { repo: RepoId(1), scope: "s".to_owned(), key_prefix: "k".to_owned() },
-        Command::Tick {
+        }),
+        Command::from(domain::ApproveRun { run: RunId(1), sender: "s".to_owned() }),
+        Command::from(domain::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() }),
+        Command::from(domain::RemoveSecret { repo: RepoId(1), name: "N".to_owned() }),
+        Command::from(domain::PutCache { repo: RepoId(1), entry: cache(), max_bytes: 9 }),
+        Command::from(domain::UseCache {
+            repo: RepoId(1),
+            scope: "s".to_owned(),
+            key: "k".to_owned(),
+            version: [2; 32],
+        }),
+        Command::from(domain::RemoveCaches {
+            repo: RepoId(1),
+            scope: "s".to_owned(),
+            key_prefix: "k".to_owned(),
+        }),
+        Command::from(domain::Tick {
             id: DeliveryId(1),
             repo: RepoId(1),
             path: "p".to_owned(),
             cron: "0 0 * * *".to_owned(),
             zone: "Z".to_owned(),
             due: Timestamp(3),
-        },
-        Command::PutVariable { repo: RepoId(1), name: "N".to_owned(), value: "v".to_owned() },
-        Command::RemoveVariable { repo: RepoId(1), name: "N".to_owned() },
-        Command::PutEnvironment {
+        }),
+        Command::from(domain::PutVariable { repo: RepoId(1), name: "N".to_owned(), value: "v".to_owned() }),
+        Command::from(domain::RemoveVariable { repo: RepoId(1), name: "N".to_owned() }),
+        Command::from(domain::PutEnvironment {
             repo: RepoId(1),
             name: "live".to_owned(),
             approval: true,
             prevent_self_review: None.into(),
             refs: None.into(),
             wait_seconds: None.into(),
-        },
-        Command::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() },
-        Command::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() },
-        Command::EndBackoff { job: JOB },
+        }),
+        Command::from(domain::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() }),
+        Command::from(domain::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
+        Command::from(domain::EndBackoff { job: JOB }),
         RaiseRelease { to: Release { major: 0, minor: 2 } }.into(),
-        Reseal { repo: RepoId(1), was: sealed(), now: Sealed::default() }.into(),
+        Reseal { repo: RepoId(1), old: sealed(), new: Sealed::default() }.into(),
         AnnounceKeys { node: NodeId(1), keys: Arc::from([KeyId([1, 2, 3, 4])]) }.into(),
         PutEnvironmentSecret {
             repo: RepoId(1),
@@ -335,7 +315,8 @@ fn commands_of_output() -> Vec<Command> {
     let (attempt, fence, node) = (AttemptId { job: JOB, number: 1 }, Fence(2), NodeId(3));
     let blob = Blob { digest: [4; 32], size: 5 };
     let log = Some(SealedLog { blob, frame_bytes: 6 });
-    let copies = vec![(blob.digest, Place::Node(node)), (blob.digest, Place::Bucket)];
+    let copies =
+        vec![(blob.digest, domain::CopyLocation::Node(node)), (blob.digest, domain::CopyLocation::Bucket)];
     let report =
         Box::new(AttemptReport { attempt, fence, node, what: Progress::finished(Outcome::Failed, "r") });
     let pack = Box::new(Pack { manifest: blob, data: Blob { size: 7, ..blob }, files: 8, bytes: 9 });
@@ -354,13 +335,17 @@ fn commands_of_output() -> Vec<Command> {
 }
 
 fn commands_of_people() -> Result<Vec<Command>> {
-    let rule = Rule {
+    let rule = NotificationRule {
         repos: vec!["o/r".parse()?],
         branches: vec!["b".to_owned()],
         pull_requests: false,
         on_failure: true,
         on_recovery: false,
-        target: Target::Webhook { server: "s".to_owned(), url: sealed(), secret: Sealed::default() },
+        target: NotificationTarget::Webhook {
+            server: "s".to_owned(),
+            url: sealed(),
+            secret: Sealed::default(),
+        },
     };
     let id = NotificationId { rule: "n".into(), index: 1, run: RunId(2) };
     let (sender, key) = ("s".to_owned(), "k".to_owned());
@@ -372,7 +357,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
         domain::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
         PutRule { name: "n".into(), rule }.into(),
         RemoveRule { name: "n".into() }.into(),
-        ResealRule { was: sealed(), now: Sealed::default() }.into(),
+        ResealRule { old: sealed(), new: Sealed::default() }.into(),
         ReportNotification { id, result: SendResult::GivenUp("w".to_owned()) }.into(),
     ])
 }
@@ -393,14 +378,14 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
         machines: Default::default(),
         missing_labels: Default::default(),
     };
-    let traits = NodeTraits {
+    let traits = NodeProperties {
         pool: "p".into(),
         attributes: [("a".into(), "v".into())].into(),
         taints: ["t".into()].into(),
         disk_mib: 7,
         devices: [("d".into(), ["0".into()].into())].into(),
     };
-    let contents = Contents { images: ["i".into()].into(), sources: [RepoId(2)].into() };
+    let contents = NodeContents { images: ["i".into()].into(), sources: [RepoId(2)].into() };
     Ok(vec![
         PutPolicy { policy: policy.into() }.into(),
         AnnounceTraits { node, boot: BootId(2), traits: traits.into() }.into(),
@@ -474,7 +459,7 @@ fn reply_name(reply: &Reply) -> &'static str {
     }
 }
 
-/// The number of names above.
+/// The number of these names. A new command needs a sample below.
 const REPLIES: usize = 16;
 
 fn replies() -> Vec<Reply> {

@@ -9,7 +9,7 @@ use domain::{ClusterId, Command, NodeId, Progress};
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, RaftLogReader};
 use raft_store::disk::LocalDisk;
-use raft_store::{LogSizes, LogStore, identity, marked_joined};
+use raft_store::{LogSizes, LogStore, identity, joined_cluster};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -32,15 +32,15 @@ fn kind(payload: &EntryPayload<raft_store::Proposal, u64, raft_store::NodeAddres
         EntryPayload::Blank => "leads",
         EntryPayload::Membership(_) => "members",
         EntryPayload::Normal(proposal) => match &*proposal.entry().command {
-            Command::InitCluster { .. } => "cluster",
+            Command::InitCluster(_) => "cluster",
             Command::RegisterNode(_) => "node",
-            Command::PutRepo { .. } => "repo",
-            Command::PutVariable { .. } => "variable",
-            Command::AcceptDelivery { .. } => "delivery",
-            Command::AssignExpansion { .. } => "expansion",
-            Command::ExpandDelivery { .. } => "runs",
-            Command::SubmitRun { .. } => "run",
-            Command::Place { .. } => "placed",
+            Command::PutRepo(_) => "repo",
+            Command::PutVariable(_) => "variable",
+            Command::AcceptDelivery(_) => "delivery",
+            Command::AssignExpansion(_) => "expansion",
+            Command::ExpandDelivery(_) => "runs",
+            Command::SubmitRun(_) => "run",
+            Command::Place(_) => "placed",
             Command::Report(report) if matches!(report.what, Progress::Started { .. }) => "started",
             Command::Report(report) if matches!(report.what, Progress::Steps { .. }) => "steps",
             _ => "other",
@@ -92,6 +92,6 @@ fn who_a_node_is_and_where_it_belongs_is_read() -> Result {
     fs::write(dir.path().join("joined"), "01MA3M62Z9RE4CGWZ8CB2YQ7H5\n")?;
     assert_eq!(identity::load_or_create(&LocalDisk, dir.path())?, NodeId(0x36f3_3b88_493a_e2b8));
     let cluster: ClusterId = "01MA3M62Z9RE4CGWZ8CB2YQ7H5".parse()?;
-    assert_eq!(marked_joined(dir.path())?, Some(cluster));
+    assert_eq!(joined_cluster(dir.path())?, Some(cluster));
     Ok(())
 }

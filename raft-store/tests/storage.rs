@@ -51,14 +51,18 @@ async fn openrafts_suite_passes() -> Result {
 
 fn entry(index: u64) -> EntryOf<TypeConfig> {
     let command = match index {
-        1 => Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] },
-        _ => Command::CreateToken {
+        1 => Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [7; 32],
+        }),
+        _ => Command::from(domain::CreateToken {
             id: TokenId(u128::from(index)),
             name: format!("token {index}"),
             hash: [index as u8; 32],
             right: domain::Right::Read,
             expires_at: None,
-        },
+        }),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));
     EntryOf::<TypeConfig>::new(LogId::new_term_index(1, index), EntryPayload::Normal(proposal))
@@ -264,21 +268,21 @@ async fn no_byte_of_a_snapshot_can_change_unnoticed() -> Result {
 /// comparing hashes alone is not enough, because an empty table does not change the hash.
 #[tokio::test]
 async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
-    use domain::{Command as C, JobId, NewJob, NewRun, RepoId, Retry, RunId, SpecBytes};
+    use domain::{JobId, NewJob, NewRun, RepoId, Retry, RunId, SpecBytes};
     let dir = tempfile::tempdir()?;
     let mut machine = StateMachine::open(disk(), &dir.path().join("a"))?;
     let (repo, node) = (RepoId(1), domain::NodeId(1));
     let text = |text: &str| text.to_owned();
     let delivery = domain::DeliveryId(5);
-    let retry = Retry { failed: true, backoff_seconds: 60, ..Retry::of_losses(2) };
+    let retry = Retry { failed: true, backoff_seconds: 60, ..Retry::only_on_loss(2) };
     let jobs = vec![
         NewJob { retry, ..NewJob::named("flaky") },
         NewJob { environment: Some(text("live")), ..NewJob::named("deploy") },
     ];
-    let run = NewRun::of(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
+    let run = NewRun::new(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
     let job = JobId { run: RunId(7), index: 0 };
     let commands = vec![
-        C::RegisterNode(domain::NodeFacts {
+        Command::RegisterNode(domain::NodeRegistration {
             node,
             name: "n1".parse()?,
             boot: domain::BootId(1),
@@ -291,41 +295,34 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             },
             version: text("0.1.0"),
         }),
-        C::PutRepo {
-            id: repo,
-            name: "o/r".parse()?,
-            clone_url: text("https://example.com/o/r"),
-            webhook_secret: domain::Sealed(Arc::from(&b"sealed"[..])),
-            labels: Default::default(),
-            access: Default::default(),
+        Command::from(domain::PutRepo {
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        },
-        C::PutVariable { repo, name: text("TEAM"), value: text("blue") },
-        C::PutEnvironment {
+            ..domain::PutRepo::new(
+                repo,
+                "o/r".parse()?,
+                text("https://example.com/o/r"),
+                domain::Sealed(Arc::from(&b"sealed"[..])),
+            )
+        }),
+        Command::from(domain::PutVariable { repo, name: text("TEAM"), value: text("blue") }),
+        Command::from(domain::PutEnvironment {
             repo,
             name: text("Live"),
             approval: true,
             prevent_self_review: None.into(),
             refs: None.into(),
             wait_seconds: None.into(),
-        },
-        C::AcceptDelivery {
+        }),
+        Command::from(domain::AcceptDelivery {
             id: delivery,
             repo,
             key: text("k"),
             digest: [1; 32],
-            event: domain::Event::of(domain::EventKind::Push),
+            event: domain::Event::new(domain::EventKind::Push),
             only_path: String::new(),
-        },
-        C::AssignExpansion { delivery, node },
-        C::ExpandDelivery {
+        }),
+        Command::from(domain::AssignExpansion { delivery, node }),
+        Command::from(domain::ExpandDelivery {
             delivery,
             fence: domain::Fence(6),
             commit: text("c"),
@@ -337,9 +334,9 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        },
-        C::Place { placements: vec![domain::Placement { job, number: 1, node }] },
-        C::Report(domain::AttemptReport {
+        }),
+        Command::from(domain::Place { placements: vec![domain::Placement { job, number: 1, node }] }),
+        Command::Report(domain::AttemptReport {
             attempt: domain::AttemptId { job, number: 1 },
             fence: domain::Fence(8),
             node,
@@ -364,7 +361,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
         (variables, environments, reviews, backoffs)
     };
     assert_eq!(of(&after), of(&before));
-    assert_eq!(after.tally.of(&domain::Scope::Repo(Some(repo))).open, 2, "counters are derived again");
+    assert_eq!(after.tally.count(&domain::Scope::Repo(Some(repo))).open, 2, "counters are derived again");
     assert_eq!(after.hash(), before.hash());
     Ok(())
 }

@@ -10,7 +10,7 @@ BENCH=$HERE/troupe
 PIDS=() RABBIT=()
 PATH=${BENCH_RABBITMQ:-/usr/lib/rabbitmq/bin}:$PATH
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$ROOT/scripts/$PROGRAM.sh"; }
+usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$ROOT/scripts/bench/${PROGRAM#bench-}.sh"; }
 
 # Installs what is missing. Arguments: further COMMAND:PACKAGE...
 install_missing() {
@@ -33,7 +33,7 @@ build() {
         TROUPE=$target/release/troupe
     fi
     if [[ -z $PEERS ]]; then
-        cargo build --release --locked --manifest-path benches/peers/Cargo.toml --target-dir "$target/peers"
+        cargo build --release --locked --manifest-path scripts/bench/peers/Cargo.toml --target-dir "$target/peers"
         PEERS=$target/peers/release/peers
     fi
 }
@@ -117,7 +117,7 @@ finish() {
 
 # Creates the directory. From here on, everything is stopped when the script ends.
 begin() {
-    ! listens "$(at 40 1)" || die "port $(at 40 1) is in use" "to do: BENCH_PORT=$((PORT + 1000)) scripts/$PROGRAM.sh"
+    ! listens "$(at 40 1)" || die "port $(at 40 1) is in use" "to do: BENCH_PORT=$((PORT + 1000)) scripts/bench/${PROGRAM#bench-}.sh"
     rm -rf "$HERE"
     mkdir -p "$HERE"
     trap finish EXIT

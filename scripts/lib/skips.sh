@@ -6,10 +6,10 @@
 
 list_skips() {
     skip_unless is_root "root" \
-        containers/src/docker/guard/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services \
+        crates/containers/src/docker/firewall/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services \
         node/tests/docker_package.rs::container_image_starts_a_working_node \
         node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \
-        sources/src/checkout.rs::chown_changes_links_and_not_their_targets
+        crates/git/src/checkout.rs::chown_changes_links_and_not_their_targets
     skip_unless can_mount "permission to mount a disk" \
         tests/chaos/tests/chaos.rs::cluster_survives_lost_leaders_bad_links_and_a_stopped_engine \
         tests/chaos/tests/copies.rs::disk_that_fills_refuses_the_upload_and_takes_no_copies \
@@ -24,15 +24,15 @@ list_skips() {
     skip_unless can_get_sccache "an sccache with WebDAV, or micromamba to install one" \
         node/tests/toolkit.rs::sccache_hits_in_a_second_job
     skip_unless has_corpora "third-party test data (TROUPE_CORPORA)" \
-        forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \
-        forge/tests/corpus.rs::every_payload_of_every_forge_is_normalised_or_answered \
-        forge/tests/corpus.rs::no_other_field_of_a_genuine_payload_is_needed \
-        forge/tests/corpus.rs::pushes_tags_and_pull_requests_agree_with_the_golden_files \
+        crates/forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \
+        crates/forge/tests/corpus.rs::every_payload_of_every_forge_is_normalised_or_answered \
+        crates/forge/tests/corpus.rs::no_other_field_of_a_genuine_payload_is_needed \
+        crates/forge/tests/corpus.rs::pushes_tags_and_pull_requests_agree_with_the_golden_files \
         node/tests/interfaces/workflows.rs::workflows_of_others_that_were_accepted_are_the_same_jobs \
-        workflow/tests/acceptance.rs::workflow_files_of_well_known_projects_are_accepted \
-        workflow/tests/expression_corpus.rs::every_recorded_expression_agrees \
-        workflow/tests/reader_corpus.rs::every_file_is_read_as_recorded \
-        workflow/tests/reader_corpus.rs::valid_workflows_are_read
+        crates/workflow/tests/acceptance.rs::workflow_files_of_well_known_projects_are_accepted \
+        crates/workflow/tests/expression_corpus.rs::every_recorded_expression_agrees \
+        crates/workflow/tests/reader_corpus.rs::every_file_is_read_as_recorded \
+        crates/workflow/tests/reader_corpus.rs::valid_workflows_are_read
 }
 
 is_root() { [[ $(id -u) -eq 0 ]]; }

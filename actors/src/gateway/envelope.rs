@@ -1,6 +1,6 @@
 //! The messages between nodes and their encoding. Every request has one reply, which may be a refusal.
 
-use domain::{Absences, AttemptId, BootId, DeliveryId, Fence, Holding, NodeId};
+use domain::{AttemptId, BootId, DeliveryId, Fence, HeldAttempt, NodeId, UnavailableNodes};
 use serde::{Deserialize, Serialize};
 
 use crate::checkup::Checkup;
@@ -24,7 +24,7 @@ pub enum Request {
         node: NodeId,
         boot: BootId,
         /// Attempts that have a runner on the node.
-        holdings: Vec<Holding>,
+        holdings: Vec<HeldAttempt>,
         /// Free slots: attempts that the node could start in addition. 0 while it has no usable lease.
         slots: u16,
     },
@@ -44,7 +44,7 @@ pub enum Request {
 impl Request {
     /// The node on whose behalf the request speaks. For other requests the sender does not matter, because
     /// they are checked against the state.
-    pub(super) fn speaks_for(&self) -> Option<NodeId> {
+    pub(super) fn claimed_sender(&self) -> Option<NodeId> {
         match self {
             Self::Heartbeat { node, .. } => Some(*node),
             Self::Ping
@@ -60,7 +60,7 @@ impl Request {
 
 /// A request with the ticket of its sender.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Sealed {
+pub(super) struct TicketedRequest {
     /// The ticket that the receiver gave to the sender.
     pub ticket: u128,
     pub request: Request,
@@ -79,7 +79,7 @@ pub enum Answer {
         /// The leader's clock: microseconds since its queue of this term started.
         clock_micros: u64,
     },
-    Absences(Absences),
+    Absences(UnavailableNodes),
     Checkup(Box<Checkup>),
 }
 

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Gateway;
-use super::envelope::{self, Answer, Outcome, Rejection, Request, Sealed};
-use super::tickets::NONE;
+use super::envelope::{self, Answer, Outcome, Rejection, Request, TicketedRequest};
+use super::tickets::NO_TICKET;
 
 #[derive(RactorClusterMessage)]
 pub(super) enum InboxMessage {
@@ -46,20 +46,20 @@ impl Actor for Inbox {
         state: &mut InboxState,
     ) -> Result<(), ActorProcessingErr> {
         let Ok(permit) = Arc::clone(&self.limit).try_acquire_owned() else {
-            answer(reply, &Err(Rejection::Busy));
+            send_reply(reply, &Err(Rejection::Busy));
             return Ok(());
         };
-        let request = match self.open(&bytes) {
+        let request = match self.decode_and_authenticate(&bytes) {
             Ok(request) => request,
             Err(outcome) => {
-                answer(reply, &outcome);
+                send_reply(reply, &outcome);
                 return Ok(());
             }
         };
         let (work, stop) = ((self.gateway.inner.handler)(request), state.stop.clone());
         state.tracker.spawn(async move {
             let outcome = stop.run_until_cancelled(work).await.unwrap_or(Err(Rejection::Unavailable));
-            answer(reply, &outcome);
+            send_reply(reply, &outcome);
             drop(permit);
         });
         Ok(())
@@ -79,21 +79,21 @@ impl Actor for Inbox {
 
 impl Inbox {
     /// The request to carry out, or the answer if there is nothing to do.
-    fn open(&self, bytes: &[u8]) -> Result<Request, Outcome> {
+    fn decode_and_authenticate(&self, bytes: &[u8]) -> Result<Request, Outcome> {
         let inner = &self.gateway.inner;
-        let Sealed { ticket, request } =
+        let TicketedRequest { ticket, request } =
             envelope::decode(bytes).map_err(|why| Err(Rejection::Malformed { why }))?;
         if let Request::Introduce { from, ticket } = request {
-            inner.tickets.take(from, ticket);
+            inner.tickets.store_received(from, ticket);
             return Err(Ok(Answer::Done));
         }
-        if let Some(node) = request.speaks_for() {
+        if let Some(node) = request.claimed_sender() {
             let state = inner.replica.state();
             let name = state.nodes.get(&node).map(|node| &node.name);
             // The handler refuses nodes that are unknown here.
-            if name.is_some_and(|name| !inner.tickets.is_of(ticket, name.as_str())) {
-                if ticket != NONE {
-                    inner.tickets.refuse();
+            if name.is_some_and(|name| !inner.tickets.belongs_to(ticket, name.as_str())) {
+                if ticket != NO_TICKET {
+                    inner.tickets.count_refusal();
                     tracing::warn!(%node, "refused a request sent on behalf of another node");
                 }
                 return Err(Err(Rejection::NotIntroduced));
@@ -103,7 +103,7 @@ impl Inbox {
     }
 }
 
-fn answer(reply: RpcReplyPort<Vec<u8>>, outcome: &Outcome) {
+fn send_reply(reply: RpcReplyPort<Vec<u8>>, outcome: &Outcome) {
     match envelope::encode(outcome) {
         // An error means that the caller has stopped waiting.
         Ok(bytes) => drop(reply.send(bytes)),

@@ -1,10 +1,10 @@
 //! Sends typed requests between nodes, with timeouts, explicit refusals, and limits on size and on requests
 //! in flight.
 //!
-//! The only module that uses ractor_cluster. Its sessions run over links that the crate links has accepted or
+//! The only module that uses ractor_cluster. Its sessions run over links that `transport` has accepted or
 //! dialled, so every session has a verified certificate. ractor_cluster's own plaintext listener cannot be
 //! switched off. It is bound to the loopback address, and every session that arrives there is killed before
-//! it can send anything. Must not depend on what the requests are about.
+//! it can send anything.
 
 mod envelope;
 mod inbox;
@@ -17,17 +17,17 @@ use std::time::Duration;
 
 use domain::{BootId, NodeId, NodeName};
 use futures::future::BoxFuture;
-use links::{Dialer, Link};
 use ractor::{ActorId, pg, rpc};
 use tokio::sync::{Semaphore, mpsc};
+use transport::{Dialer, Link};
 
 pub use envelope::{Answer, MAX_ENVELOPE_BYTES, Outcome, Rejection, Request};
 
 use crate::replica::SharedReplica;
 use crate::supervisor::Child;
-use envelope::Sealed;
+use envelope::TicketedRequest;
 use inbox::InboxMessage;
-use sessions::Table;
+use sessions::SessionTable;
 use tickets::Tickets;
 
 /// Answers requests from other nodes and from this one.
@@ -110,14 +110,14 @@ struct Inner {
     options: Options,
     replica: SharedReplica,
     handler: Handler,
-    sessions: Table,
+    sessions: SessionTable,
     in_flight: Mutex<HashMap<NodeId, Arc<Semaphore>>>,
     tickets: Tickets,
 }
 
 /// The source of links to other nodes.
 #[derive(Debug)]
-pub struct Wire {
+pub struct PeerLinks {
     pub dialer: Dialer,
     /// Links of protocol Actors that other nodes opened.
     pub incoming: mpsc::Receiver<Link>,
@@ -130,13 +130,13 @@ impl Gateway {
         options: Options,
         replica: SharedReplica,
         handler: Handler,
-        wire: Option<Wire>,
+        wire: Option<PeerLinks>,
     ) -> (Self, Option<Child>) {
         let inner = Inner {
             options,
             replica,
             handler,
-            sessions: Table::default(),
+            sessions: SessionTable::default(),
             in_flight: Mutex::default(),
             tickets: Tickets::default(),
         };
@@ -156,12 +156,12 @@ impl Gateway {
             let work = (self.inner.handler)(request);
             tokio::time::timeout(timeout, work).await.map_err(|_| CallError::TimedOut { node, timeout })?
         } else {
-            self.remote(node, &request).await?
+            self.call_remote(node, &request).await?
         };
         outcome.map_err(|rejection| CallError::Rejected { node, rejection })
     }
 
-    async fn remote(&self, node: NodeId, request: &Request) -> Result<Outcome, CallError> {
+    async fn call_remote(&self, node: NodeId, request: &Request) -> Result<Outcome, CallError> {
         let state = self.inner.replica.state();
         let record = state.nodes.get(&node).ok_or(CallError::UnknownNode(node))?;
         let session = self.inner.sessions.find(record.name.as_str(), record.boot);
@@ -173,15 +173,16 @@ impl Gateway {
             )
         };
         let _permit = limit.try_acquire_owned().map_err(|_| CallError::InFlight(node))?;
-        let group = group(record.name.as_str(), record.boot);
+        let group = inbox_group(record.name.as_str(), record.boot);
         let timeout = self.inner.options.call_timeout;
-        let sealed = Sealed { ticket: self.inner.tickets.show(node), request: request.clone() };
-        match ask(&group, session, &sealed, timeout).await {
+        let ticketed =
+            TicketedRequest { ticket: self.inner.tickets.ticket_for(node), request: request.clone() };
+        match call_inbox(&group, session, &ticketed, timeout).await {
             Ok(outcome) => Ok(outcome),
-            Err(Asking::NoMember) => Err(CallError::NoSession(node)),
-            Err(Asking::TimedOut) => Err(CallError::TimedOut { node, timeout }),
-            Err(Asking::Broken) => Err(CallError::Broken(node)),
-            Err(Asking::Envelope(why)) => Err(CallError::Envelope { node, why }),
+            Err(InboxCallError::NoMember) => Err(CallError::NoSession(node)),
+            Err(InboxCallError::TimedOut) => Err(CallError::TimedOut { node, timeout }),
+            Err(InboxCallError::Broken) => Err(CallError::Broken(node)),
+            Err(InboxCallError::Envelope(why)) => Err(CallError::Envelope { node, why }),
         }
     }
 
@@ -201,11 +202,11 @@ impl Gateway {
 
 /// The process group that contains a node's inbox. It includes the boot, so that an earlier start of the node
 /// is never addressed.
-fn group(name: &str, boot: BootId) -> String {
+fn inbox_group(name: &str, boot: BootId) -> String {
     format!("troupe.inbox.{name}.{:016x}", boot.0)
 }
 
-enum Asking {
+enum InboxCallError {
     NoMember,
     TimedOut,
     Broken,
@@ -214,16 +215,21 @@ enum Asking {
 
 /// Sends a request to the inbox in `group` that is reached through `session`, and to no other. A peer could
 /// have joined the group of another node.
-async fn ask(group: &str, session: u64, sealed: &Sealed, timeout: Duration) -> Result<Outcome, Asking> {
+async fn call_inbox(
+    group: &str,
+    session: u64,
+    ticketed: &TicketedRequest,
+    timeout: Duration,
+) -> Result<Outcome, InboxCallError> {
     let through = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
     let cell = pg::get_members(&group.to_owned()).into_iter().find(|cell| through(cell.get_id()));
-    let cell = cell.ok_or(Asking::NoMember)?;
-    let bytes = envelope::encode(sealed).map_err(Asking::Envelope)?;
+    let cell = cell.ok_or(InboxCallError::NoMember)?;
+    let bytes = envelope::encode(ticketed).map_err(InboxCallError::Envelope)?;
     let call = rpc::call(&cell, |reply| InboxMessage::Call(bytes, reply), Some(timeout));
     // ractor's own timeout covers the remote side. This one covers a session that is stuck.
     match tokio::time::timeout(timeout, call).await {
-        Err(_) | Ok(Ok(rpc::CallResult::Timeout)) => Err(Asking::TimedOut),
-        Ok(Err(_) | Ok(rpc::CallResult::SenderError)) => Err(Asking::Broken),
-        Ok(Ok(rpc::CallResult::Success(bytes))) => envelope::decode(&bytes).map_err(Asking::Envelope),
+        Err(_) | Ok(Ok(rpc::CallResult::Timeout)) => Err(InboxCallError::TimedOut),
+        Ok(Err(_) | Ok(rpc::CallResult::SenderError)) => Err(InboxCallError::Broken),
+        Ok(Ok(rpc::CallResult::Success(bytes))) => envelope::decode(&bytes).map_err(InboxCallError::Envelope),
     }
 }

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use common::Backoff;
 use domain::{BootId, NodeId};
-use links::{Link, PeerName, Protocol};
+use faults::Point;
 use metrics::gauge;
 use ractor::{Actor, ActorProcessingErr, ActorRef, pg};
 use ractor_cluster::node::{NodeConnectionMode, NodeServerSessionInformation};
@@ -21,14 +22,14 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use transport::{Link, PeerName, Protocol};
 
-use super::envelope::Sealed;
+use super::envelope::TicketedRequest;
 use super::inbox::{Inbox, InboxMessage};
-use super::tickets::NONE;
-use super::{Gateway, MAX_ENVELOPE_BYTES, Request, Wire, ask, group};
+use super::tickets::NO_TICKET;
+use super::{Gateway, MAX_ENVELOPE_BYTES, PeerLinks, Request, call_inbox, inbox_group};
 use crate::metrics::PEERS_UP;
 use crate::supervisor::Child;
-use faults::Point;
 
 /// Maximum requests being handled, from all peers together.
 const INBOX_LIMIT: usize = 1024;
@@ -37,7 +38,7 @@ const FRAME_OVERHEAD: usize = 4096;
 /// The part after the `@` in node names. It is not a host, but the protocol requires one.
 const HOST: &str = "troupe";
 /// Maximum pause between two attempts to dial a node.
-const REDIAL_MAX: Duration = Duration::from_secs(5);
+const MAX_REDIAL_DELAY: Duration = Duration::from_secs(5);
 
 struct Session {
     peer: PeerName,
@@ -51,11 +52,11 @@ struct Session {
 
 /// The sessions, by their number in ractor_cluster.
 #[derive(Clone, Default)]
-pub(super) struct Table {
+pub(super) struct SessionTable {
     sessions: Arc<Mutex<HashMap<u64, Session>>>,
 }
 
-impl Table {
+impl SessionTable {
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Session>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -78,18 +79,18 @@ impl Table {
         self.lock().values().any(|s| s.peer.as_str() == name)
     }
 
-    fn count(&self) {
+    fn update_gauge(&self) {
         gauge!(PEERS_UP).set(self.lock().values().filter(|s| s.boot.is_some()).count() as f64);
     }
 }
 
 /// A link in the form that ractor_cluster needs. The label connects a session with its certificate.
-struct Carried {
+struct LabelledLink {
     link: Link,
     label: String,
 }
 
-impl ClusterBidiStream for Carried {
+impl ClusterBidiStream for LabelledLink {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
         let (read, write) = tokio::io::split(self.link.stream);
         (Box::new(read), Box::new(write))
@@ -101,14 +102,14 @@ impl ClusterBidiStream for Carried {
 }
 
 /// Receives session events. It runs inside ractor_cluster's node server, so it must not block.
-struct Watcher {
-    table: Table,
+struct SessionEvents {
+    table: SessionTable,
     admitted: Arc<Mutex<HashMap<String, PeerName>>>,
     ready: Arc<Notify>,
     gateway: Gateway,
 }
 
-impl NodeEventSubscription for Watcher {
+impl NodeEventSubscription for SessionEvents {
     fn node_session_opened(&self, session: NodeServerSessionInformation) {
         let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         match admitted.remove(&session.peer_addr) {
@@ -127,67 +128,67 @@ impl NodeEventSubscription for Watcher {
         if let Some(gone) = self.table.lock().remove(&session.node_id) {
             tracing::info!(peer = %gone.peer, "session closed");
         }
-        self.table.count();
+        self.table.update_gauge();
     }
 
     fn node_session_authenticated(&self, session: NodeServerSessionInformation) {
         let claimed = session.peer_name.as_ref().map_or("", |name| name.name.as_str());
         let certified = self.table.lock().get(&session.node_id).map(|s| s.peer.clone());
-        let fits =
-            matches!((&certified, claim(claimed)), (Some(peer), Some((name, _))) if peer.as_str() == name);
+        let fits = matches!((&certified, parse_session_name(claimed)), (Some(peer), Some((name, _))) if peer.as_str() == name);
         if !fits {
             tracing::warn!(claimed, ?certified, "killed a session: its peer claims another name");
-            self.gateway.inner.tickets.refuse();
+            self.gateway.inner.tickets.count_refusal();
             session.actor.kill();
         }
     }
 
     fn node_session_ready(&self, session: NodeServerSessionInformation) {
-        let boot = session.peer_name.as_ref().and_then(|name| claim(&name.name)).map(|(_, boot)| boot);
+        let boot =
+            session.peer_name.as_ref().and_then(|name| parse_session_name(&name.name)).map(|(_, boot)| boot);
         if let Some(record) = self.table.lock().get_mut(&session.node_id) {
             tracing::info!(peer = %record.peer, "session ready");
             record.boot = boot;
             record.misses = 0;
         }
-        self.table.count();
+        self.table.update_gauge();
         self.ready.notify_one();
     }
 }
 
 /// The name that a node presents. It includes the boot, so that two starts of a node are never confused.
-fn presented(name: &str, boot: BootId) -> String {
+fn session_name(name: &str, boot: BootId) -> String {
     format!("{name}.{:016x}", boot.0)
 }
 
-fn claim(presented: &str) -> Option<(&str, BootId)> {
+fn parse_session_name(presented: &str) -> Option<(&str, BootId)> {
     let (name, boot) = presented.strip_suffix(HOST)?.strip_suffix('@')?.split_once('.')?;
     Some((name, BootId(u64::from_str_radix(boot, 16).ok()?)))
 }
 
-pub(super) fn child(gateway: Gateway, wire: Wire) -> Child {
+pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(wire.incoming));
     Child::task("sessions", move |stop| {
         let (gateway, dialer, incoming) = (gateway.clone(), wire.dialer.clone(), Arc::clone(&incoming));
         Box::pin(async move {
             // The task holds the lock until it ends. The previous run of the task has ended.
             let mut incoming = incoming.lock().await;
-            let mut keeper = Keeper::start(gateway, dialer).await?;
-            let result = keeper.run(&mut incoming, stop).await;
-            keeper.end().await;
+            let mut manager = SessionManager::start(gateway, dialer).await?;
+            let result = manager.run(&mut incoming, stop).await;
+            manager.shutdown().await;
             result
         })
     })
 }
 
-struct Keeper {
+struct SessionManager {
     gateway: Gateway,
-    dialer: links::Dialer,
+    dialer: transport::Dialer,
     server: ActorRef<NodeServerMessage>,
     inbox: ActorRef<InboxMessage>,
     ended: JoinSet<&'static str>,
     admitted: Arc<Mutex<HashMap<String, PeerName>>>,
     labels: AtomicU64,
-    dials: JoinSet<(NodeId, Result<Link, links::Error>)>,
+    dials: JoinSet<(NodeId, Result<Link, transport::Error>)>,
     dialing: HashSet<NodeId>,
     /// When a node may be dialled again, and the last pause.
     redial: HashMap<NodeId, (Instant, Duration)>,
@@ -196,7 +197,7 @@ struct Keeper {
     ready: Arc<Notify>,
 }
 
-impl Drop for Keeper {
+impl Drop for SessionManager {
     /// After a panic, these actors still run. Kill them, or their successors would not be found.
     fn drop(&mut self) {
         self.server.kill();
@@ -204,24 +205,24 @@ impl Drop for Keeper {
     }
 }
 
-impl Keeper {
-    async fn start(gateway: Gateway, dialer: links::Dialer) -> Result<Self, ActorProcessingErr> {
+impl SessionManager {
+    async fn start(gateway: Gateway, dialer: transport::Dialer) -> Result<Self, ActorProcessingErr> {
         let options = &gateway.inner.options;
         let table = gateway.inner.sessions.clone();
         table.lock().clear();
         let limit = Arc::new(Semaphore::new(INBOX_LIMIT));
-        let (inbox, inbox_over) = Actor::spawn(None, Inbox { gateway: gateway.clone(), limit }, ()).await?;
-        pg::join(group(options.name.as_str(), options.boot), vec![inbox.get_cell()]);
+        let (inbox, inbox_exit) = Actor::spawn(None, Inbox { gateway: gateway.clone(), limit }, ()).await?;
+        pg::join(inbox_group(options.name.as_str(), options.boot), vec![inbox.get_cell()]);
         // The protocol requires a cookie. Security comes from the certificates.
-        let (cookie, name) = ("troupe".to_owned(), presented(options.name.as_str(), options.boot));
+        let (cookie, name) = ("troupe".to_owned(), session_name(options.name.as_str(), options.boot));
         let isolated = Some(NodeConnectionMode::Isolated);
         let node = NodeServer::new(0, cookie, name, HOST.to_owned(), None, isolated)
             .with_listen_addr(std::net::Ipv4Addr::LOCALHOST.into())
             .with_max_inbound_frame_size((MAX_ENVELOPE_BYTES + FRAME_OVERHEAD) as u64);
-        let (server, server_over) = Actor::spawn(None, node, ()).await?;
+        let (server, server_exit) = Actor::spawn(None, node, ()).await?;
         let admitted: Arc<Mutex<HashMap<String, PeerName>>> = Arc::default();
         let ready = Arc::new(Notify::new());
-        let watcher = Watcher {
+        let watcher = SessionEvents {
             table,
             admitted: Arc::clone(&admitted),
             ready: Arc::clone(&ready),
@@ -230,8 +231,8 @@ impl Keeper {
         let subscription = Box::new(watcher);
         server.cast(NodeServerMessage::SubscribeToEvents { id: "gateway".to_owned(), subscription })?;
         let mut ended = JoinSet::new();
-        ended.spawn(async move { over(inbox_over, "the inbox").await });
-        ended.spawn(async move { over(server_over, "ractor_cluster's node server").await });
+        ended.spawn(async move { wait_for_exit(inbox_exit, "the inbox").await });
+        ended.spawn(async move { wait_for_exit(server_exit, "ractor_cluster's node server").await });
         Ok(Self {
             gateway,
             dialer,
@@ -268,11 +269,11 @@ impl Keeper {
                 },
                 Some(dial) = self.dials.join_next() => {
                     let (node, dialled) = dial?;
-                    self.dialled(node, dialled)?;
+                    self.handle_dial_result(node, dialled)?;
                 }
                 Some(ping) = self.pings.join_next() => {
                     let (session, alive) = ping?;
-                    self.pinged(session, alive);
+                    self.handle_ping_result(session, alive);
                 }
                 // Do this at once: until the peer has its ticket, it cannot prove who it is.
                 () = self.ready.notified() => self.introduce_new(),
@@ -284,7 +285,7 @@ impl Keeper {
         }
     }
 
-    async fn end(mut self) {
+    async fn shutdown(mut self) {
         self.dials.shutdown().await;
         self.pings.shutdown().await;
         // Errors mean that they had already ended.
@@ -292,7 +293,7 @@ impl Keeper {
         drop(self.inbox.stop_and_wait(None, None).await);
         while self.ended.join_next().await.is_some() {}
         self.gateway.inner.sessions.lock().clear();
-        self.gateway.inner.sessions.count();
+        self.gateway.inner.sessions.update_gauge();
     }
 
     fn open(&mut self, link: Link, is_server: bool) -> Result<(), ActorProcessingErr> {
@@ -301,7 +302,7 @@ impl Keeper {
         let label = format!("link {number} with {}", link.peer);
         let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         admitted.insert(label.clone(), link.peer.clone());
-        let stream = Box::new(Carried { link, label });
+        let stream = Box::new(LabelledLink { link, label });
         self.server.cast(NodeServerMessage::ConnectionOpenedExternal { stream, is_server })?;
         Ok(())
     }
@@ -311,9 +312,9 @@ impl Keeper {
         let state = self.gateway.inner.replica.state();
         let now = Instant::now();
         for (id, node) in state.nodes.iter() {
-            let mine = *id != options.me && options.name < node.name;
+            let should_dial = *id != options.me && options.name < node.name;
             let early = self.redial.get(id).is_some_and(|(at, _)| *at > now);
-            if !mine
+            if !should_dial
                 || early
                 || self.dialing.contains(id)
                 || self.gateway.inner.sessions.has(node.name.as_str())
@@ -329,14 +330,15 @@ impl Keeper {
         }
     }
 
-    fn dialled(
+    fn handle_dial_result(
         &mut self,
         node: NodeId,
-        dialled: Result<Link, links::Error>,
+        dialled: Result<Link, transport::Error>,
     ) -> Result<(), ActorProcessingErr> {
         self.dialing.remove(&node);
         let first = self.gateway.inner.options.ping_every;
-        let pause = self.redial.get(&node).map_or(first, |(_, pause)| (*pause * 2).min(REDIAL_MAX));
+        let pause =
+            Backoff::new(first, MAX_REDIAL_DELAY).next(self.redial.get(&node).map(|(_, pause)| *pause));
         match dialled {
             Ok(link) => {
                 // Wait before dialling again, in case the session does not become ready.
@@ -375,7 +377,7 @@ impl Keeper {
             tracing::warn!(%peer, "peer does not answer; closing its session");
             actor.kill();
         }
-        self.gateway.inner.sessions.count();
+        self.gateway.inner.sessions.update_gauge();
     }
 
     /// Sends the first ping on new sessions.
@@ -386,7 +388,7 @@ impl Keeper {
         }
     }
 
-    fn pinged(&mut self, session: u64, alive: bool) {
+    fn handle_ping_result(&mut self, session: u64, alive: bool) {
         if alive && let Some(session) = self.gateway.inner.sessions.lock().get_mut(&session) {
             session.misses = 0;
         }
@@ -398,13 +400,13 @@ fn introduce(gateway: &Gateway, pings: &mut JoinSet<(u64, bool)>, id: u64, sessi
     let Some(boot) = session.boot else { return };
     session.introduced = true;
     let options = &gateway.inner.options;
-    let (group, timeout) = (group(session.peer.as_str(), boot), options.ping_every);
-    let request = Request::Introduce { from: options.me, ticket: gateway.inner.tickets.give(&session.peer) };
-    let sealed = Sealed { ticket: NONE, request };
-    pings.spawn(async move { (id, ask(&group, id, &sealed, timeout).await.is_ok()) });
+    let (group, timeout) = (inbox_group(session.peer.as_str(), boot), options.ping_every);
+    let request = Request::Introduce { from: options.me, ticket: gateway.inner.tickets.issue(&session.peer) };
+    let ticketed = TicketedRequest { ticket: NO_TICKET, request };
+    pings.spawn(async move { (id, call_inbox(&group, id, &ticketed, timeout).await.is_ok()) });
 }
 
-async fn over(handle: tokio::task::JoinHandle<()>, name: &'static str) -> &'static str {
+async fn wait_for_exit(handle: tokio::task::JoinHandle<()>, name: &'static str) -> &'static str {
     // ractor logs how it ended. Only the end matters here.
     drop(handle.await);
     name

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use domain::NodeId;
-use links::PeerName;
 use metrics::counter;
+use transport::PeerName;
 
 use crate::metrics::GATEWAY_REFUSED;
 
@@ -19,43 +19,43 @@ use crate::metrics::GATEWAY_REFUSED;
 pub(super) type Ticket = u128;
 
 /// Sent by a node that has no ticket yet.
-pub(super) const NONE: Ticket = 0;
+pub(super) const NO_TICKET: Ticket = 0;
 
 #[derive(Default)]
 pub(super) struct Tickets {
     /// Tickets that this node gave to peers. They are valid as long as its process runs.
-    given: Mutex<HashMap<PeerName, Ticket>>,
+    issued: Mutex<HashMap<PeerName, Ticket>>,
     /// Tickets that peers gave to this node.
-    taken: Mutex<HashMap<NodeId, Ticket>>,
+    received: Mutex<HashMap<NodeId, Ticket>>,
     refused: AtomicU64,
 }
 
 impl Tickets {
     /// The peer's ticket for this node. Send it only over that peer's own session.
-    pub(super) fn give(&self, peer: &PeerName) -> Ticket {
-        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
-        *given.entry(peer.clone()).or_insert_with(|| rand::random::<Ticket>().max(NONE + 1))
+    pub(super) fn issue(&self, peer: &PeerName) -> Ticket {
+        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        *issued.entry(peer.clone()).or_insert_with(|| rand::random::<Ticket>().max(NO_TICKET + 1))
     }
 
     /// Stores this node's ticket for the node `at`.
-    pub(super) fn take(&self, at: NodeId, ticket: Ticket) {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner).insert(at, ticket);
+    pub(super) fn store_received(&self, at: NodeId, ticket: Ticket) {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner).insert(at, ticket);
     }
 
     /// The ticket to include in requests to a node.
-    pub(super) fn show(&self, to: NodeId) -> Ticket {
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        taken.get(&to).copied().unwrap_or(NONE)
+    pub(super) fn ticket_for(&self, to: NodeId) -> Ticket {
+        let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        received.get(&to).copied().unwrap_or(NO_TICKET)
     }
 
     /// Whether this is the ticket of the peer with this name.
-    pub(super) fn is_of(&self, ticket: Ticket, name: &str) -> bool {
-        let given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
-        given.iter().any(|(peer, of_peer)| peer.as_str() == name && *of_peer == ticket)
+    pub(super) fn belongs_to(&self, ticket: Ticket, name: &str) -> bool {
+        let issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        issued.iter().any(|(peer, issued_ticket)| peer.as_str() == name && *issued_ticket == ticket)
     }
 
     /// Counts a peer that claimed to be another node.
-    pub(super) fn refuse(&self) {
+    pub(super) fn count_refusal(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         counter!(GATEWAY_REFUSED).increment(1);
     }

@@ -7,30 +7,31 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict, limits};
+use domain::{ClusterState, JobId, Reply, RepoId, Verdict};
+use expansion::contexts::needs::{self, Needs};
+use expansion::contexts::{self};
+use expansion::isolation;
+use expansion::isolation::tasks::Decide;
+use faults::Point;
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use workflow::NoFiles;
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 
-use super::Shared;
-use crate::contexts;
-use crate::contexts::needs::{self, Needs};
-use crate::isolation::{self, tasks::Decide};
+use super::QueueContext;
 use crate::replica::ProposeError;
-use faults::Point;
 
 /// Maximum number of a repository's jobs that are decided in one round.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 /// Maximum number of repositories whose jobs are being decided.
 const MAX_REPOS: usize = 16;
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = shared.replica.effects();
-    let mut tick = tokio::time::interval(shared.options.reconcile);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = queue.replica.effects();
+    let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut rounds, mut busy) = (JoinSet::new(), HashSet::new());
     loop {
@@ -52,13 +53,13 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             },
             _ = tick.tick() => {}
         }
-        for (repo, jobs) in batches(&shared.replica.state(), &busy) {
+        for (repo, jobs) in batches(&queue.replica.state(), &busy) {
             busy.insert(repo);
-            let shared = shared.clone();
+            let queue = queue.clone();
             rounds.spawn(async move {
                 let mut is_done = true;
                 for job in jobs {
-                    is_done &= decide(&shared, job).await;
+                    is_done &= decide(&queue, job).await;
                 }
                 (repo, is_done)
             });
@@ -74,16 +75,16 @@ fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Opt
         let has_room = batches.contains_key(&repo) || busy.len() + batches.len() < MAX_REPOS;
         if has_room && !busy.contains(&repo) {
             let batch = batches.entry(repo).or_default();
-            batch.extend((batch.len() < BATCH).then_some(*job));
+            batch.extend((batch.len() < MAX_BATCH).then_some(*job));
         }
     }
     batches
 }
 
 /// Returns whether the verdict was accepted.
-async fn decide(shared: &Shared, job: JobId) -> bool {
-    let verdict = match task(&shared.replica.state(), job) {
-        Ok(task) => shared.options.isolation.run(task, Arc::new(NoFiles)).await,
+async fn decide(queue: &QueueContext, job: JobId) -> bool {
+    let verdict = match decide_task(&queue.replica.state(), job) {
+        Ok(task) => queue.options.isolation.run(task, Arc::new(NoFiles)).await,
         Err(reason) => Ok(Verdict::Fail { reason }),
     };
     let verdict = match verdict {
@@ -95,11 +96,11 @@ async fn decide(shared: &Shared, job: JobId) -> bool {
         // Fail the job: it would otherwise crash again and again without anybody noticing.
         Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
     };
-    let mut proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
+    let mut proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
         // It would always be too large, so report it where people see it.
         let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-        proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
+        proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     }
     match proposed {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),
@@ -109,17 +110,18 @@ async fn decide(shared: &Shared, job: JobId) -> bool {
     false
 }
 
-fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
+fn decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let unknown = || format!("job {id} is not in the state");
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
-    let bytes = state.specs.get(&id).ok_or_else(unknown)?;
-    let undecided = codec::decode(&bytes.0, limits::MAX_SPEC_BYTES)
-        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?;
+
+    let undecided = codec::job_spec(state, id)
+        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?
+        .ok_or_else(unknown)?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
-    let facts = Facts {
+    let facts = RunFacts {
         variables: needs::variables(state, run.repo),
-        labels: contexts::labels(state),
-        ..contexts::known(repo, id.run, run, state.first_runs.get(&id.run))
+        labels: contexts::cluster_labels(state),
+        ..contexts::run_facts(repo, id.run, run, state.first_runs.get(&id.run))
     };
     Ok(Decide {
         undecided,
@@ -127,9 +129,9 @@ fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
         contexts: state.contexts.get(&id).map(ToString::to_string).unwrap_or_default(),
         event: Arc::clone(&run.event),
         facts,
-        before: needs::before(state, id),
+        before: needs::ancestor_results(state, id),
         cancelled: run.cancel_requested,
-        needs: Needs::of_job(state, id),
+        needs: Needs::from_state(state, id),
         release: state.release,
     })
 }

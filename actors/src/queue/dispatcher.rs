@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::QueueContext;
 use super::intents::{Intent, Intents};
 use crate::gateway::Request;
 use crate::metrics::{INTENT_SECONDS, PLACED_SECONDS, QUEUED_SECONDS, RUN_SECONDS};
@@ -20,9 +20,9 @@ use faults::Point;
 /// Requests that were sent and not answered. The same request is not sent twice at a time.
 type InFlight = HashSet<(NodeId, AttemptId, bool)>;
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = shared.replica.effects();
-    let mut tick = tokio::time::interval(shared.options.reconcile);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = queue.replica.effects();
+    let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut calls, mut in_flight, mut intents) = (JoinSet::new(), InFlight::new(), Intents::default());
     loop {
@@ -35,25 +35,25 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             effect = effects.recv() => match effect {
                 Ok((_, Effect::StartAttempt { node, attempt, fence })) => {
                     // A preemption cancels an attempt without ending its job.
-                    intents.over(attempt.job);
-                    tell(&shared, &mut calls, &mut in_flight, node, Correction::Start(attempt, fence));
+                    intents.forget(attempt.job);
+                    send_correction(&queue, &mut calls, &mut in_flight, node, Correction::Start(attempt, fence));
                 }
                 Ok((_, Effect::CancelAttempt { node, attempt, fence })) => {
-                    intents.given(attempt.job, Intent::Cancel, Instant::now());
-                    tell(&shared, &mut calls, &mut in_flight, node, Correction::Cancel(attempt, fence));
+                    intents.record(attempt.job, Intent::Cancel, Instant::now());
+                    send_correction(&queue, &mut calls, &mut in_flight, node, Correction::Cancel(attempt, fence));
                 }
-                Ok((_, effect)) => notice(&shared, &mut intents, &effect),
+                Ok((_, effect)) => handle_effect(&queue, &mut intents, &effect),
                 // The missed effects may include the ends of jobs, so drop all intents.
                 Err(RecvError::Lagged(_)) => intents = Intents::default(),
                 Err(RecvError::Closed) => return Err("the store has closed".into()),
             },
-            _ = tick.tick() => reconcile(&shared, &mut calls, &mut in_flight),
+            _ = tick.tick() => reconcile(&queue, &mut calls, &mut in_flight),
         }
     }
 }
 
-fn tell(
-    shared: &Shared,
+fn send_correction(
+    queue: &QueueContext,
     calls: &mut JoinSet<(NodeId, AttemptId, bool)>,
     in_flight: &mut InFlight,
     node: NodeId,
@@ -67,7 +67,7 @@ fn tell(
     if !in_flight.insert(key) {
         return;
     }
-    let gateway = shared.gateway.clone();
+    let gateway = queue.gateway.clone();
     calls.spawn(async move {
         if let Err(error) = gateway.call(node, request).await {
             tracing::debug!(%node, %attempt, %error, "failed to reach a runner supervisor; trying again");
@@ -77,38 +77,40 @@ fn tell(
 }
 
 /// Compares what nodes hold with what they should hold.
-fn reconcile(shared: &Shared, calls: &mut JoinSet<(NodeId, AttemptId, bool)>, in_flight: &mut InFlight) {
-    let state = shared.replica.state();
-    for heartbeat in shared.leases.heartbeats() {
+fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)>, in_flight: &mut InFlight) {
+    let state = queue.replica.state();
+    for heartbeat in queue.leases.heartbeats() {
         for correction in heartbeat.corrections(&state) {
-            tell(shared, calls, in_flight, heartbeat.node, correction);
+            send_correction(queue, calls, in_flight, heartbeat.node, correction);
         }
     }
 }
 
 /// Updates metrics and the resting nodes from effects.
-fn notice(shared: &Shared, intents: &mut Intents, effect: &Effect) {
+fn handle_effect(queue: &QueueContext, intents: &mut Intents, effect: &Effect) {
     let now = Instant::now();
     let mut done = |job, intent: Intent| {
-        if let Some(took) = intents.done(job, intent, now) {
+        if let Some(took) = intents.complete(job, intent, now) {
             histogram!(INTENT_SECONDS, "intent" => intent.as_str()).record(took.as_secs_f64());
         }
     };
-    let state = shared.replica.state();
-    if let Some((node, rest)) = shared.leases.with(|table, now| table.notice(&state, effect, now)) {
+    let state = queue.replica.state();
+    if let Some((node, rest)) =
+        queue.leases.with_table(|table, now| table.observe_effect(&state, effect, now))
+    {
         tracing::info!(%node, ?rest, "node failed an attempt; placing no jobs there for a while");
     }
     match effect {
         Effect::JobFinished { job, outcome } => {
-            measure(&state, *job);
+            record_job_times(&state, *job);
             if *outcome == Outcome::Cancelled {
                 done(*job, Intent::Cancel);
             }
-            intents.over(*job);
+            intents.forget(*job);
         }
         Effect::PauseAttempt { attempt, pause } => {
             let intent = if *pause { Intent::Pause } else { Intent::Resume };
-            intents.given(attempt.job, intent, now);
+            intents.record(attempt.job, intent, now);
         }
         Effect::AttemptPaused { attempt, paused } => {
             done(attempt.job, if *paused { Intent::Pause } else { Intent::Resume });
@@ -117,7 +119,7 @@ fn notice(shared: &Shared, intents: &mut Intents, effect: &Effect) {
     }
 }
 
-fn measure(state: &ClusterState, id: JobId) {
+fn record_job_times(state: &ClusterState, id: JobId) {
     let Some(job) = state.jobs.get(&id).filter(|job| job.placed_at.0 > 0) else { return };
     let seconds = |millis: u64| millis as f64 / 1000.0;
     histogram!(QUEUED_SECONDS).record(seconds(job.placed_at.millis_since(job.queued_at)));

@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
-use crate::clock;
+use super::QueueContext;
 use crate::gateway::Request;
-use crate::runner::expansion_pause as pause;
+use expansion::clock;
+use expansion::delivery::retry_delay;
 use faults::Point;
 
 /// Maximum number of actions in one round.
@@ -26,9 +26,9 @@ const MAX_ACTIONS: usize = 1024;
 /// repository may be large or its server may not answer.
 const MAX_BLOCKING: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = shared.replica.effects();
-    let mut tick = tokio::time::interval(shared.options.reconcile);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = queue.replica.effects();
+    let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut calls, mut in_flight) = (JoinSet::new(), HashSet::new());
     loop {
@@ -47,15 +47,15 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             },
             _ = tick.tick() => {}
         }
-        let state = shared.replica.state();
+        let state = queue.replica.state();
         // A node that takes no jobs may lack disk space or a key. It expands only if no other one can.
-        let fit = shared.leases.with(|table, now| table.candidates(&state, now));
-        let live: Vec<NodeId> = if fit.is_empty() { shared.leases.live() } else { fit }.into_iter().collect();
-        for action in look(&state, &live, &shared.options, &in_flight) {
+        let fit = queue.leases.with_table(|table, now| table.candidates(&state, now));
+        let live: Vec<NodeId> = if fit.is_empty() { queue.leases.live() } else { fit }.into_iter().collect();
+        for action in plan_actions(&state, &live, &queue.options, &in_flight) {
             match action {
-                Action::Tell { node, delivery, fence } => {
+                Action::Request { node, delivery, fence } => {
                     if in_flight.insert(delivery) {
-                        let gateway = shared.gateway.clone();
+                        let gateway = queue.gateway.clone();
                         calls.spawn(async move {
                             if let Err(error) =
                                 gateway.call(node, Request::StartExpansion { delivery, fence }).await
@@ -67,7 +67,7 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
                     }
                 }
                 Action::Propose(command) => {
-                    match stop.run_until_cancelled(shared.replica.propose(*command)).await {
+                    match stop.run_until_cancelled(queue.replica.propose(*command)).await {
                         None => return Ok(()),
                         Some(Ok(Reply::Refused(refusal))) => {
                             tracing::debug!(%refusal, "expansion not assigned")
@@ -82,14 +82,14 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
 }
 
 enum Action {
-    Tell { node: NodeId, delivery: DeliveryId, fence: Fence },
+    Request { node: NodeId, delivery: DeliveryId, fence: Fence },
     Propose(Box<Command>),
 }
 
 /// Finds what to do now. Deliveries of the same repository and ref are expanded one at a time, in the order
 /// in which they were accepted. A delivery that waits for a retry does not block later ones, but is tried
 /// once more before them.
-fn look(
+fn plan_actions(
     state: &ClusterState,
     live: &[NodeId],
     options: &super::Options,
@@ -105,8 +105,8 @@ fn look(
         // A dispatch may name a branch without `refs/heads/`.
         let name = git_ref.strip_prefix("refs/heads/").unwrap_or(git_ref);
         // Deliveries created by the leader concern the default branch, but must not block pushes to it.
-        let of_leader = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule);
-        let workflow = of_leader.then_some(&delivery.only_path);
+        let is_from_leader = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule);
+        let workflow = is_from_leader.then_some(&delivery.only_path);
         rows.entry((delivery.repo, name, workflow)).or_default().push((id, delivery));
     }
     let age = |(id, delivery): &(DeliveryId, &Delivery)| (*delivery.accepted, *id);
@@ -121,25 +121,29 @@ fn look(
         let mut is_busy = false;
         for (id, delivery) in &row {
             let DeliveryState::Expanding { node, fence, since } = &delivery.state else { continue };
-            let lasts = now.millis_since(*since);
-            is_busy |= lasts <= MAX_BLOCKING.as_millis() as u64;
-            if lasts > options.expansion.as_millis() as u64 {
-                actions.push(Action::Propose(Box::new(Command::DeferDelivery {
+            let elapsed = now.millis_since(*since);
+            is_busy |= elapsed <= MAX_BLOCKING.as_millis() as u64;
+            if elapsed > options.expansion.as_millis() as u64 {
+                actions.push(Action::Propose(Box::new(Command::from(domain::DeferDelivery {
                     delivery: *id,
                     fence: *fence,
                     reason: format!("node {node} did not expand it within {:?}", options.expansion),
-                    not_before: now.plus_millis(pause(delivery.tries).as_millis() as u64),
-                })));
+                    not_before: now.plus_millis(retry_delay(delivery.tries).as_millis() as u64),
+                }))));
             } else if !in_flight.contains(id) {
-                actions.push(Action::Tell { node: *node, delivery: *id, fence: *fence });
+                actions.push(Action::Request { node: *node, delivery: *id, fence: *fence });
             }
         }
-        if let Some((id, delivery)) = next(&row, now, state.release).filter(|_| !is_busy && !live.is_empty())
+        if let Some((id, delivery)) =
+            next_delivery(&row, now, state.release).filter(|_| !is_busy && !live.is_empty())
         {
             // Choose the node by id, and the next node at each try, so that one node with a bad disk does not
             // block a delivery.
             let node = live[(id.0 as usize).wrapping_add(usize::from(delivery.tries)) % live.len()];
-            actions.push(Action::Propose(Box::new(Command::AssignExpansion { delivery: id, node })));
+            actions.push(Action::Propose(Box::new(Command::from(domain::AssignExpansion {
+                delivery: id,
+                node,
+            }))));
         }
     }
     actions
@@ -147,7 +151,7 @@ fn look(
 
 /// The delivery of a row to expand now: the first that was never tried, or else the first whose retry is due.
 /// An earlier one that was not tried since that one became due goes first.
-fn next<'a>(
+fn next_delivery<'a>(
     row: &[(DeliveryId, &'a Delivery)],
     now: Timestamp,
     release: Release,
@@ -157,18 +161,18 @@ fn next<'a>(
         _ => None,
     };
     let due = |is_new: bool| {
-        row.iter().enumerate().find_map(|(place, (_, delivery))| {
+        row.iter().enumerate().find_map(|(index, (_, delivery))| {
             let due = not_before(delivery).filter(|due| *due <= now && (!is_new || delivery.tries == 0));
-            Some((place, due?))
+            Some((index, due?))
         })
     };
-    let (place, due) = due(true).or_else(|| due(false))?;
+    let (index, due) = due(true).or_else(|| due(false))?;
     let was_tried = |delivery: &Delivery| {
-        let pause = pause(delivery.tries).as_millis() as u64;
+        let pause = retry_delay(delivery.tries).as_millis() as u64;
         not_before(delivery).is_none_or(|next| next.0.saturating_sub(pause) >= due.0)
     };
-    let before = row[..place].iter().find(|(_, delivery)| release >= Release::SECOND && !was_tried(delivery));
-    before.or(row.get(place)).copied()
+    let before = row[..index].iter().find(|(_, delivery)| release >= Release::SECOND && !was_tried(delivery));
+    before.or(row.get(index)).copied()
 }
 
 #[cfg(test)]
@@ -183,7 +187,7 @@ mod tests {
     const NOW: u64 = u64::MAX / 2;
 
     fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
-        let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::of(EventKind::Push) });
+        let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::new(EventKind::Push) });
         let (accepted_at, only_path) = (Timestamp(1), Arc::from(""));
         Delivery {
             repo: RepoId(1),
@@ -217,13 +221,13 @@ mod tests {
 
     /// The deliveries that are assigned to a node now.
     fn given(state: &ClusterState, in_flight: &HashSet<DeliveryId>) -> Vec<u128> {
-        let actions = look(state, &[NODE], &super::super::Options::default(), in_flight);
+        let actions = plan_actions(state, &[NODE], &super::super::Options::default(), in_flight);
         let given = |action: Action| match action {
             Action::Propose(command) => match *command {
-                Command::AssignExpansion { delivery, .. } => delivery.0,
+                Command::AssignExpansion(domain::AssignExpansion { delivery, .. }) => delivery.0,
                 other => panic!("{other:?}"),
             },
-            Action::Tell { delivery, .. } => panic!("{delivery} is requested again"),
+            Action::Request { delivery, .. } => panic!("{delivery} is requested again"),
         };
         actions.into_iter().map(given).collect()
     }
@@ -248,18 +252,18 @@ mod tests {
         // A dispatch of the same branch.
         let mut dispatch = of(waits(1), 4);
         dispatch.event =
-            Arc::new(Event { git_ref: "main".to_owned(), ..Event::of(EventKind::WorkflowDispatch) });
+            Arc::new(Event { git_ref: "main".to_owned(), ..Event::new(EventKind::WorkflowDispatch) });
         assert_eq!(given(&state([(5, dispatch), (2, of(waits(1), 5))]), &HashSet::new()), [5]);
         let mut follower = of(expanding(), 4);
         follower.event =
-            Arc::new(Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::WorkflowRun) });
+            Arc::new(Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::WorkflowRun) });
         let both = state([(1, follower), (2, of(waits(1), 5))]);
         assert_eq!(given(&both, &[DeliveryId(1)].into()), [2]);
     }
 
     #[test]
     fn waiting_delivery_is_retried_once_before_a_later_one() {
-        let (pause, due) = (pause(9).as_millis() as u64, NOW - 10);
+        let (pause, due) = (retry_delay(9).as_millis() as u64, NOW - 10);
         let of = |tried: u64| {
             let waiting = delivery(waits(tried + pause), "refs/heads/main", 5);
             state([(1, waiting), (2, delivery(waits(due), "refs/heads/main", 6))])

@@ -31,7 +31,7 @@ pub(super) struct Intents(HashMap<JobId, (Intent, Instant)>);
 
 impl Intents {
     /// Records a committed intent. A repeated intent counts from its first time. A different one replaces it.
-    pub(super) fn given(&mut self, job: JobId, intent: Intent, now: Instant) {
+    pub(super) fn record(&mut self, job: JobId, intent: Intent, now: Instant) {
         match self.0.get(&job) {
             Some((present, _)) if *present == intent => {}
             _ => {
@@ -41,7 +41,7 @@ impl Intents {
     }
 
     /// The intent is carried out. Returns how long that took, if it was recorded here.
-    pub(super) fn done(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
+    pub(super) fn complete(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
         let (present, since) = *self.0.get(&job)?;
         (present == intent).then(|| {
             self.0.remove(&job);
@@ -50,7 +50,7 @@ impl Intents {
     }
 
     /// The job has ended, so its intent is obsolete.
-    pub(super) fn over(&mut self, job: JobId) {
+    pub(super) fn forget(&mut self, job: JobId) {
         self.0.remove(&job);
     }
 }
@@ -64,16 +64,16 @@ mod tests {
         let (mut intents, begin) = (Intents::default(), Instant::now());
         let job = JobId { run: domain::RunId(1), index: 0 };
         let at = |seconds| begin + Duration::from_secs(seconds);
-        intents.given(job, Intent::Pause, at(0));
-        intents.given(job, Intent::Pause, at(1));
-        assert_eq!(intents.done(job, Intent::Resume, at(2)), None);
-        assert_eq!(intents.done(job, Intent::Pause, at(2)), Some(Duration::from_secs(2)));
-        assert_eq!(intents.done(job, Intent::Pause, at(3)), None);
-        intents.given(job, Intent::Pause, at(4));
-        intents.given(job, Intent::Cancel, at(5));
-        assert_eq!(intents.done(job, Intent::Cancel, at(7)), Some(Duration::from_secs(2)));
-        intents.given(job, Intent::Cancel, at(8));
-        intents.over(job);
-        assert_eq!(intents.done(job, Intent::Cancel, at(9)), None);
+        intents.record(job, Intent::Pause, at(0));
+        intents.record(job, Intent::Pause, at(1));
+        assert_eq!(intents.complete(job, Intent::Resume, at(2)), None);
+        assert_eq!(intents.complete(job, Intent::Pause, at(2)), Some(Duration::from_secs(2)));
+        assert_eq!(intents.complete(job, Intent::Pause, at(3)), None);
+        intents.record(job, Intent::Pause, at(4));
+        intents.record(job, Intent::Cancel, at(5));
+        assert_eq!(intents.complete(job, Intent::Cancel, at(7)), Some(Duration::from_secs(2)));
+        intents.record(job, Intent::Cancel, at(8));
+        intents.forget(job);
+        assert_eq!(intents.complete(job, Intent::Cancel, at(9)), None);
     }
 }

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{BootId, Command, Heartbeat, Holding, LeaseTable, NodeId, NotRenewed, Reply, Unheld};
+use domain::{
+    BootId, Command, Heartbeat, HeldAttempt, LeaseTable, NodeId, RenewError, Reply, UnacknowledgedPlacements,
+};
 use metrics::counter;
 use ractor::ActorProcessingErr;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::QueueContext;
 use crate::metrics::NODES_LOST;
 use faults::Point;
 
@@ -34,7 +36,7 @@ impl Leases {
 
     /// Calls `decide` with the table and the time. The clock is read under the lock. Otherwise a heartbeat with an
     /// earlier time could renew a lease that was found expired.
-    pub(super) fn with<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
+    pub(super) fn with_table<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         decide(&mut table, self.began.elapsed())
     }
@@ -44,33 +46,34 @@ impl Leases {
         &self,
         node: NodeId,
         boot: BootId,
-        holdings: Vec<Holding>,
+        holdings: Vec<HeldAttempt>,
         slots: u16,
-    ) -> Result<Duration, NotRenewed> {
-        let granted =
-            self.with(|table, heard| table.renew(Heartbeat { node, boot, heard, holdings, slots }))?;
+    ) -> Result<Duration, RenewError> {
+        let granted = self.with_table(|table, heard| {
+            table.renew(Heartbeat { node, boot, received_at: heard, holdings, slots })
+        })?;
         self.changed.notify_waiters();
         Ok(granted)
     }
 
     pub(super) fn live(&self) -> BTreeSet<NodeId> {
-        self.with(|table, now| table.live(now))
+        self.with_table(|table, now| table.live(now))
     }
 
     /// A snapshot, so that comparing it with the state does not hold up new heartbeats.
     pub(super) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
-        self.with(|table, _| table.heartbeats())
+        self.with_table(|table, _| table.heartbeats())
     }
 
     fn confirm(&self, began: Instant) {
-        self.with(|table, _| table.confirm(began.duration_since(self.began)));
+        self.with_table(|table, _| table.confirm(began.duration_since(self.began)));
     }
 }
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(shared.options.reconcile);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut unheld = Unheld::default();
+    let mut unheld = UnacknowledgedPlacements::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -78,31 +81,31 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             _ = tick.tick() => {}
         }
         let began = Instant::now();
-        match stop.run_until_cancelled(shared.replica.confirm()).await {
+        match stop.run_until_cancelled(queue.replica.confirm()).await {
             None => return Ok(()),
-            Some(Ok(())) => shared.leases.confirm(began),
+            Some(Ok(())) => queue.leases.confirm(began),
             Some(Err(error)) => {
                 tracing::debug!(%error, "failed to confirm leadership; trying again");
                 continue;
             }
         }
-        lose(&shared, &stop).await;
-        take_back(&shared, &mut unheld, &stop).await;
-        end_stranded(&shared, &stop).await;
+        mark_expired_nodes_lost(&queue, &stop).await;
+        revoke_unacknowledged(&queue, &mut unheld, &stop).await;
+        end_stranded_reservations(&queue, &stop).await;
     }
 }
 
-async fn lose(shared: &Shared, stop: &CancellationToken) {
-    let state = shared.replica.state();
-    for (node, boot) in shared.leases.with(|table, now| table.expire(&state, now)) {
+async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken) {
+    let state = queue.replica.state();
+    for (node, boot) in queue.leases.with_table(|table, now| table.expire(&state, now)) {
         tracing::warn!(%node, "lease of a node expired");
-        let command = Command::LoseNode { node, boot };
-        match stop.run_until_cancelled(shared.replica.propose(command)).await {
+        let command = Command::from(domain::LoseNode { node, boot });
+        match stop.run_until_cancelled(queue.replica.propose(command)).await {
             // The node has registered again, or another leader was faster.
             Some(Ok(Reply::Refused(refusal))) => tracing::debug!(%node, %refusal, "node not marked as lost"),
             Some(Ok(_)) => {
                 counter!(NODES_LOST).increment(1);
-                shared.leases.with(|table, _| table.forget(node, boot));
+                queue.leases.with_table(|table, _| table.forget(node, boot));
             }
             Some(Err(error)) => tracing::warn!(%node, %error, "failed to mark a node as lost; trying again"),
             None => return,
@@ -111,16 +114,20 @@ async fn lose(shared: &Shared, stop: &CancellationToken) {
 }
 
 /// Takes back placements that their node does not hold in time.
-async fn take_back(shared: &Shared, unheld: &mut Unheld, stop: &CancellationToken) {
-    let (state, acknowledge) = (shared.replica.state(), shared.options.acknowledge);
-    let now = shared.leases.began.elapsed();
-    for (node, attempt, fence) in unheld.look(now, acknowledge, &state, &shared.leases.heartbeats()) {
+async fn revoke_unacknowledged(
+    queue: &QueueContext,
+    unheld: &mut UnacknowledgedPlacements,
+    stop: &CancellationToken,
+) {
+    let (state, acknowledge) = (queue.replica.state(), queue.options.acknowledge);
+    let now = queue.leases.began.elapsed();
+    for (node, attempt, fence) in unheld.find_overdue(now, acknowledge, &state, &queue.leases.heartbeats()) {
         let reason = format!("the node did not start it within {acknowledge:?}");
-        let command = Command::Unplace { attempt, fence, reason };
-        match stop.run_until_cancelled(shared.replica.propose(command)).await {
+        let command = Command::from(domain::Unplace { attempt, fence, reason });
+        match stop.run_until_cancelled(queue.replica.propose(command)).await {
             Some(Ok(reply)) => {
                 // Whatever prevents the node from starting this attempt would also prevent the next one.
-                let rest = shared.leases.with(|table, now| table.rest(node, now));
+                let rest = queue.leases.with_table(|table, now| table.start_cooldown(node, now));
                 tracing::warn!(%attempt, %node, ?reply, ?rest, "node did not acknowledge a placement");
             }
             Some(Err(error)) => {
@@ -131,11 +138,11 @@ async fn take_back(shared: &Shared, unheld: &mut Unheld, stop: &CancellationToke
     }
 }
 
-async fn end_stranded(shared: &Shared, stop: &CancellationToken) {
-    let state = shared.replica.state();
-    for end in shared.leases.with(|table, now| table.stranded(&state, now)) {
+async fn end_stranded_reservations(queue: &QueueContext, stop: &CancellationToken) {
+    let state = queue.replica.state();
+    for end in queue.leases.with_table(|table, now| table.stranded_reservations(&state, now)) {
         let (job, node) = (end.job, end.node);
-        match stop.run_until_cancelled(shared.replica.propose(end.into())).await {
+        match stop.run_until_cancelled(queue.replica.propose(end.into())).await {
             Some(Ok(reply)) => {
                 tracing::info!(%job, %node, ?reply, "ended a reservation: its node takes no jobs")
             }
@@ -159,7 +166,7 @@ mod tests {
         let confirmed = Instant::now().checked_sub(ago).ok_or("this machine has only just started")?;
         // This leader has led for longer than a lease without another confirmation.
         let leases = Leases::new(1, ago, confirmed);
-        assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(NotRenewed::NotLeader));
+        assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(RenewError::NotLeader));
         leases.confirm(Instant::now() + LEASE);
         assert!(leases.renew(NODE, BOOT, Vec::new(), 1).is_ok());
         let granted = Leases::new(1, LEASE, confirmed).renew(NODE, BOOT, Vec::new(), 1);

@@ -1,19 +1,19 @@
 //! The job queue. It runs on the leader's node, only while that node leads.
 //!
 //! Effects wake its actors, but all decisions are derived from the state, again and again. A lost effect only
-//! costs time. Must not depend on containers or on how workflow files become runs.
+//! costs time.
 
 mod decider;
 mod dispatcher;
 mod expansions;
 mod intents;
 mod leases;
-mod missed;
+mod missed_webhooks;
 mod notifier;
 mod outbox;
-mod pause;
 mod resealing;
 mod retention;
+mod retry;
 mod scheduler;
 mod supervisor;
 mod timer;
@@ -22,11 +22,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{BootId, Holding, NodeId, NotRenewed};
+use domain::{BootId, HeldAttempt, NodeId, RenewError};
 
 use crate::gateway::{Answer, Gateway, Outcome, Rejection};
-use crate::isolation::Isolation;
 use crate::replica::SharedReplica;
+use expansion::isolation::Isolation;
 use leases::Leases;
 pub use supervisor::child;
 pub use timer::next_time;
@@ -75,29 +75,29 @@ impl Default for Options {
 
 /// Receives heartbeats for the queue of the current term, if this node leads.
 #[derive(Clone, Default)]
-pub struct Desk {
-    present: Arc<Mutex<Option<Arc<Leases>>>>,
+pub struct HeartbeatReceiver {
+    current: Arc<Mutex<Option<Arc<Leases>>>>,
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for HeartbeatReceiver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").field("leads", &self.present().is_some()).finish()
+        f.debug_struct("Desk").field("leads", &self.current().is_some()).finish()
     }
 }
 
-impl Desk {
-    fn present(&self) -> Option<Arc<Leases>> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner).clone()
+impl HeartbeatReceiver {
+    fn current(&self) -> Option<Arc<Leases>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn open(&self, leases: &Arc<Leases>) {
-        *self.present.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
     }
 
     /// Closes the queue of these leases. A later queue may be open by now.
     fn close(&self, leases: &Arc<Leases>) {
-        let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
-        present.take_if(|present| Arc::ptr_eq(present, leases));
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.take_if(|current| Arc::ptr_eq(current, leases));
     }
 
     /// Handles a heartbeat: renews the lease and records what the node holds.
@@ -109,15 +109,16 @@ impl Desk {
         replica: &SharedReplica,
         node: NodeId,
         boot: BootId,
-        (holdings, slots): (Vec<Holding>, u16),
+        holdings: Vec<HeldAttempt>,
+        slots: u16,
     ) -> Outcome {
-        let leases = self.present().ok_or(Rejection::NotLeader)?;
+        let leases = self.current().ok_or(Rejection::NotLeader)?;
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
         let granted = leases.renew(node, boot, holdings, slots).map_err(|why| match why {
-            NotRenewed::Expired => Rejection::NotRegistered,
-            NotRenewed::NotLeader => Rejection::NotLeader,
+            RenewError::Expired => Rejection::NotRegistered,
+            RenewError::NotLeader => Rejection::NotLeader,
         })?;
         // The node may have been lost in the meantime. The next check of leases then drops the one just
         // granted.
@@ -133,29 +134,29 @@ impl Desk {
 
     /// Answers which nodes get no jobs now, and why.
     pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
-        let (leases, state) = (self.present().ok_or(Rejection::NotLeader)?, replica.state());
-        Ok(Answer::Absences(leases.with(|table, now| table.absences(&state, now))))
+        let (leases, state) = (self.current().ok_or(Rejection::NotLeader)?, replica.state());
+        Ok(Answer::Absences(leases.with_table(|table, now| table.absences(&state, now))))
     }
 
     /// Nodes with a valid lease, as this leader sees it. Empty when this node does not lead.
     #[must_use]
     pub fn live(&self) -> BTreeSet<NodeId> {
-        self.present().map(|leases| leases.live()).unwrap_or_default()
+        self.current().map(|leases| leases.live()).unwrap_or_default()
     }
 }
 
 /// Shared by the queue's actors.
 #[derive(Clone)]
-struct Shared {
+struct QueueContext {
     replica: SharedReplica,
     gateway: Gateway,
     options: Options,
     leases: Arc<Leases>,
 }
 
-impl Shared {
+impl QueueContext {
     /// For commit statuses and notifications, with the cluster's public URL.
-    fn outbox(&self) -> notify::Settings {
-        self.options.outbox.in_force(&self.replica.state())
+    fn notify_settings(&self) -> notify::Settings {
+        self.options.outbox.with_cluster_settings(&self.replica.state())
     }
 }

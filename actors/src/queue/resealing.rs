@@ -11,33 +11,33 @@ use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::QueueContext;
 use crate::replica::ProposeError;
-use crate::secrets::kept;
-use vault::{Vault, sealed_with};
+use expansion::job_secrets::stored_secrets;
+use secrets::{Vault, sealing_key_id};
 
 /// Interval between checks for secrets sealed with another key.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of secrets to open before proposing them.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 
 /// Secrets that these keys cannot open. They stay as they are.
 #[derive(Default)]
-struct Left {
+struct UnreadableSecrets {
     keys: Arc<[KeyId]>,
     secrets: HashSet<Sealed>,
 }
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut left = Left::default();
-    let mut tick = tokio::time::interval(CHECK_EVERY);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut unreadable = UnreadableSecrets::default();
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             _ = tick.tick() => {}
         }
-        match stop.run_until_cancelled(reseal(&shared, &mut left)).await {
+        match stop.run_until_cancelled(reseal(&queue, &mut unreadable)).await {
             Some(Ok(0)) => {}
             Some(Ok(count)) => tracing::info!(count, "resealed secrets with the first key"),
             Some(Err(error)) => tracing::debug!(%error, "failed to reseal secrets; trying again"),
@@ -47,33 +47,33 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
 }
 
 /// Reseals secrets until none is left that can be. Returns how many.
-async fn reseal(shared: &Shared, left: &mut Left) -> Result<usize, ProposeError> {
+async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
     let mut count = 0;
     loop {
-        let commands = due(&shared.options.outbox.vault, &shared.replica.state(), left);
+        let commands = reseal_commands(&queue.options.outbox.vault, &queue.replica.state(), unreadable);
         if commands.is_empty() {
             return Ok(count);
         }
         for command in commands {
-            shared.replica.propose(command).await?;
+            queue.replica.propose(command).await?;
             count += 1;
         }
     }
 }
 
 /// The next secrets to reseal.
-fn due(vault: &Vault, state: &ClusterState, left: &mut Left) -> Vec<Command> {
+fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut UnreadableSecrets) -> Vec<Command> {
     let keys = vault.ids();
-    let Some(first) = keys.first().copied().filter(|first| state.nodes_without(*first).is_empty()) else {
+    let Some(first) = keys.first().copied().filter(|first| state.nodes_without_key(*first).is_empty()) else {
         return Vec::new();
     };
-    if left.keys != keys {
-        *left = Left { keys, ..Left::default() };
+    if unreadable.keys != keys {
+        *unreadable = UnreadableSecrets { keys, ..UnreadableSecrets::default() };
     }
     let mut found = Vec::new();
-    for kept in kept(state) {
-        let is_old = sealed_with(&kept.sealed.0).is_some_and(|key| key != first);
-        if !is_old || left.secrets.contains(kept.sealed) {
+    for kept in stored_secrets(state) {
+        let is_old = sealing_key_id(&kept.sealed.0).is_some_and(|key| key != first);
+        if !is_old || unreadable.secrets.contains(kept.sealed) {
             continue;
         }
         let opened = vault.open(kept.name, kept.purpose, &kept.sealed.0);
@@ -82,8 +82,8 @@ fn due(vault: &Vault, state: &ClusterState, left: &mut Left) -> Vec<Command> {
             Ok(Ok(now)) => {
                 let (was, now) = (kept.sealed.clone(), Sealed(now.into()));
                 found.push(match kept.repo {
-                    Some(repo) => Reseal { repo, was, now }.into(),
-                    None => ResealRule { was, now }.into(),
+                    Some(repo) => Reseal { repo, old: was, new: now }.into(),
+                    None => ResealRule { old: was, new: now }.into(),
                 });
             }
             Ok(Err(error)) => {
@@ -92,10 +92,10 @@ fn due(vault: &Vault, state: &ClusterState, left: &mut Left) -> Vec<Command> {
             Err(error) => {
                 let (repo, purpose) = (kept.name, kept.purpose);
                 tracing::warn!(%error, repo, ?purpose, "failed to open a secret; it keeps its old key");
-                left.secrets.insert(kept.sealed.clone());
+                unreadable.secrets.insert(kept.sealed.clone());
             }
         }
-        if found.len() == BATCH {
+        if found.len() == MAX_BATCH {
             break;
         }
     }
@@ -107,12 +107,12 @@ mod tests {
     use std::fs;
 
     use domain::{
-        Access, AnnounceKeys, BootId, Capacity, CloneAs, Entry, Labels, NodeFacts, NodeId, PutRule, Reply,
-        RepoId, Resources, Rule, StatusApi, Timestamp,
+        AnnounceKeys, BootId, Capacity, CloneCredential, Entry, ForgeAccess, Labels, NodeId,
+        NodeRegistration, NotificationRule, PutRule, Reply, RepoId, Resources, StatusApi, Timestamp,
     };
 
     use super::*;
-    use vault::Purpose;
+    use secrets::Purpose;
 
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -128,7 +128,7 @@ mod tests {
     }
 
     fn node(id: u64) -> Result<Command> {
-        Ok(Command::RegisterNode(NodeFacts {
+        Ok(Command::RegisterNode(NodeRegistration {
             node: NodeId(id),
             name: format!("n{id}").parse()?,
             boot: BootId(1),
@@ -142,29 +142,28 @@ mod tests {
 
     /// A repository with one secret of each kind, and one secret that cannot be opened.
     fn repository(vault: &Vault) -> Result<[Command; 3]> {
-        let seal = |purpose, text| Ok::<_, vault::NoKey>(Sealed(vault.seal("app", purpose, text)?.into()));
+        let seal = |purpose, text| Ok::<_, secrets::NoKey>(Sealed(vault.seal("app", purpose, text)?.into()));
         let status = StatusApi {
             forge: "github".to_owned(),
             api_url: "https://h".to_owned(),
             token: seal(Purpose::Statuses, "status")?,
         };
-        let put = Command::PutRepo {
-            id: RepoId(1),
-            name: "app".parse()?,
-            clone_url: "https://h/app".to_owned(),
-            webhook_secret: seal(Purpose::Webhooks, "hook")?,
-            labels: Labels::default(),
-            access: Access { clone: CloneAs::Token(seal(Purpose::Fetching, "clone")?), status: Some(status) },
+        let put = Command::from(domain::PutRepo {
+            access: ForgeAccess {
+                clone: CloneCredential::Token(seal(Purpose::Fetching, "clone")?),
+                status: Some(status),
+            },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
+            ..domain::PutRepo::new(
+                RepoId(1),
+                "app".parse()?,
+                "https://h/app".to_owned(),
+                seal(Purpose::Webhooks, "hook")?,
+            )
+        });
+        let secret = |name: &str, value| {
+            Command::from(domain::PutSecret { repo: RepoId(1), name: name.to_owned(), value })
         };
-        let secret = |name: &str, value| Command::PutSecret { repo: RepoId(1), name: name.to_owned(), value };
         let odd = seal(Purpose::Jobs("OTHER"), "x")?;
         Ok([put, secret("A", seal(Purpose::Jobs("A"), "a")?), secret("ODD", odd)])
     }
@@ -172,7 +171,7 @@ mod tests {
     #[test]
     fn secrets_are_resealed_once_every_node_has_the_key() -> Result {
         let (old, both, new) = (vault(&["a"])?, vault(&["b", "a"])?, vault(&["b"])?);
-        let (mut state, mut left) = (ClusterState::default(), Left::default());
+        let (mut state, mut unreadable) = (ClusterState::default(), UnreadableSecrets::default());
         for command in [node(1)?, node(2)?].into_iter().chain(repository(&old)?) {
             done(&mut state, command);
         }
@@ -180,18 +179,24 @@ mod tests {
             (notify::Settings { vault: old, ..Default::default() }, notify::new_secret());
         let target = settings.webhook_target("chat", "https://h/chat", &secret)?;
         let (repos, branches) = Default::default();
-        let rule =
-            Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
+        let rule = NotificationRule {
+            repos,
+            branches,
+            pull_requests: false,
+            on_failure: true,
+            on_recovery: true,
+            target,
+        };
         done(&mut state, PutRule { name: "chat".into(), rule });
         done(&mut state, AnnounceKeys { node: NodeId(1), keys: both.ids() });
-        assert_eq!(due(&both, &state, &mut left), [], "the other node may not have it");
+        assert_eq!(reseal_commands(&both, &state, &mut unreadable), [], "the other node may not have it");
         done(&mut state, AnnounceKeys { node: NodeId(2), keys: both.ids() });
-        let commands = due(&both, &state, &mut left);
-        assert_eq!((commands.len(), left.secrets.len()), (6, 1));
+        let commands = reseal_commands(&both, &state, &mut unreadable);
+        assert_eq!((commands.len(), unreadable.secrets.len()), (6, 1));
         commands.into_iter().for_each(|command| done(&mut state, command));
-        assert_eq!(due(&both, &state, &mut left), []);
+        assert_eq!(reseal_commands(&both, &state, &mut unreadable), []);
         let opened: Vec<_> =
-            kept(&state).map(|one| new.open(one.name, one.purpose, &one.sealed.0).ok()).collect();
+            stored_secrets(&state).map(|one| new.open(one.name, one.purpose, &one.sealed.0).ok()).collect();
         let wanted = [
             Some("hook"),
             Some("clone"),

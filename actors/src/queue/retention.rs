@@ -8,15 +8,15 @@ use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
-use crate::clock;
+use super::QueueContext;
+use expansion::clock;
 use faults::Point;
 
 /// Maximum number of runs or artifacts deleted by one command.
-const BATCH: usize = 256;
+const MAX_BATCH: usize = 256;
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(shared.options.retention_every);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut tick = tokio::time::interval(queue.options.retention_every);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -24,18 +24,18 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             never = faults::near(Point::Retention) => match never {},
             _ = tick.tick() => {}
         }
-        let (state, now) = (shared.replica.state(), clock::now());
-        let keep = retention(&state, shared.options.retention);
+        let (state, now) = (queue.replica.state(), clock::now());
+        let keep = retention(&state, queue.options.retention);
         let runs = keep.map_or_else(Vec::new, |keep| old_runs(&state, now, keep));
         let (artifacts, hours) = (expired_artifacts(&state, now), keep.map(|keep| keep.as_secs() / 3600));
         drop(state);
         let deletions = [
-            ("finished runs", runs.len(), hours, Command::ForgetRuns { runs }),
+            ("finished runs", runs.len(), hours, Command::from(domain::ForgetRuns { runs })),
             ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
         ];
         for (what, count, retention_hours, command) in deletions.into_iter().filter(|deletion| deletion.1 > 0)
         {
-            match stop.run_until_cancelled(shared.replica.propose(command)).await {
+            match stop.run_until_cancelled(queue.replica.propose(command)).await {
                 Some(Ok(_)) => tracing::info!(count, retention_hours, "retention deleted {what}"),
                 Some(Err(error)) => {
                     tracing::warn!(%error, count, "retention may not have deleted {what}; trying again")
@@ -48,16 +48,16 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
 
 /// How long finished runs are kept: the longest time that any member asks for. None if nothing may be deleted.
 fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
-    let longest = own.max(Duration::from_secs(state.largest(&RETENTION_HOURS).saturating_mul(3600)));
+    let longest = own.max(Duration::from_secs(state.largest_setting(&RETENTION_HOURS).saturating_mul(3600)));
     (!own.is_zero() && state.may_delete_by(&RETENTION_HOURS)).then_some(longest)
 }
 
 fn old_runs(state: &ClusterState, now: Timestamp, keep: Duration) -> Vec<RunId> {
     let is_old = |at: Timestamp| at.0 > 0 && u128::from(now.millis_since(at)) > keep.as_millis();
-    state.runs.iter().filter(|(_, run)| is_old(run.finished_at)).map(|(id, _)| *id).take(BATCH).collect()
+    state.runs.iter().filter(|(_, run)| is_old(run.finished_at)).map(|(id, _)| *id).take(MAX_BATCH).collect()
 }
 
 fn expired_artifacts(state: &ClusterState, now: Timestamp) -> Vec<ArtifactKey> {
     let expired = state.artifacts.iter().filter(|(_, entry)| entry.expires_at.is_some_and(|at| at <= now));
-    expired.map(|(key, _)| key.clone()).take(BATCH).collect()
+    expired.map(|(key, _)| key.clone()).take(MAX_BATCH).collect()
 }

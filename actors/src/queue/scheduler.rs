@@ -9,21 +9,21 @@ use metrics::{counter, gauge, histogram};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
-use super::Shared;
-use crate::clock;
+use super::QueueContext;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
     age_seconds, record_job_counts,
 };
+use expansion::clock;
 use faults::Point;
 
 /// The pause after a plan that achieved nothing is this many times its duration, but at least one debounce and at
-/// most [`MOST_DEBOUNCES`] debounces. Jobs that cannot start therefore take little of the leader's time.
+/// most [`MAX_PAUSE_DEBOUNCES`] debounces. Jobs that cannot start therefore take little of the leader's time.
 const PAUSE_FACTOR: u32 = 19;
-const MOST_DEBOUNCES: u32 = 50;
+const MAX_PAUSE_DEBOUNCES: u32 = 50;
 /// Counting jobs for the metrics examines every open job, so it is done rarely, and beside the plans.
-const COUNT_EVERY: Duration = Duration::from_secs(5);
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Scheduler;
 
@@ -37,7 +37,7 @@ pub(super) enum Message {
 }
 
 pub(super) struct State {
-    shared: Shared,
+    queue: QueueContext,
     tasks: Tasks<Message>,
     /// The last plan included this entry. The scheduler waits for a later one.
     applied: LogIndex,
@@ -52,18 +52,18 @@ pub(super) struct State {
 impl Actor for Scheduler {
     type Msg = Mail<Message>;
     type State = State;
-    type Arguments = (Shared, Backlog);
+    type Arguments = (QueueContext, Backlog);
 
     async fn pre_start(
         &self,
         myself: ActorRef<Self::Msg>,
-        (shared, backlog): Self::Arguments,
+        (queue, backlog): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let tasks = Tasks::new("scheduler", Address::new(myself, backlog));
-        let (applied, pause) = (LogIndex::default(), shared.options.debounce);
-        let mut state = State { shared, tasks, applied, planner: None, pause, counted: None };
-        state.count();
-        state.wait();
+        let (applied, pause) = (LogIndex::default(), queue.options.debounce);
+        let mut state = State { queue, tasks, applied, planner: None, pause, counted: None };
+        state.update_gauges();
+        state.wait_for_change();
         Ok(state)
     }
 
@@ -78,10 +78,10 @@ impl Actor for Scheduler {
             Message::Counted => state.counted = Some(Instant::now()),
             Message::Planned { applied, planner, pause } => {
                 (state.applied, state.planner, state.pause) = (applied, Some(planner), pause);
-                if state.counted.take_if(|at| at.elapsed() >= COUNT_EVERY).is_some() {
-                    state.count();
+                if state.counted.take_if(|at| at.elapsed() >= COUNT_INTERVAL).is_some() {
+                    state.update_gauges();
                 }
-                state.wait();
+                state.wait_for_change();
             }
         }
         Ok(())
@@ -98,30 +98,30 @@ impl Actor for Scheduler {
 }
 
 impl State {
-    fn wait(&mut self) {
-        let (shared, seen) = (self.shared.clone(), self.applied);
+    fn wait_for_change(&mut self) {
+        let (queue, seen) = (self.queue.clone(), self.applied);
         self.tasks.spawn(async move {
-            let mut applied = shared.replica.applied();
+            let mut applied = queue.replica.applied();
             tokio::select! {
                 never = faults::near(Point::Scheduler) => match never {},
                 changed = applied.wait_for(|index| *index > seen) => drop(changed?),
-                () = shared.leases.changed.notified() => {}
-                () = tokio::time::sleep(shared.options.reconcile) => {}
+                () = queue.leases.changed.notified() => {}
+                () = tokio::time::sleep(queue.options.reconcile) => {}
             }
             Ok(Message::Changed)
         });
     }
 
     fn plan(&mut self) {
-        let (shared, pause) = (self.shared.clone(), self.pause);
+        let (queue, pause) = (self.queue.clone(), self.pause);
         let mut planner = self.planner.take().unwrap_or_default();
         self.tasks.spawn(async move {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            let applied = *shared.replica.applied().borrow();
-            let state = shared.replica.state();
-            let (candidates, asked) = shared.leases.with(|table, now| {
+            let applied = *queue.replica.applied().borrow();
+            let state = queue.replica.state();
+            let (candidates, asked) = queue.leases.with_table(|table, now| {
                 (if state.queue.is_empty() { BTreeSet::new() } else { table.candidates(&state, now) }, now)
             });
             // The first plan of a leader reads the whole queue, which must not hold up its heartbeats.
@@ -133,22 +133,22 @@ impl State {
             if !state.queue.is_empty() {
                 histogram!(PLAN_SECONDS).record(took);
             }
-            let debounce = shared.options.debounce;
+            let debounce = queue.options.debounce;
             let is_premature =
-                shared.leases.with(|table, _| table.is_premature(&plan, &state, &candidates, asked));
+                queue.leases.with_table(|table, _| table.is_premature(&plan, &state, &candidates, asked));
             drop(state);
-            let pause = if !is_premature && carry_out(&shared, plan).await {
+            let pause = if !is_premature && carry_out(&queue, plan).await {
                 // Changes have gathered while the plan was committed.
                 Duration::ZERO
             } else {
-                (took * PAUSE_FACTOR).clamp(debounce, debounce * MOST_DEBOUNCES)
+                (took * PAUSE_FACTOR).clamp(debounce, debounce * MAX_PAUSE_DEBOUNCES)
             };
             Ok(Message::Planned { applied, planner, pause })
         });
     }
 
-    fn count(&mut self) {
-        let state = self.shared.replica.state();
+    fn update_gauges(&mut self) {
+        let state = self.queue.replica.state();
         let now = clock::now().max(state.now);
         let (first, last) =
             self.planner.as_ref().and_then(|planner| planner.due_times()).unwrap_or((now, now));
@@ -167,10 +167,10 @@ impl State {
 }
 
 /// Returns whether any job was placed or got a reservation. The next plan makes up for whatever fails.
-async fn carry_out(shared: &Shared, Plan { reservations, placements }: Plan) -> bool {
+async fn carry_out(queue: &QueueContext, Plan { reservations, placements }: Plan) -> bool {
     let mut has_reserved = false;
     for reservation in reservations {
-        if propose(shared, reservation.clone().into()).await.is_some() {
+        if propose(queue, reservation.clone().into()).await.is_some() {
             let Reserve { job, node, victims, out_of_turn } = reservation;
             tracing::info!(%job, %node, ?victims, out_of_turn, "reserved room for a job");
             has_reserved = true;
@@ -181,7 +181,7 @@ async fn carry_out(shared: &Shared, Plan { reservations, placements }: Plan) -> 
     if placements.is_empty() {
         return has_reserved;
     }
-    let reply = propose(shared, Command::Place { placements: placements.clone() }).await;
+    let reply = propose(queue, Command::from(domain::Place { placements: placements.clone() })).await;
     let Some(Reply::Placed { placed, refused }) = reply else { return has_reserved };
     for Placement { job, node, .. } in placements {
         match refused.iter().find(|(other, _)| *other == job) {
@@ -193,8 +193,8 @@ async fn carry_out(shared: &Shared, Plan { reservations, placements }: Plan) -> 
     has_reserved || placed > 0
 }
 
-async fn propose(shared: &Shared, command: Command) -> Option<Reply> {
-    match shared.replica.propose(command).await {
+async fn propose(queue: &QueueContext, command: Command) -> Option<Reply> {
+    match queue.replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%refusal, "part of a plan was refused"),
         Ok(reply) => return Some(reply),
         Err(error) => tracing::debug!(%error, "failed to propose part of a plan"),

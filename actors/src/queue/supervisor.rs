@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
-    Desk, Options, Shared, decider, dispatcher, expansions, leases, missed, notifier, outbox, resealing,
-    retention, timer,
+    HeartbeatReceiver, Options, QueueContext, decider, dispatcher, expansions, leases, missed_webhooks,
+    notifier, outbox, resealing, retention, timer,
 };
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
@@ -32,7 +32,7 @@ pub(super) enum Message {
 pub(super) struct Arguments {
     replica: SharedReplica,
     gateway: Gateway,
-    desk: Desk,
+    heartbeats: HeartbeatReceiver,
     options: Options,
     policy: Policy,
 }
@@ -41,20 +41,20 @@ pub(super) struct State {
     arguments: Arguments,
     tasks: Tasks<Message>,
     leadership: Leadership,
-    queue: Option<Open>,
+    queue: Option<RunningQueue>,
 }
 
 /// A running queue.
-struct Open {
-    desk: Desk,
+struct RunningQueue {
+    heartbeats: HeartbeatReceiver,
     leases: Arc<Leases>,
     supervisor: ActorRef<supervisor::Message>,
 }
 
 /// Also runs after a panic, so that nobody uses the leases of a queue that has stopped.
-impl Drop for Open {
+impl Drop for RunningQueue {
     fn drop(&mut self) {
-        self.desk.close(&self.leases);
+        self.heartbeats.close(&self.leases);
     }
 }
 
@@ -63,11 +63,11 @@ impl Drop for Open {
 pub fn child(
     replica: SharedReplica,
     gateway: Gateway,
-    desk: Desk,
+    heartbeats: HeartbeatReceiver,
     options: Options,
     policy: Policy,
 ) -> Child {
-    let arguments = Arguments { replica, gateway, desk, options, policy };
+    let arguments = Arguments { replica, gateway, heartbeats, options, policy };
     Child::with_mailbox("queue", move |backlog| (QueueSupervisor, (arguments.clone(), backlog)))
 }
 
@@ -84,7 +84,7 @@ impl Actor for QueueSupervisor {
         let leadership = arguments.replica.leadership().borrow().clone();
         let tasks = Tasks::new("queue", Address::new(myself, backlog));
         let mut state = State { arguments, tasks, leadership, queue: None };
-        state.wait();
+        state.watch_leadership();
         Ok(state)
     }
 
@@ -96,12 +96,12 @@ impl Actor for QueueSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         match mail.open() {
             Message::Leadership(leadership) => {
-                state.close(&myself).await;
+                state.stop_queue(&myself).await;
                 state.leadership = leadership;
             }
-            Message::Confirmed(began) => state.open(&myself, began).await?,
+            Message::Confirmed(began) => state.start_queue(&myself, began).await?,
         }
-        state.wait();
+        state.watch_leadership();
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl Actor for QueueSupervisor {
             SupervisionEvent::ActorFailed(cell, _) | SupervisionEvent::ActorTerminated(cell, ..)
                 if is_queue(&cell) =>
             {
-                let last = state.arguments.policy.board.last_words();
+                let last = state.arguments.policy.board.fatal_failure();
                 let why = last.unwrap_or_else(|| "the supervisor of the queue ended".to_owned());
                 Err(Failure::Escalated { why }.into())
             }
@@ -133,7 +133,7 @@ impl Actor for QueueSupervisor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         state.tasks.cancel().await;
-        state.close(&myself).await;
+        state.stop_queue(&myself).await;
         Ok(())
     }
 }
@@ -141,7 +141,7 @@ impl Actor for QueueSupervisor {
 impl State {
     /// Waits until leadership changes or, before the queue is started, until it is confirmed. Exactly one
     /// such task exists at a time: each message is followed by the next wait.
-    fn wait(&mut self) {
+    fn watch_leadership(&mut self) {
         let (replica, now) = (Arc::clone(&self.arguments.replica), self.leadership.clone());
         let (is_open, pause) = (self.queue.is_some(), self.arguments.options.reconcile);
         self.tasks.spawn(async move {
@@ -158,13 +158,13 @@ impl State {
         });
     }
 
-    async fn open(
+    async fn start_queue(
         &mut self,
         myself: &ActorRef<Mail<Message>>,
         confirmed: Instant,
     ) -> Result<(), ActorProcessingErr> {
         let (term, arguments) = (self.leadership.term, &self.arguments);
-        let shared = Shared {
+        let queue = QueueContext {
             replica: Arc::clone(&arguments.replica),
             gateway: arguments.gateway.clone(),
             options: arguments.options.clone(),
@@ -172,16 +172,17 @@ impl State {
         };
         let supervisor = Supervisor::new(arguments.policy.clone());
         let (supervisor, _) =
-            Actor::spawn_linked(None, supervisor, children(&shared), myself.get_cell()).await?;
-        arguments.desk.open(&shared.leases);
-        self.queue = Some(Open { desk: arguments.desk.clone(), leases: shared.leases, supervisor });
+            Actor::spawn_linked(None, supervisor, children(&queue), myself.get_cell()).await?;
+        arguments.heartbeats.open(&queue.leases);
+        self.queue =
+            Some(RunningQueue { heartbeats: arguments.heartbeats.clone(), leases: queue.leases, supervisor });
         tracing::info!(term, "this node leads; queue started");
         Ok(())
     }
 
-    async fn close(&mut self, myself: &ActorRef<Mail<Message>>) {
+    async fn stop_queue(&mut self, myself: &ActorRef<Mail<Message>>) {
         let Some(queue) = self.queue.take() else { return };
-        queue.desk.close(&queue.leases);
+        queue.heartbeats.close(&queue.leases);
         queue.supervisor.get_cell().unlink(myself.get_cell());
         // An error means that it had already ended.
         drop(queue.supervisor.stop_and_wait(None, None).await);
@@ -205,23 +206,23 @@ async fn confirm(replica: &SharedReplica, pause: std::time::Duration) -> Instant
 
 type Work = BoxFuture<'static, Result<(), ActorProcessingErr>>;
 
-fn children(shared: &Shared) -> Vec<Child> {
-    let task = |name, run: fn(Shared, CancellationToken) -> Work| {
-        let shared = shared.clone();
-        Child::task(name, move |stop| run(shared.clone(), stop))
+fn children(queue: &QueueContext) -> Vec<Child> {
+    let task = |name, run: fn(QueueContext, CancellationToken) -> Work| {
+        let queue = queue.clone();
+        Child::task(name, move |stop| run(queue.clone(), stop))
     };
-    let of_scheduler = shared.clone();
+    let scheduler_context = queue.clone();
     vec![
-        task("leases", |shared, stop| Box::pin(leases::run(shared, stop))),
-        task("dispatcher", |shared, stop| Box::pin(dispatcher::run(shared, stop))),
-        Child::with_mailbox("scheduler", move |backlog| (Scheduler, (of_scheduler.clone(), backlog))),
-        task("expansions", |shared, stop| Box::pin(expansions::run(shared, stop))),
-        task("decider", |shared, stop| Box::pin(decider::run(shared, stop))),
-        task("timer", |shared, stop| Box::pin(timer::run(shared, stop))),
-        task("outbox", |shared, stop| Box::pin(outbox::run(shared, stop))),
-        task("notifier", |shared, stop| Box::pin(notifier::run(shared, stop))),
-        task("missed", |shared, stop| Box::pin(missed::run(shared, stop))),
-        task("retention", |shared, stop| Box::pin(retention::run(shared, stop))),
-        task("resealing", |shared, stop| Box::pin(resealing::run(shared, stop))),
+        task("leases", |queue, stop| Box::pin(leases::run(queue, stop))),
+        task("dispatcher", |queue, stop| Box::pin(dispatcher::run(queue, stop))),
+        Child::with_mailbox("scheduler", move |backlog| (Scheduler, (scheduler_context.clone(), backlog))),
+        task("expansions", |queue, stop| Box::pin(expansions::run(queue, stop))),
+        task("decider", |queue, stop| Box::pin(decider::run(queue, stop))),
+        task("timer", |queue, stop| Box::pin(timer::run(queue, stop))),
+        task("outbox", |queue, stop| Box::pin(outbox::run(queue, stop))),
+        task("notifier", |queue, stop| Box::pin(notifier::run(queue, stop))),
+        task("missed", |queue, stop| Box::pin(missed_webhooks::run(queue, stop))),
+        task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
+        task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
     ]
 }

@@ -20,8 +20,8 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
-use crate::clock;
+use super::QueueContext;
+use expansion::clock;
 use faults::Point;
 
 /// The longest sleep. A change of the system clock takes effect within this time.
@@ -30,7 +30,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(20);
 const MAX_MISSED: usize = 100_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Due {
+struct DueSchedule {
     repo: RepoId,
     path: String,
     cron: String,
@@ -38,31 +38,30 @@ struct Due {
     at: Timestamp,
 }
 
-/// The result of examining all schedules.
 #[derive(Debug, Default)]
-struct Look {
-    due: Vec<Due>,
+struct ScheduleScan {
+    due: Vec<DueSchedule>,
     /// When the next schedule is due.
     next: Option<Timestamp>,
     /// Schedules that cannot be parsed.
-    unread: BTreeSet<(RepoId, String, String, String)>,
+    invalid: BTreeSet<(RepoId, String, String, String)>,
 }
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = shared.replica.effects();
-    let (mut told, mut swept) = (BTreeSet::new(), None);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = queue.replica.effects();
+    let (mut logged, mut swept) = (BTreeSet::new(), None);
     loop {
-        let state = shared.replica.state();
+        let state = queue.replica.state();
         let now = clock::now();
-        let Look { due, next, unread } = look(&state, now);
-        for (repo, path, cron, zone) in unread.difference(&told) {
+        let ScheduleScan { due, next, invalid } = scan_schedules(&state, now);
+        for (repo, path, cron, zone) in invalid.difference(&logged) {
             tracing::warn!(%repo, path, cron, zone, "invalid schedule never runs; fix the workflow file");
         }
-        told = unread;
-        for Due { repo, path, cron, zone, at } in due {
+        logged = invalid;
+        for DueSchedule { repo, path, cron, zone, at } in due {
             let id = DeliveryId::from_parts(now, rand::random());
-            let command = Command::Tick { id, repo, path: path.clone(), cron, zone, due: at };
-            match stop.run_until_cancelled(shared.replica.propose(command)).await {
+            let command = Command::from(domain::Tick { id, repo, path: path.clone(), cron, zone, due: at });
+            match stop.run_until_cancelled(queue.replica.propose(command)).await {
                 None => return Ok(()),
                 Some(Ok(Reply::Refused(refusal))) => {
                     tracing::debug!(%refusal, "scheduled time was already handled")
@@ -75,9 +74,9 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
                 }
             }
         }
-        let waits = due_backoffs(&state, now);
-        for job in waits.0 {
-            match stop.run_until_cancelled(shared.replica.propose(Command::EndBackoff { job })).await {
+        let backoffs = due_backoffs(&state, now);
+        for job in backoffs.0 {
+            match stop.run_until_cancelled(queue.replica.propose(domain::EndBackoff { job }.into())).await {
                 None => return Ok(()),
                 Some(Ok(Reply::Refused(refusal))) => {
                     tracing::debug!(%job, %refusal, "backoff of a job had already ended")
@@ -90,11 +89,11 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
         }
         if swept.is_none_or(|at: Instant| at.elapsed() >= MAX_SLEEP) {
             swept = Some(Instant::now());
-            if stop.run_until_cancelled(expire_jobs(&shared, now)).await.is_none() {
+            if stop.run_until_cancelled(expire_jobs(&queue, now)).await.is_none() {
                 return Ok(());
             }
         }
-        let next = [next, waits.1].into_iter().flatten().min();
+        let next = [next, backoffs.1].into_iter().flatten().min();
         let wait = next.map_or(MAX_SLEEP, |next| {
             Duration::from_millis(next.0.saturating_sub(clock::now().0)).min(MAX_SLEEP)
         });
@@ -103,24 +102,24 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             never = faults::near(Point::Timer) => match never {},
-            effect = woken(&mut effects) => effect?,
+            effect = wait_for_wakeup(&mut effects) => effect?,
             () = tokio::time::sleep(wait) => {}
         }
     }
 }
 
-async fn expire_jobs(shared: &Shared, now: Timestamp) {
-    let state = shared.replica.state();
+async fn expire_jobs(queue: &QueueContext, now: Timestamp) {
+    let state = queue.replica.state();
     // The queue may have a million jobs.
     let jobs = tokio::task::spawn_blocking(move || state.expired_jobs(now)).await.unwrap_or_default();
     if !jobs.is_empty()
-        && let Err(error) = shared.replica.propose(ExpireJobs { jobs }.into()).await
+        && let Err(error) = queue.replica.propose(ExpireJobs { jobs }.into()).await
     {
         tracing::debug!(%error, "failed to end jobs whose labels no node has; trying again");
     }
 }
 
-async fn woken(
+async fn wait_for_wakeup(
     effects: &mut tokio::sync::broadcast::Receiver<(domain::LogIndex, Effect)>,
 ) -> Result<(), ActorProcessingErr> {
     loop {
@@ -133,17 +132,17 @@ async fn woken(
 }
 
 /// Finds the schedules that are due, and when the next one is.
-fn look(state: &ClusterState, now: Timestamp) -> Look {
-    let mut found = Look::default();
+fn scan_schedules(state: &ClusterState, now: Timestamp) -> ScheduleScan {
+    let mut found = ScheduleScan::default();
     for (repo, triggers) in state.triggers.iter() {
         for schedule in triggers.schedules.iter() {
             // `last` is in cluster time, so a clock that was set back starts nothing twice.
             let (path, cron, zone) = (schedule.path.clone(), schedule.cron.clone(), schedule.zone.clone());
-            let Some((missed, coming)) = times(&cron, &zone, schedule.last, now) else {
-                found.unread.insert((*repo, path, cron, zone));
+            let Some((missed, coming)) = missed_and_next_times(&cron, &zone, schedule.last, now) else {
+                found.invalid.insert((*repo, path, cron, zone));
                 continue;
             };
-            found.due.extend(missed.map(|at| Due { repo: *repo, path, cron, zone, at }));
+            found.due.extend(missed.map(|at| DueSchedule { repo: *repo, path, cron, zone, at }));
             found.next = [found.next, coming].into_iter().flatten().min();
         }
     }
@@ -159,12 +158,12 @@ fn due_backoffs(state: &ClusterState, now: Timestamp) -> (Vec<JobId>, Option<Tim
 /// The first time of a schedule after this one. None if the schedule is invalid, or never comes.
 #[must_use]
 pub fn next_time(schedule: &Schedule, after: Timestamp) -> Option<Timestamp> {
-    times(&schedule.cron, &schedule.zone, schedule.last.max(after), after)?.1
+    missed_and_next_times(&schedule.cron, &schedule.zone, schedule.last.max(after), after)?.1
 }
 
 /// The last time after `last` that is not after `now`, and the first time after `now`. None if the schedule
 /// is invalid.
-fn times(
+fn missed_and_next_times(
     cron: &str,
     zone: &str,
     last: Timestamp,
@@ -196,30 +195,39 @@ mod tests {
         let at = |time: Timestamp, hours: u64| Timestamp(time.0 + hours * HOUR);
         let nightly = "0 2 * * *";
         // Created at midnight of day 10: not due yet, and due at two o'clock for the first time.
-        assert_eq!(times(nightly, "", day(10), at(day(10), 1)), Some((None, Some(at(day(10), 2)))));
         assert_eq!(
-            times(nightly, "", day(10), at(day(10), 2)),
+            missed_and_next_times(nightly, "", day(10), at(day(10), 1)),
+            Some((None, Some(at(day(10), 2))))
+        );
+        assert_eq!(
+            missed_and_next_times(nightly, "", day(10), at(day(10), 2)),
             Some((Some(at(day(10), 2)), Some(at(day(11), 2))))
         );
         // Already started: not again, even when the clock is set back.
         let taken = at(day(10), 2);
-        assert_eq!(times(nightly, "", taken, at(day(10), 3)), Some((None, Some(at(day(11), 2)))));
-        assert_eq!(times(nightly, "", taken, at(day(10), 1)), Some((None, Some(at(day(11), 2)))));
+        assert_eq!(
+            missed_and_next_times(nightly, "", taken, at(day(10), 3)),
+            Some((None, Some(at(day(11), 2))))
+        );
+        assert_eq!(
+            missed_and_next_times(nightly, "", taken, at(day(10), 1)),
+            Some((None, Some(at(day(11), 2))))
+        );
         // No leader for five days: started once, for the last time missed.
         assert_eq!(
-            times(nightly, "", taken, at(day(15), 7)),
+            missed_and_next_times(nightly, "", taken, at(day(15), 7)),
             Some((Some(at(day(15), 2)), Some(at(day(16), 2))))
         );
-        assert_eq!(times("no", "", day(1), day(2)), None);
+        assert_eq!(missed_and_next_times("no", "", day(1), day(2)), None);
     }
 
     #[test]
     fn schedule_uses_its_time_zone() {
         // 1970-01-02 is in winter: nine o'clock in Berlin is eight in UTC.
         let midnight = Timestamp(24 * HOUR);
-        let next = times("0 9 * * *", "Europe/Berlin", midnight, midnight);
+        let next = missed_and_next_times("0 9 * * *", "Europe/Berlin", midnight, midnight);
         assert_eq!(next, Some((None, Some(Timestamp(32 * HOUR)))));
-        assert_eq!(times("0 9 * * *", "Nowhere/Here", midnight, midnight), None);
+        assert_eq!(missed_and_next_times("0 9 * * *", "Nowhere/Here", midnight, midnight), None);
     }
 
     #[test]
@@ -241,7 +249,10 @@ mod tests {
                 if workflow::model::cron(&cron).is_some() {
                     read += 1;
                     assert!(
-                        matches!(times(&cron, "", Timestamp(0), Timestamp(0)), Some((None, Some(_)))),
+                        matches!(
+                            missed_and_next_times(&cron, "", Timestamp(0), Timestamp(0)),
+                            Some((None, Some(_)))
+                        ),
                         "{cron}"
                     );
                 }
@@ -251,8 +262,8 @@ mod tests {
         let day = |cron: &str| {
             let mut found = Vec::new();
             let mut now = Timestamp(0);
-            while let Some((_, Some(next))) =
-                times(cron, "", now, now).filter(|(_, next)| next.is_some_and(|next| next.0 < WEEK))
+            while let Some((_, Some(next))) = missed_and_next_times(cron, "", now, now)
+                .filter(|(_, next)| next.is_some_and(|next| next.0 < WEEK))
             {
                 found.push(next.0 / (60 * 1000));
                 now = next;

@@ -6,21 +6,21 @@ use std::time::Duration;
 use domain::AnnounceContents;
 use ractor::ActorProcessingErr;
 
-use super::Shared;
+use super::context::RunnerContext;
 
 /// The least time between two checks, in heartbeats. Listing images is slow on an engine that has many.
 const PAUSE_HEARTBEATS: u32 = 5;
 /// An idle node checks this often, to notice images that somebody else has pulled or removed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
-    shared.until_announcements_are_accepted().await?;
+pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
+    context.until_announcements_are_accepted().await?;
     loop {
-        let is_current = shared.options.facts.capacity.slots == 0 || update(&shared).await;
-        tokio::time::sleep(shared.options.heartbeat * PAUSE_HEARTBEATS).await;
+        let is_current = context.options.facts.capacity.slots == 0 || update(&context).await;
+        tokio::time::sleep(context.options.heartbeat * PAUSE_HEARTBEATS).await;
         if is_current {
             tokio::select! {
-                () = shared.attempt_ended.notified() => {}
+                () = context.attempt_ended.notified() => {}
                 () = tokio::time::sleep(IDLE_INTERVAL) => {}
             }
         }
@@ -28,9 +28,9 @@ pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
 }
 
 /// Announces the contents if they have changed. Returns whether the state has them now.
-async fn update(shared: &Shared) -> bool {
-    let Some(contents) = shared.work.contents().await.map(Arc::new) else { return false };
-    let node = shared.options.facts.node;
-    let known = shared.replica.state().contents.get(&node).cloned().unwrap_or_default();
-    known == contents || shared.announce("contents", AnnounceContents { node, contents }.into()).await
+async fn update(context: &RunnerContext) -> bool {
+    let Some(contents) = context.work.contents().await.map(Arc::new) else { return false };
+    let node = context.options.facts.node;
+    let known = context.replica.state().contents.get(&node).cloned().unwrap_or_default();
+    known == contents || context.announce("contents", AnnounceContents { node, contents }.into()).await
 }

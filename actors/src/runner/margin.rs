@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::{CLOCK_LAG, LEASE_MARGIN, STALL};
 
 /// Length of each sleep that is measured to detect stalls.
-const NAP: Duration = Duration::from_millis(50);
+const PROBE_SLEEP: Duration = Duration::from_millis(50);
 /// After this time, a measured stall counts half as much.
 const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Clocks are compared over at least this time. Over a shorter time, network delay would hide the difference.
@@ -28,7 +28,7 @@ const BASELINE_MAX: Duration = Duration::from_secs(600);
 /// The leader's clock in one heartbeat answer, and when the heartbeat was sent and answered by the local
 /// clock.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reading {
+pub(super) struct ClockReading {
     pub(super) term: u64,
     pub(super) leader: Duration,
     pub(super) sent: Instant,
@@ -39,30 +39,30 @@ pub(super) struct Reading {
 #[derive(Debug, Clone)]
 pub(super) struct Margin {
     configured: Duration,
-    seen: Arc<Mutex<Seen>>,
+    measurements: Arc<Mutex<Measurements>>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Measurements {
     /// The longest stall, already reduced by its age at this time.
     stall: Option<(Duration, Instant)>,
     /// The reading that later ones are compared with.
-    first: Option<Reading>,
-    /// The least by which the leader's clock is faster than this node's: 0.001 means one millisecond per
+    first: Option<ClockReading>,
+    /// A lower bound of how much faster the leader's clock runs: 0.001 means one millisecond per
     /// second.
     lag: f64,
 }
 
 impl Margin {
     pub(super) fn new(configured: Duration) -> Self {
-        Self { configured, seen: Arc::default() }
+        Self { configured, measurements: Arc::default() }
     }
 
     /// The margin for a lease of this length.
-    pub(super) fn of(&self, lease: Duration, now: Instant) -> Duration {
+    pub(super) fn for_lease(&self, lease: Duration, now: Instant) -> Duration {
         let needed = {
-            let seen = self.lock();
-            seen.stalled(now) + lease.mul_f64(seen.lag)
+            let measurements = self.lock();
+            measurements.decayed_stall(now) + lease.mul_f64(measurements.lag)
         };
         let margin = self.configured.max(needed);
         gauge!(LEASE_MARGIN).set(margin.as_secs_f64());
@@ -72,73 +72,76 @@ impl Margin {
     /// Whether the margin leaves at least half of a lease of this length, or is no longer than configured.
     /// With less, attempts would have to end soon after they start.
     pub(super) fn leaves_half(&self, lease: Duration, now: Instant) -> bool {
-        self.of(lease, now) <= self.configured.max(lease / 2)
+        self.for_lease(lease, now) <= self.configured.max(lease / 2)
     }
 
     /// Records that a sleep took this much too long.
-    fn stall(&self, late: Duration, now: Instant) {
-        let mut seen = self.lock();
-        let longest = seen.stalled(now).max(late);
-        seen.stall = Some((longest, now));
+    fn record_stall(&self, late: Duration, now: Instant) {
+        let mut measurements = self.lock();
+        let longest = measurements.decayed_stall(now).max(late);
+        measurements.stall = Some((longest, now));
         gauge!(STALL).set(longest.as_secs_f64());
     }
 
     /// Compares the leader's clock with this node's.
-    pub(super) fn read(&self, reading: Reading) {
-        let mut seen = self.lock();
-        match seen.first {
+    pub(super) fn record_reading(&self, reading: ClockReading) {
+        let mut measurements = self.lock();
+        match measurements.first {
             Some(first) if first.term == reading.term => {
                 let baseline = reading.sent.saturating_duration_since(first.sent);
                 if baseline >= BASELINE_MIN {
-                    seen.lag = lag(first, reading);
-                    gauge!(CLOCK_LAG).set(seen.lag);
+                    measurements.lag = lag(first, reading);
+                    gauge!(CLOCK_LAG).set(measurements.lag);
                 }
                 if baseline >= BASELINE_MAX {
-                    seen.first = Some(reading);
+                    measurements.first = Some(reading);
                 }
             }
             // This is another leader, whose clock must be measured anew.
-            _ => (seen.first, seen.lag) = (Some(reading), 0.0),
+            _ => (measurements.first, measurements.lag) = (Some(reading), 0.0),
         }
     }
 
     /// Starts a new clock comparison. Called after a registration, because readings from before it cannot be
     /// compared with later ones.
     pub(super) fn restart_comparison(&self) {
-        let mut seen = self.lock();
-        (seen.first, seen.lag) = (None, 0.0);
+        let mut measurements = self.lock();
+        (measurements.first, measurements.lag) = (None, 0.0);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, Measurements> {
+        self.measurements.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Seen {
+impl Measurements {
     /// The longest stall, reduced by its age.
-    fn stalled(&self, now: Instant) -> Duration {
+    fn decayed_stall(&self, now: Instant) -> Duration {
         let Some((stall, at)) = self.stall else { return Duration::ZERO };
         stall.mul_f64(0.5f64.powf(now.saturating_duration_since(at).as_secs_f64() / HALF_LIFE.as_secs_f64()))
     }
 }
 
-/// The least by which the leader's clock was faster. The leader reads its clock between request and answer,
+/// A lower bound of the leader's clock drift. The leader reads its clock between request and answer,
 /// so the time between two readings was at most the time here from the first request to the last answer.
-fn lag(first: Reading, last: Reading) -> f64 {
+fn lag(first: ClockReading, last: ClockReading) -> f64 {
     let here = last.received.saturating_duration_since(first.sent).as_secs_f64();
     let there = last.leader.saturating_sub(first.leader).as_secs_f64();
     if here > 0.0 { (there / here - 1.0).max(0.0) } else { 0.0 }
 }
 
 /// Measures how long this process stalls, for example because the machine was suspended.
-pub(super) async fn watch(margin: Margin, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(super) async fn measure_stalls(
+    margin: Margin,
+    stop: CancellationToken,
+) -> Result<(), ActorProcessingErr> {
     loop {
         let began = Instant::now();
-        if stop.run_until_cancelled(tokio::time::sleep(NAP)).await.is_none() {
+        if stop.run_until_cancelled(tokio::time::sleep(PROBE_SLEEP)).await.is_none() {
             return Ok(());
         }
         let now = Instant::now();
-        margin.stall(now.duration_since(began).saturating_sub(NAP), now);
+        margin.record_stall(now.duration_since(began).saturating_sub(PROBE_SLEEP), now);
     }
 }
 
@@ -152,14 +155,14 @@ mod tests {
     #[test]
     fn long_stall_extends_the_margin_and_decays() {
         let (margin, now) = (Margin::new(CONFIGURED), Instant::now());
-        margin.stall(Duration::from_secs(3), now);
-        assert_eq!(margin.of(LEASE, now), CONFIGURED);
-        margin.stall(Duration::from_secs(24), now);
-        margin.stall(Duration::from_millis(1), now);
-        assert_eq!(margin.of(LEASE, now), Duration::from_secs(24));
+        margin.record_stall(Duration::from_secs(3), now);
+        assert_eq!(margin.for_lease(LEASE, now), CONFIGURED);
+        margin.record_stall(Duration::from_secs(24), now);
+        margin.record_stall(Duration::from_millis(1), now);
+        assert_eq!(margin.for_lease(LEASE, now), Duration::from_secs(24));
         assert!(!margin.leaves_half(LEASE, now) && margin.leaves_half(LEASE, now + HALF_LIFE));
-        assert_eq!(margin.of(LEASE, now + HALF_LIFE), Duration::from_secs(12));
-        assert_eq!(margin.of(LEASE, now + HALF_LIFE * 2), CONFIGURED);
+        assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE), Duration::from_secs(12));
+        assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE * 2), CONFIGURED);
     }
 
     #[test]
@@ -167,28 +170,28 @@ mod tests {
         let (margin, begin) = (Margin::new(CONFIGURED), Instant::now());
         let reading = |term, at: u64, leader: f64| {
             let (sent, leader) = (begin + Duration::from_secs(at), Duration::from_secs_f64(leader));
-            Reading { term, leader, sent, received: sent + Duration::from_millis(100) }
+            ClockReading { term, leader, sent, received: sent + Duration::from_millis(100) }
         };
-        margin.read(reading(1, 0, 5.0));
+        margin.record_reading(reading(1, 0, 5.0));
         // The readings are too close together.
-        margin.read(reading(1, 5, 20.0));
-        assert_eq!(margin.of(LEASE, begin), CONFIGURED);
+        margin.record_reading(reading(1, 5, 20.0));
+        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
         // A leader's clock that is as fast as this node's, or slower, is harmless.
         for leader in [105.0, 80.0] {
-            margin.read(reading(1, 100, leader));
-            assert_eq!(margin.of(LEASE, begin), CONFIGURED);
+            margin.record_reading(reading(1, 100, leader));
+            assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
         }
         // The leader's clock is twice as fast: while 30 s pass there, only 15 s pass here. Network delay
         // lowers the result a little.
-        margin.read(reading(1, 100, 205.0));
-        let found = margin.of(LEASE, begin).as_secs_f64();
+        margin.record_reading(reading(1, 100, 205.0));
+        let found = margin.for_lease(LEASE, begin).as_secs_f64();
         assert!((29.9..30.0).contains(&found), "{found}");
         // A new leader and a new registration each start a new comparison.
-        margin.read(reading(2, 200, 0.0));
-        assert_eq!(margin.of(LEASE, begin), CONFIGURED);
-        margin.read(reading(2, 300, 500.0));
-        assert_ne!(margin.of(LEASE, begin), CONFIGURED);
+        margin.record_reading(reading(2, 200, 0.0));
+        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
+        margin.record_reading(reading(2, 300, 500.0));
+        assert_ne!(margin.for_lease(LEASE, begin), CONFIGURED);
         margin.restart_comparison();
-        assert_eq!(margin.of(LEASE, begin), CONFIGURED);
+        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
     }
 }

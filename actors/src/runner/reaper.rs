@@ -3,43 +3,29 @@
 //! networks of slots that no longer exist, and mirrors of removed repositories.
 //!
 //! It first lists what is on this node and then waits until the local state is at least that recent. Anything
-//! that the state does not contain then has been deleted, and is not merely too new to be in it. Must not
-//! depend on containers.
+//! that the state does not contain then has been deleted, and is not merely too new to be in it.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use attempt::report;
+use attempt::work::{Survivor, SurvivorsError};
 use domain::{AttemptId, ClusterState, Progress};
+use faults::{Bug, Point};
 use ractor::ActorProcessingErr;
+use storage::artifacts::recorded_uploads;
+use storage::blobs::{Blobs, is_old};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::supervisor::Message;
-use super::work::{Survivor, SurvivorsError};
-use super::{Runners, lock, present, report};
+use super::context::current_job_state;
+use super::handle::Runners;
+use super::messages::SupervisorMessage;
 use crate::replica::ProposeError;
-use faults::{Bug, Point};
-use storage::artifacts::remembered;
-use storage::blobs::{Blobs, is_old};
 
-/// When the reaper cleans up.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Time between two sweeps. Must not be zero.
-    pub every: Duration,
-    /// Logs and blobs younger than this are kept. It must be longer than an attempt takes to store its
-    /// artifacts, because nothing refers to them until all are stored.
-    pub min_age: Duration,
-}
-
-impl Default for Options {
-    /// Sweeps every ten minutes and keeps what is younger than an hour.
-    fn default() -> Self {
-        Self { every: Duration::from_secs(600), min_age: Duration::from_secs(3600) }
-    }
-}
+pub use super::options::ReaperOptions as Options;
 
 /// Why a sweep removed nothing, or not everything.
 #[derive(Debug, thiserror::Error)]
@@ -52,14 +38,14 @@ enum Error {
     Io { action: &'static str, source: io::Error },
 }
 
-/// What may be removed, because it is old enough.
-struct Found {
+/// Logs and blobs that are old enough to be removed.
+struct OldFiles {
     logs: Vec<AttemptId>,
     blobs: BTreeSet<[u8; 32]>,
 }
 
 pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let every = runners.shared.options.reaper.every;
+    let every = runners.context.options.reaper.every;
     let hurry = faults::is(Bug::ReapTheLiving).then_some(Duration::from_secs(2));
     let mut tick = tokio::time::interval(hurry.unwrap_or(every));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -85,23 +71,23 @@ pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(),
 }
 
 async fn sweep(runners: &Runners) -> Result<(), Error> {
-    let shared = &runners.shared;
-    let left = shared.work.survivors().await?;
-    let options = std::sync::Arc::clone(&shared.options);
+    let context = &runners.context;
+    let left = context.work.survivors().await?;
+    let options = std::sync::Arc::clone(&context.options);
     let mut found = blocking("list what attempts have left", move || {
         find_old(&options.attempts, &options.storage.parts().blobs, &options.reaper)
     })
     .await?;
-    shared.replica.current().await?;
-    let state = shared.replica.state();
+    context.replica.current().await?;
+    let state = context.replica.state();
     clean(runners, &state, &left).await;
-    shared.work.tidy(shared.options.facts.capacity.slots).await;
+    context.work.tidy(context.options.facts.capacity.slots).await;
     let keep: BTreeSet<AttemptId> =
-        lock(shared).keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
+        context.active_runners().keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
     found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
-    let options = std::sync::Arc::clone(&shared.options);
+    let options = std::sync::Arc::clone(&context.options);
     blocking("remove what attempts have left", move || {
-        options.storage.spare_used(&state, &mut found.blobs);
+        options.storage.exclude_used(&state, &mut found.blobs);
         remove(&options.attempts, &options.storage.parts().blobs, &options.reaper, &found)
     })
     .await
@@ -109,16 +95,16 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
 
 /// Asks the runner supervisor to clean up ended attempts. It keeps their slots occupied until that is done.
 async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
-    let shared = &runners.shared;
+    let context = &runners.context;
     for survivor in left {
         let Survivor { attempt, fence, .. } = survivor;
         if faults::is(Bug::ReapTheLiving) {
-            shared.work.clean(*attempt, *fence).await;
+            context.work.clean(*attempt, *fence).await;
         }
-        let over = present(state, shared.options.facts.node, *attempt, *fence).is_none();
-        if over && !lock(shared).contains_key(attempt) {
+        let over = current_job_state(state, context.options.facts.node, *attempt, *fence).is_none();
+        if over && !context.active_runners().contains_key(attempt) {
             tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
-            if runners.send(Message::Clean(*survivor)).is_err() {
+            if runners.send(SupervisorMessage::Clean(*survivor)).is_err() {
                 tracing::debug!(%attempt, "the runner supervisor is busy; trying again at the next sweep");
             }
         }
@@ -127,20 +113,20 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
 
 /// Lists old logs and blobs, except blobs of running attempts and of results that are not reported yet.
 /// Blocking.
-fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<Found> {
-    let mut blobs = store.old(options.min_age)?;
+fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<OldFiles> {
+    let mut blobs = store.older_than(options.min_age)?;
     // Read this before the stored results: an attempt's blobs are removed from here only after its result
     // names them.
-    for digest in remembered(attempts)? {
+    for digest in recorded_uploads(attempts)? {
         blobs.remove(&digest);
     }
-    let (results, unread) = report::stored(attempts)?;
+    let (results, unread) = report::read_stored(attempts)?;
     if unread > 0 {
         // Any blob may belong to a result that cannot be read.
         blobs.clear();
     }
-    for kept in results {
-        if let Progress::Finished { artifacts, .. } = kept.what {
+    for result in results {
+        if let Progress::Finished { artifacts, .. } = result.what {
             for artifact in artifacts {
                 blobs.remove(&artifact.digest);
             }
@@ -148,33 +134,33 @@ fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<Fou
     }
     let mut logs = Vec::new();
     let entries = match std::fs::read_dir(attempts) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found { logs, blobs }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(OldFiles { logs, blobs }),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
         let log = entry.path().join("log");
-        if let Some(attempt) = entry.file_name().to_str().and_then(parse)
+        if let Some(attempt) = entry.file_name().to_str().and_then(parse_directory_name)
             && is_old(&entry.path(), options.min_age)?
             && (!log.exists() || is_old(&log, options.min_age)?)
         {
             logs.push(attempt);
         }
     }
-    Ok(Found { logs, blobs })
+    Ok(OldFiles { logs, blobs })
 }
 
 /// Parses the name of an attempt's directory.
-fn parse(name: &str) -> Option<AttemptId> {
+fn parse_directory_name(name: &str) -> Option<AttemptId> {
     let (job, number) = name.rsplit_once('-')?;
     Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }
 
 /// Removes as much as it can and returns the first error. Blocking.
-fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &Found) -> io::Result<()> {
+fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &OldFiles) -> io::Result<()> {
     let (mut logs, mut blobs, mut failed) = (0, 0, None);
     for attempt in &found.logs {
-        match trees::remove_tree(&report::directory(attempts, *attempt)) {
+        match safe_fs::remove_tree(&report::attempt_directory(attempts, *attempt)) {
             Ok(()) => logs += 1,
             Err(error) => failed = failed.or(Some(error)),
         }
@@ -206,10 +192,10 @@ mod tests {
     #[test]
     fn directory_names_of_attempts_are_parsed_and_others_are_ignored() {
         let attempt = AttemptId { job: domain::JobId { run: domain::RunId(77), index: 3 }, number: 12 };
-        let named = report::directory(Path::new("x"), attempt);
-        assert_eq!(named.file_name().and_then(|name| parse(name.to_str()?)), Some(attempt));
+        let named = report::attempt_directory(Path::new("x"), attempt);
+        assert_eq!(named.file_name().and_then(|name| parse_directory_name(name.to_str()?)), Some(attempt));
         for other in ["", "lost+found", ".tmpx", "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0", "a-1", "-"] {
-            assert_eq!(parse(other), None, "{other}");
+            assert_eq!(parse_directory_name(other), None, "{other}");
         }
     }
 }

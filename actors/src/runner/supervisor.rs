@@ -2,52 +2,37 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use attempt::report;
+use attempt::work::{AttemptResult, Survivor};
 use domain::{AttemptId, AttemptReport, DeliveryId, Fence, JobState, Outcome};
+use expansion::clock;
+use expansion::delivery::WorkflowSources;
+use faults::Point;
 use metrics::{counter, gauge};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::runner::{self, Duty, Runner};
-use super::work::{Finished, Survivor};
-use super::{Held, Runners, Shared, Sources, expander, lock, present, report};
-use crate::clock;
+use super::attempt_runner::{self, Duty, Runner};
+use super::context::{ActiveRunner, RunnerContext, current_job_state};
+use super::handle::Runners;
+use super::messages::SupervisorMessage;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
-use faults::Point;
 
 /// Starts one [`Runner`] for each attempt of this node.
 pub(super) struct RunnerSupervisor;
 
-#[derive(Debug)]
-pub(super) enum Message {
-    Start(AttemptId, Fence),
-    Cancel(AttemptId, Fence),
-    Expand(DeliveryId, Fence),
-    /// Remove what is left of an attempt.
-    Clean(Survivor),
-    /// What was left from before this actor started: unreported results, each with its slot, and attempts.
-    Recovered {
-        ends: Vec<(Option<u16>, AttemptReport)>,
-        survivors: Vec<Survivor>,
-    },
-    Expanded(DeliveryId),
-    /// The attempt is cleaned up, and only waits for the copies of its output.
-    FreeSlot(AttemptId),
-    /// The lease was renewed or has expired.
-    Lease,
-}
-
 pub(super) struct Arguments {
     pub runners: Runners,
-    pub sources: Sources,
+    pub sources: WorkflowSources,
     pub backlog: Backlog,
 }
 
 pub(super) struct State {
     runners: Runners,
-    sources: Sources,
-    tasks: Tasks<Message>,
+    sources: WorkflowSources,
+    tasks: Tasks<SupervisorMessage>,
     attempts: HashMap<ActorId, AttemptId>,
     expanding: BTreeSet<DeliveryId>,
     /// Attempts that wait for a slot that is still being cleaned up.
@@ -57,7 +42,7 @@ pub(super) struct State {
 }
 
 impl Actor for RunnerSupervisor {
-    type Msg = Mail<Message>;
+    type Msg = Mail<SupervisorMessage>;
     type State = State;
     type Arguments = Arguments;
 
@@ -68,7 +53,7 @@ impl Actor for RunnerSupervisor {
     ) -> Result<State, ActorProcessingErr> {
         runners.forget_runners();
         let address = Address::new(myself, backlog);
-        runners.shared.supervisor.register(address.clone());
+        runners.context.supervisor.register(address.clone());
         let mut state = State {
             tasks: Tasks::new("runners", address),
             attempts: HashMap::new(),
@@ -78,7 +63,7 @@ impl Actor for RunnerSupervisor {
             runners,
             sources,
         };
-        state.tasks.spawn(recover(state.runners.shared.clone()));
+        state.tasks.spawn(recover(state.runners.context.clone()));
         Ok(state)
     }
 
@@ -91,38 +76,38 @@ impl Actor for RunnerSupervisor {
         let message = mail.open();
         // The leader and the reaper repeat their orders. Before recovery, an order could end an attempt whose
         // container is still to be adopted.
-        if !state.is_recovered && !matches!(message, Message::Recovered { .. }) {
+        if !state.is_recovered && !matches!(message, SupervisorMessage::Recovered { .. }) {
             return Ok(());
         }
         match message {
-            Message::Start(attempt, fence) => state.start(&myself, attempt, fence).await?,
-            Message::Cancel(attempt, fence) => state.cancel(&myself, attempt, fence).await?,
-            Message::Expand(delivery, fence) => state.expand(delivery, fence),
-            Message::Clean(Survivor { attempt, fence, slot }) => {
-                state.spawn(&myself, (attempt, fence), slot, Duty::Clean).await?;
+            SupervisorMessage::Start(attempt, fence) => state.start(&myself, attempt, fence).await?,
+            SupervisorMessage::Cancel(attempt, fence) => state.cancel(&myself, attempt, fence).await?,
+            SupervisorMessage::Expand(delivery, fence) => state.expand(delivery, fence),
+            SupervisorMessage::Clean(Survivor { attempt, fence, slot }) => {
+                state.spawn(&myself, attempt, fence, slot, Duty::Clean).await?;
             }
-            Message::Recovered { ends, survivors } => {
+            SupervisorMessage::Recovered { ends, survivors } => {
                 state.adopt(&myself, ends, survivors).await?;
                 // The state may have changed meanwhile.
-                state.runners.heed();
+                state.runners.sync_with_state();
                 state.is_recovered = true;
                 state.runners.ready.send_replace(true);
                 // The lease may have expired in the meantime, which must kill what was adopted.
                 state.watch_lease();
             }
-            Message::Expanded(delivery) => {
+            SupervisorMessage::Expanded(delivery) => {
                 state.expanding.remove(&delivery);
             }
-            Message::FreeSlot(attempt) => {
-                lock(&state.runners.shared).entry(attempt).and_modify(|held| held.slot = None);
+            SupervisorMessage::FreeSlot(attempt) => {
+                state.runners.context.active_runners().entry(attempt).and_modify(|held| held.slot = None);
                 state.start_waiting(&myself).await?;
             }
-            Message::Lease => {
+            SupervisorMessage::Lease => {
                 state.kill_if_lease_expired();
                 state.watch_lease();
             }
         }
-        state.count();
+        state.update_gauges();
         Ok(())
     }
 
@@ -138,10 +123,10 @@ impl Actor for RunnerSupervisor {
         match event {
             SupervisionEvent::ActorTerminated(runner, _, None) => {
                 if let Some(attempt) = state.attempts.remove(&runner.get_id()) {
-                    lock(&state.runners.shared).remove(&attempt);
+                    state.runners.context.active_runners().remove(&attempt);
                 }
                 state.start_waiting(&myself).await?;
-                state.count();
+                state.update_gauges();
                 Ok(())
             }
             // Stopping, unlike an error, waits for all runners before the restart.
@@ -171,16 +156,16 @@ impl Actor for RunnerSupervisor {
 }
 
 /// Finds what was left from before this actor started: results to report, and containers to adopt or remove.
-async fn recover(shared: Shared) -> Result<Message, ActorProcessingErr> {
-    shared.registered.subscribe().wait_for(|registered| *registered).await?;
-    let root = shared.options.attempts.clone();
-    let (ends, _) = tokio::task::spawn_blocking(move || report::stored(&root)).await??;
+async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
+    context.registered.subscribe().wait_for(|registered| *registered).await?;
+    let root = context.options.attempts.clone();
+    let (ends, _) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
     let mut survivors = loop {
-        match shared.work.survivors().await {
+        match context.work.survivors().await {
             Ok(survivors) => break survivors,
             Err(error) => tracing::warn!(%error, "cannot take jobs yet"),
         }
-        tokio::time::sleep(shared.options.heartbeat).await;
+        tokio::time::sleep(context.options.heartbeat).await;
     };
     let slot_of = |end: &AttemptReport| {
         let same = |s: &&Survivor| s.attempt == end.attempt && s.fence == end.fence;
@@ -189,10 +174,10 @@ async fn recover(shared: Shared) -> Result<Message, ActorProcessingErr> {
     let ends = ends.into_iter().map(|end| (slot_of(&end), end)).collect();
     // Attempts that have a slot come first. They must keep it, because their network belongs to it.
     survivors.sort_by_key(|survivor| survivor.slot.is_none());
-    Ok(Message::Recovered { ends, survivors })
+    Ok(SupervisorMessage::Recovered { ends, survivors })
 }
 
-type Myself = ActorRef<Mail<Message>>;
+type Myself = ActorRef<Mail<SupervisorMessage>>;
 
 impl State {
     async fn adopt(
@@ -202,25 +187,24 @@ impl State {
         survivors: Vec<Survivor>,
     ) -> Result<(), ActorProcessingErr> {
         for (slot, end) in ends {
-            let attempt = (end.attempt, end.fence);
             tracing::info!(attempt = %end.attempt, "reporting a result that was stored before the restart");
-            self.spawn(myself, attempt, slot, Duty::Report(end)).await?;
+            self.spawn(myself, end.attempt, end.fence, slot, Duty::Report(end)).await?;
         }
-        let shared = self.runners.shared.clone();
-        let state = shared.replica.state();
+        let context = self.runners.context.clone();
+        let state = context.replica.state();
         for Survivor { attempt, fence, slot } in survivors {
-            if lock(&shared).contains_key(&attempt) {
+            if context.active_runners().contains_key(&attempt) {
                 continue;
             }
-            let is_mine = present(&state, shared.options.facts.node, attempt, fence).is_some();
-            if is_mine && shared.mismatch(&state, attempt.job).is_none() {
+            let is_mine = current_job_state(&state, context.options.facts.node, attempt, fence).is_some();
+            if is_mine && context.start_obstacle(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
                 // Any number will do: the node may have fewer slots than when the attempt started.
                 let slot = slot.or_else(|| self.free_slot(u16::MAX)).ok_or("no slot number is free")?;
-                self.spawn(myself, (attempt, fence), Some(slot), Duty::Run { slot, adopted: true }).await?;
+                self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: true }).await?;
             } else {
                 tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
-                self.spawn(myself, (attempt, fence), slot, Duty::Clean).await?;
+                self.spawn(myself, attempt, fence, slot, Duty::Clean).await?;
             }
         }
         Ok(())
@@ -239,28 +223,28 @@ impl State {
         attempt: AttemptId,
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = &self.runners.shared;
-        if lock(shared).contains_key(&attempt) {
+        let context = &self.runners.context;
+        if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
-        let state = shared.replica.state();
-        match present(&state, shared.options.facts.node, attempt, fence) {
+        let state = context.replica.state();
+        match current_job_state(&state, context.options.facts.node, attempt, fence) {
             None => tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here"),
             Some(JobState::Running) => {
-                let lost = Finished::bare(Outcome::Lost, "its container is gone from its node");
-                self.spawn(myself, (attempt, fence), None, Duty::Conclude(lost)).await?;
+                let lost = AttemptResult::new(Outcome::Lost, "its container is gone from its node");
+                self.spawn(myself, attempt, fence, None, Duty::ReportEnd(lost)).await?;
             }
             Some(_) if state.must_stop(attempt.job) => self.cancel(myself, attempt, fence).await?,
-            Some(_) if shared.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
+            Some(_) if context.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
                 tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
             }
             Some(_) => {
-                if let Some(why) = shared.mismatch(&state, attempt.job) {
+                if let Some(why) = context.start_obstacle(&state, attempt.job) {
                     // The leader takes the placement back. Unlike a loss, that uses none of the job's retries.
                     tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
-                } else if let Some(slot) = self.free_slot(shared.options.facts.capacity.slots) {
+                } else if let Some(slot) = self.free_slot(context.options.facts.capacity.slots) {
                     tracing::info!(%attempt, %fence, slot, "starting an attempt");
-                    self.spawn(myself, (attempt, fence), Some(slot), Duty::Run { slot, adopted: false })
+                    self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: false })
                         .await?;
                 } else {
                     tracing::debug!(%attempt, "waiting for a slot that is being cleaned up");
@@ -275,19 +259,20 @@ impl State {
     async fn spawn(
         &mut self,
         myself: &Myself,
-        (attempt, fence): (AttemptId, Fence),
+        attempt: AttemptId,
+        fence: Fence,
         slot: Option<u16>,
         duty: Duty,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = self.runners.shared.clone();
-        if lock(&shared).contains_key(&attempt) {
+        let context = self.runners.context.clone();
+        if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
-        let paused = shared.replica.state().paused_runs.contains(&attempt.job.run);
+        let paused = context.replica.state().paused_runs.contains(&attempt.job.run);
         let kill = CancellationToken::new();
         let backlog = Backlog::default();
-        let arguments = runner::Arguments {
-            shared: shared.clone(),
+        let arguments = attempt_runner::Arguments {
+            context: context.clone(),
             attempt,
             fence,
             paused,
@@ -298,13 +283,14 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held = Held { fence, slot, since, runner, paused, cancelled: false, kill };
-        lock(&shared).insert(attempt, held);
+        let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill };
+        context.active_runners().insert(attempt, held);
         Ok(())
     }
 
     fn free_slot(&self, slots: u16) -> Option<u16> {
-        let busy: BTreeSet<u16> = lock(&self.runners.shared).values().filter_map(|held| held.slot).collect();
+        let busy: BTreeSet<u16> =
+            self.runners.context.active_runners().values().filter_map(|held| held.slot).collect();
         (0..slots).find(|slot| !busy.contains(slot))
     }
 
@@ -314,10 +300,10 @@ impl State {
         attempt: AttemptId,
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = self.runners.shared.clone();
-        let state = present(&shared.replica.state(), shared.options.facts.node, attempt, fence);
+        let context = self.runners.context.clone();
+        let state = current_job_state(&context.replica.state(), context.options.facts.node, attempt, fence);
         {
-            let mut held = lock(&shared);
+            let mut held = context.active_runners();
             if let Some(held) = held.get_mut(&attempt) {
                 // An attempt that is no longer placed on this node gets no grace period.
                 if state.is_some() {
@@ -329,24 +315,24 @@ impl State {
             }
         }
         if state.is_some() {
-            let cancelled = Finished::bare(Outcome::Cancelled, "cancelled before it began");
-            self.spawn(myself, (attempt, fence), None, Duty::Conclude(cancelled)).await?;
+            let cancelled = AttemptResult::new(Outcome::Cancelled, "cancelled before it began");
+            self.spawn(myself, attempt, fence, None, Duty::ReportEnd(cancelled)).await?;
         }
         Ok(())
     }
 
     fn expand(&mut self, delivery: DeliveryId, fence: Fence) {
         if self.expanding.insert(delivery) {
-            let (shared, sources) = (self.runners.shared.clone(), self.sources.clone());
+            let (context, sources) = (self.runners.context.clone(), self.sources.clone());
             self.tasks.spawn(async move {
-                expander::expand(&shared.replica, &sources, delivery, fence).await;
-                Ok(Message::Expanded(delivery))
+                expansion::delivery::expand(&context.replica, &sources, delivery, fence).await;
+                Ok(SupervisorMessage::Expanded(delivery))
             });
         }
     }
 
     fn watch_lease(&mut self) {
-        let mut deadline = self.runners.shared.deadline.subscribe();
+        let mut deadline = self.runners.context.deadline.subscribe();
         self.tasks.spawn(async move {
             let limit = *deadline.borrow_and_update();
             let run_out = async {
@@ -360,7 +346,7 @@ impl State {
                 changed = deadline.changed() => changed?,
                 () = run_out => {}
             }
-            Ok(Message::Lease)
+            Ok(SupervisorMessage::Lease)
         });
     }
 
@@ -375,10 +361,10 @@ impl State {
             }
             expired
         };
-        if !self.runners.shared.deadline.send_if_modified(expired) {
+        if !self.runners.context.deadline.send_if_modified(expired) {
             return;
         }
-        let held = lock(&self.runners.shared);
+        let held = self.runners.context.active_runners();
         let running = held.values().filter(|held| !held.kill.is_cancelled());
         let killed = running.map(|held| held.kill.cancel()).count();
         if killed > 0 {
@@ -387,13 +373,13 @@ impl State {
         }
     }
 
-    fn count(&self) {
-        let shared = &self.runners.shared;
-        let runners = lock(shared).len();
+    fn update_gauges(&self) {
+        let context = &self.runners.context;
+        let runners = context.active_runners().len();
         self.runners.busy.send_replace(runners);
-        let busy = lock(shared).values().filter(|held| held.slot.is_some()).count();
-        let slots = shared.options.facts.capacity.slots;
-        let online = shared.deadline.borrow().is_some();
+        let busy = context.active_runners().values().filter(|held| held.slot.is_some()).count();
+        let slots = context.options.facts.capacity.slots;
+        let online = context.deadline.borrow().is_some();
         let idle = usize::from(slots).saturating_sub(busy);
         gauge!(SLOTS, "state" => "busy").set(busy as f64);
         gauge!(SLOTS, "state" => "idle").set(if online { idle as f64 } else { 0.0 });

@@ -1,7 +1,7 @@
 //! Tests that deleting a workspace holds no slot, with real attempts as plain processes.
 
-use actors::attempt::Containers;
-use actors::runner::work::{Survivor, SurvivorsError, Task, Work};
+use attempt::ContainerWork;
+use attempt::work::{Survivor, SurvivorsError, Task, Work};
 use containers::{Executor, FakeExecutor, init_binary};
 use futures::future::BoxFuture;
 
@@ -9,10 +9,10 @@ use super::*;
 use crate::support::rig::{Rig, new_run, run, spec};
 
 /// Attempts on a disk that takes for ever to delete in the background.
-struct SlowDisk(Containers);
+struct SlowDisk(ContainerWork);
 
 impl Work for SlowDisk {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         self.0.run(task)
     }
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>> {
@@ -38,7 +38,7 @@ async fn start_with_one_slot(copy: &Arc<OneCopy>, dir: &Path, boot: u64, is_slow
 
 fn submit_script(copy: &OneCopy, id: u128, script: &str) -> JobId {
     let (key, sender, run) = (id.to_string(), "t".to_owned(), new_run(RunId(id), &spec(vec![run(script)])));
-    copy.apply(Command::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 9 });
+    copy.apply(Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 9 }));
     JobId { run: RunId(id), index: 0 }
 }
 

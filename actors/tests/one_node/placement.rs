@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::replica::Replica;
-use actors::root::{self, Handle, Parts};
+use actors::root::{self, ActorDependencies, Handle};
 use domain::{
-    AnnounceTraits, AttemptId, BootId, Command, Contents, JobId, JobState, NodeTraits, Outcome, Placement,
-    Requirements,
+    AnnounceTraits, AttemptId, BootId, Command, JobId, JobState, NodeContents, NodeProperties, Outcome,
+    Placement, Requirements,
 };
 
 use super::{ME, first, parts, until_state};
@@ -34,7 +34,7 @@ impl Node {
         node
     }
 
-    fn parts(&self, boot: u64) -> Parts {
+    fn parts(&self, boot: u64) -> ActorDependencies {
         let mut parts = parts(&self.copy, &self.bench, self.dir.path(), boot);
         (parts.runner.facts.version, parts.runner.facts.capacity.slots) = ("0.2.0".to_owned(), 4);
         parts
@@ -45,7 +45,8 @@ impl Node {
     }
 
     fn place(&self, job: JobId) {
-        self.copy.apply(Command::Place { placements: vec![Placement { job, number: 1, node: ME }] });
+        self.copy
+            .apply(Command::from(domain::Place { placements: vec![Placement { job, number: 1, node: ME }] }));
         assert_eq!(self.copy.state().jobs.get(&job).unwrap().state, JobState::Placed);
     }
 
@@ -67,8 +68,8 @@ impl Node {
     }
 }
 
-fn tainted() -> NodeTraits {
-    NodeTraits { taints: ["gpu".to_owned()].into(), ..NodeTraits::default() }
+fn tainted() -> NodeProperties {
+    NodeProperties { taints: ["gpu".to_owned()].into(), ..NodeProperties::default() }
 }
 
 fn tolerant() -> Requirements {
@@ -129,11 +130,11 @@ async fn preemption_at_a_drain_deadline_is_not_a_loss() {
 async fn node_without_taints_takes_jobs_during_an_upgrade() {
     let node = Node::in_first_release();
     let mut parts = node.parts(1);
-    parts.runner.traits = Arc::new(NodeTraits { pool: "big".to_owned(), ..NodeTraits::default() });
+    parts.runner.traits = Arc::new(NodeProperties { pool: "big".to_owned(), ..NodeProperties::default() });
     let handle = root::start(parts).await.unwrap();
     until_state(&node.copy, submit(&node.copy, 1, &[]), JobState::Running).await;
     raise_release(&node.copy);
-    node.copy.until("it announces its pool", |state| state.traits_of(ME).pool == "big").await;
+    node.copy.until("it announces its pool", |state| state.node_properties(ME).pool == "big").await;
     handle.shutdown().await;
 }
 
@@ -144,7 +145,7 @@ async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
     parts.runner.traits = Arc::new(tainted());
     let handle = root::start(parts).await.unwrap();
     // The reaper's sweeps give the scheduler time for a wrong plan.
-    while handle.desk().live().is_empty() {
+    while handle.heartbeats().live().is_empty() {
         super::looked_again(&node.copy).await;
     }
     super::looked_again(&node.copy).await;
@@ -158,7 +159,7 @@ async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
 async fn restarted_node_does_not_start_jobs_that_were_placed_for_its_old_traits() {
     let node = Node::new();
     let devices = [("gpu".into(), ["0".into()].into())].into();
-    let traits = Arc::new(NodeTraits { pool: "old".to_owned(), devices, ..NodeTraits::default() });
+    let traits = Arc::new(NodeProperties { pool: "old".to_owned(), devices, ..NodeProperties::default() });
     node.copy.apply(AnnounceTraits { node: ME, boot: BootId(0), traits }.into());
     let jobs = [
         submit(&node.copy, 1, &[]),
@@ -183,7 +184,7 @@ async fn contents_are_announced_after_an_attempt_if_they_have_changed() {
     let handle = node.start(1).await;
     let mut listings = node.bench.listings.subscribe();
     tokio::time::timeout(PATIENCE, listings.wait_for(|count| *count == 1)).await.unwrap().unwrap();
-    let contents = Contents { images: ["alpine:latest".into()].into(), ..Contents::default() };
+    let contents = NodeContents { images: ["alpine:latest".into()].into(), ..NodeContents::default() };
     *node.bench.contents.lock().unwrap() = contents.clone();
     let mut stored = Vec::new();
     for number in [2, 3] {

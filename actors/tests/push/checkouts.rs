@@ -43,7 +43,7 @@ async fn other_repository_has_its_tags_and_history_and_a_branch_wins_over_a_tag(
     node.raise_release().await;
     let server = PrivateGit::start("on: push\n", "", "").unwrap();
     add_library(&server);
-    register_with(&node, server.url(), domain::Checks::default());
+    register_with(&node, server.url(), domain::CheckSettings::default());
     let log = node.build(1, server.commit(".github/workflows/ci.yml", WORKFLOW).unwrap()).await;
     assert_eq!(log, "v1\n1\nbranch\nbuilt\nv1\n3\n");
     node.end().await;
@@ -88,7 +88,7 @@ jobs:
     register_trusting(
         &node,
         server.url().replace("//", "//x-access-token:t0ken@"),
-        domain::Checks::default(),
+        domain::CheckSettings::default(),
         trust,
     );
     let log = node.build(1, server.commit("README", "").unwrap()).await;

@@ -1,6 +1,6 @@
 //! Pull requests of a repository that builds merges.
 
-use domain::Checks;
+use domain::CheckSettings;
 
 use super::*;
 
@@ -35,7 +35,7 @@ impl PullRequest {
         git(&server.repo(), &["branch", "topic"]).unwrap();
         git(&server.repo(), &["reset", "-q", "--hard", "HEAD^"]).unwrap();
         server.commit(of_base, "of the base").unwrap();
-        register_with(node, server.url(), Checks { builds_merge, ..Checks::default() });
+        register_with(node, server.url(), CheckSettings { builds_merge, ..CheckSettings::default() });
         Self { server, head }
     }
 
@@ -49,7 +49,7 @@ impl PullRequest {
             base_ref: "refs/heads/main".to_owned(),
             commit: self.head.clone(),
             payload: serde_json::json!({ "action": action, "pull_request": about }).to_string(),
-            ..Event::of(EventKind::PullRequest)
+            ..Event::new(EventKind::PullRequest)
         };
         let (runs, why) = expanded(node, 1, event, "").await;
         let id = *runs.first().unwrap_or_else(|| panic!("{why}"));
@@ -82,8 +82,7 @@ async fn jobs_build_the_merge_unless_the_repository_builds_heads() {
             let (mirrors, url) =
                 (Mirrors::new(dir.path().join("other"), Duration::from_secs(20)), request.server.url());
             let (git_ref, commit) = (run.event.git_ref.clone(), request.head.clone());
-            let head =
-                sources::Source { repo: REPO, url: sources::CloneUrl::parse(&url).unwrap(), git_ref, commit };
+            let head = git::Source { repo: REPO, url: git::CloneUrl::parse(&url).unwrap(), git_ref, commit };
             mirrors.ensure_merge(&head, merge).await.unwrap();
             assert_eq!(git(&mirrors.dir(REPO), &["cat-file", "-t", &merge.commit]).unwrap().trim(), "commit");
         }

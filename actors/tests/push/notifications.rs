@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use actors::published::Rules;
 use actors::replica::Replica;
 use domain::{
-    ClusterState, Command, DeliveryId, Event, EventKind, NodeId, PutRule, Reply, Rule, RuleRecord, Target,
-    limits,
+    ClusterState, Command, DeliveryId, Event, EventKind, NodeId, NotificationRule, NotificationTarget,
+    PutRule, Reply, RuleRecord, limits,
 };
+use expansion::published::ActionRules;
 use fixtures::{GitServer, MailServer, Webhook, WebhookServer};
 use notify::{MailSettings, Mailer, Settings};
+use secrets::Vault;
 use serde_json::Value;
 use tokio::task::block_in_place;
-use vault::Vault;
 
 use super::{Node, REPO, accept, expanded, repository, start_on};
 use crate::support::{OneCopy, PATIENCE};
@@ -45,10 +45,10 @@ impl World {
             base_url: "https://ci.example.com".to_owned(),
             vault: Vault::read(&dir.path().join("key")).unwrap(),
             mailer: Some(Mailer::new(&of_mail).unwrap()),
-            patience: PATIENCE * 10,
+            timeout: PATIENCE * 10,
         };
         let state = (NodeId(1), OneCopy::led_by(NodeId(1)));
-        let node = start_on(dir.path(), false, Rules::default(), state, settings.clone()).await;
+        let node = start_on(dir.path(), false, ActionRules::default(), state, settings.clone()).await;
         node.raise_release().await;
         let (git, commit) = repository(&node, &workflow("exit 1"));
         accept(&node, DeliveryId(1), commit);
@@ -56,10 +56,16 @@ impl World {
         Self { node, settings, git, mail, dir }
     }
 
-    fn rule(&self, name: &str, target: Target) {
+    fn rule(&self, name: &str, target: NotificationTarget) {
         let (repos, branches) = (Vec::new(), vec!["main".to_owned()]);
-        let rule =
-            Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
+        let rule = NotificationRule {
+            repos,
+            branches,
+            pull_requests: false,
+            on_failure: true,
+            on_recovery: true,
+            target,
+        };
         assert_eq!(self.node.copy.apply(PutRule { name: name.into(), rule }.into()), Reply::Done);
     }
 
@@ -75,14 +81,14 @@ impl World {
         let state = self.node.copy.state();
         let due = state.triggers.get(&REPO).unwrap().schedules[0].last.plus_millis(1);
         let [path, cron, zone] = [PATH, CRON, ""].map(str::to_owned);
-        self.node.copy.apply(Command::Tick {
+        self.node.copy.apply(Command::from(domain::Tick {
             id: DeliveryId(due.0.into()),
             repo: REPO,
             path,
             cron,
             zone,
             due,
-        });
+        }));
         self.node
             .copy
             .until("the run is over", |now| now.runs.len() > state.runs.len() && now.open_jobs == 0)
@@ -146,9 +152,12 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
     received(&chat, 1);
     let copy = Arc::clone(&world.node.copy);
     world.node.handle.shutdown().await;
-    copy.apply(Command::ForgetRuns { runs: copy.state().runs.iter().map(|(id, _)| *id).collect() });
+    copy.apply(Command::from(domain::ForgetRuns {
+        runs: copy.state().runs.iter().map(|(id, _)| *id).collect(),
+    }));
     world.node =
-        start_on(world.dir.path(), false, Rules::default(), (NodeId(1), copy), world.settings.clone()).await;
+        start_on(world.dir.path(), false, ActionRules::default(), (NodeId(1), copy), world.settings.clone())
+            .await;
     assert_eq!(world.drained("chat").await.dropped, 0);
     let all = received(&chat, 2);
     assert_eq!((&all[0].id, &all[0].body, all.len()), (&all[1].id, &all[1].body, 2));
@@ -161,7 +170,7 @@ async fn new_target_is_tried_at_once_and_a_refused_message_delays_only_its_workf
     let _busy = world.webhook("chat", &[Some(429)]);
     world.night().await;
     world.night().await;
-    let dispatch = Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::WorkflowDispatch) };
+    let dispatch = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::WorkflowDispatch) };
     expanded(&world.node, 2, dispatch, "missing.yml").await;
     world.node.copy.until("the receiver has refused", has_error).await;
     let chat = world.webhook("chat", &[]);
@@ -177,11 +186,14 @@ async fn old_message_is_given_up_and_the_rule_says_so() {
     world.rule("team", world.settings.mail_target(&to).unwrap());
     world.night().await;
     let state = world.node.copy.until("the receiver has refused", has_error).await;
-    world.node.copy.apply_at(state.now.plus_millis(3600 * 1000), Command::ForgetRuns { runs: Vec::new() });
+    world
+        .node
+        .copy
+        .apply_at(state.now.plus_millis(3600 * 1000), Command::from(domain::ForgetRuns { runs: Vec::new() }));
     assert!(world.drained("team").await.last_error.unwrap().1.contains("busy@example.com"));
     assert_eq!((world.mail.received(1).unwrap().len(), world.node.copy.state().notifications.len()), (1, 1));
     let later = state.now.plus_millis(limits::NOTIFICATION_MILLIS);
-    world.node.copy.apply_at(later, Command::ForgetRuns { runs: Vec::new() });
+    world.node.copy.apply_at(later, Command::from(domain::ForgetRuns { runs: Vec::new() }));
     let record = world.drained("chat").await;
     assert_eq!((record.dropped, record.last_sent_at), (1, None));
     assert!(record.last_error.unwrap().1.starts_with("gave up on team/demo#1: the receiver answered 500"));

@@ -92,7 +92,7 @@ async fn reruns_take_over_outputs_artifacts_and_logs_of_removed_runs() {
         let rerun =
             RerunJobs { id, of, scope: RerunScope::Failed, sender: "ada".to_owned(), key: String::new() };
         assert!(matches!(node.copy.apply(rerun.into()), Reply::Run { .. }));
-        node.copy.apply(Command::ForgetRuns { runs: vec![of] });
+        node.copy.apply(Command::from(domain::ForgetRuns { runs: vec![of] }));
         assert_eq!(finished(&node).await, (id, outcome, ran.to_owned()));
         of = id;
     }

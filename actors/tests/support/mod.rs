@@ -11,15 +11,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actors::replica::{Leadership, NodeAddress, ProposeError, Replica, SharedReplica};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Work};
-use copies::ClusterStorage;
-use copies::bulk::{FetchError, Peers, Shelf, Wanted};
+use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
-    AttemptId, ClusterState, Command, Condition, Contents, Effect, Entry, Fence, JobId, LogIndex, NewJob,
-    NewRun, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
+    AttemptId, ClusterState, Command, Condition, Effect, Entry, Fence, JobId, LogIndex, NewJob, NewRun,
+    NodeContents, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
     Resources, RunId, SpecBytes, Timestamp,
 };
 use futures::future::BoxFuture;
+use replication::ClusterStorage;
+use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -40,17 +40,17 @@ pub fn submission(id: u128, labels: &[&str]) -> Command {
         labels: labels.iter().copied().collect(),
         resources: Resources { cpu_millis: 100, memory_mib: 10 },
         priority: 0,
-        retry: domain::Retry::of_losses(3),
+        retry: domain::Retry::only_on_loss(3),
         ..NewJob::named("job")
     };
-    let run = NewRun::of(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
-    Command::SubmitRun {
+    let run = NewRun::new(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
+    Command::from(domain::SubmitRun {
         key: String::new(),
         digest: [0; 32],
         sender: "t".to_owned(),
         run,
         max_open_jobs: 100,
-    }
+    })
 }
 
 /// Submits such a run and returns its job.
@@ -64,7 +64,7 @@ pub fn submit_with(copy: &OneCopy, id: u128, requirements: Requirements) -> JobI
 
 fn submit_changed(copy: &OneCopy, id: u128, change: impl FnOnce(&mut NewJob)) -> JobId {
     let mut command = submission(id, &[]);
-    if let Command::SubmitRun { run, .. } = &mut command {
+    if let Command::SubmitRun(domain::SubmitRun { run, .. }) = &mut command {
         change(&mut run.jobs[0]);
     }
     assert!(matches!(copy.apply(command), Reply::Run { .. }));
@@ -108,7 +108,7 @@ impl Shelves {
         dir: &Path,
         logs: LogStore,
     ) -> ClusterStorage {
-        let storage = ClusterStorage::new(copies::Parts {
+        let storage = ClusterStorage::new(replication::StorageParts {
             node,
             replica,
             blobs: Blobs::new(dir.join("blobs")),
@@ -125,7 +125,7 @@ impl Shelves {
 }
 
 impl Peers for Shelves {
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         Box::pin(async move {
             if self.away.load(Ordering::Relaxed) {
                 return Err(FetchError::Broken("it is away".to_owned()));
@@ -242,7 +242,7 @@ impl Replica for OneCopy {
 }
 
 /// An attempt's fence and the end that the test sets for it.
-type Begun = (Fence, watch::Sender<Option<Finished>>);
+type Begun = (Fence, watch::Sender<Option<AttemptResult>>);
 
 /// Work that ends when the test says so. Like a container, it outlives the node that started it.
 #[derive(Default)]
@@ -250,14 +250,14 @@ pub struct Bench {
     pub begun: Mutex<HashMap<AttemptId, Begun>>,
     pub cleaned: Mutex<Vec<AttemptId>>,
     pub panics: Mutex<bool>,
-    pub contents: Mutex<Contents>,
+    pub contents: Mutex<NodeContents>,
     /// How often the contents were listed.
     pub listings: watch::Sender<u32>,
 }
 
 impl Bench {
     pub fn end(&self, attempt: AttemptId, outcome: Outcome) {
-        let finished = Finished { log_bytes: 7, ..Finished::bare(outcome, "") };
+        let finished = AttemptResult { log_bytes: 7, ..AttemptResult::new(outcome, "") };
         self.begun.lock().unwrap()[&attempt].1.send_replace(Some(finished));
     }
 }
@@ -265,7 +265,7 @@ impl Bench {
 pub struct BenchWork(pub Arc<Bench>);
 
 impl Work for BenchWork {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         let panics = *self.0.panics.lock().unwrap();
         assert!(!panics, "work that panics");
         let ended = {
@@ -277,15 +277,15 @@ impl Work for BenchWork {
         Box::pin(async move {
             let mut ended = ended;
             let live = async {
-                match task.start.permitted().await {
+                match task.start.confirm().await {
                     Ok(()) => ended.wait_for(Option::is_some).await.unwrap().clone().unwrap(),
-                    Err(why) => Finished::bare(Outcome::Lost, why),
+                    Err(why) => AttemptResult::new(Outcome::Lost, why),
                 }
             };
             tokio::select! {
                 finished = live => finished,
-                () = CancellationToken::cancelled(&task.cancel) => Finished::bare(Outcome::Cancelled, "cancelled"),
-                () = CancellationToken::cancelled(&task.kill) => Finished::bare(Outcome::Lost, "killed"),
+                () = CancellationToken::cancelled(&task.cancel) => AttemptResult::new(Outcome::Cancelled, "cancelled"),
+                () = CancellationToken::cancelled(&task.kill) => AttemptResult::new(Outcome::Lost, "killed"),
             }
         })
     }
@@ -307,7 +307,7 @@ impl Work for BenchWork {
         Box::pin(std::future::ready(()))
     }
 
-    fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
         self.0.listings.send_modify(|count| *count += 1);
         Box::pin(std::future::ready(Some(self.0.contents.lock().unwrap().clone())))
     }

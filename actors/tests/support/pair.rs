@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use actors::attempt::{Containers, Options};
 use actors::replica::Replica;
-use actors::runner::work::{Finished, Start, Task, Told, Work};
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
+use attempt::{ContainerWork, Options};
 use containers::init_binary;
-use containers::{DockerExecutor, Executor, FakeExecutor, Found};
-use copies::ClusterStorage;
+use containers::{DockerExecutor, Executor, FakeExecutor, ListedContainer};
 use domain::{
-    Access, Action, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
-    EventKind, Fence, JobId, JobSpec, Labels, Native, NewJob, NewRun, NodeFacts, NodeId, Placement, Progress,
-    RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
+    Action, AttemptId, AttemptReport, BootId, BuiltinAction, Capacity, Command, DeliveryId, DeliveryState,
+    Event, EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeRegistration, Placement,
+    Progress, RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
 use futures::StreamExt;
-use sources::Mirrors;
+use git::Mirrors;
+use replication::ClusterStorage;
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::logs::{Content, LogStore, follow};
@@ -43,7 +43,7 @@ pub struct Node {
     pub logs: LogStore,
     pub blobs: Blobs,
     pub storage: ClusterStorage,
-    pub work: Containers,
+    pub work: ContainerWork,
 }
 
 pub struct Pair {
@@ -65,14 +65,14 @@ pub struct Running {
     pub given: Given,
     pub cancel: CancellationToken,
     pub kill: CancellationToken,
-    pub told: watch::Receiver<Told>,
+    pub told: watch::Receiver<AttemptProgress>,
     /// The lease and the pause. The attempt must not see their senders go.
     _senders: (watch::Sender<Option<Instant>>, watch::Sender<bool>),
-    lives: JoinSet<Finished>,
+    lives: JoinSet<AttemptResult>,
 }
 
 impl Running {
-    pub async fn end(&mut self) -> Finished {
+    pub async fn end(&mut self) -> AttemptResult {
         // Attempts may need several containers while other tests use the same few processors, so be patient.
         tokio::time::timeout(PATIENCE * 4, self.lives.join_next()).await.unwrap().unwrap().unwrap()
     }
@@ -115,7 +115,7 @@ pub fn event(kind: EventKind, git_ref: &str, base_ref: &str) -> Event {
         base_ref: base_ref.to_owned(),
         commit: "c".repeat(40),
         sender: "ada".to_owned(),
-        ..Event::of(kind)
+        ..Event::new(kind)
     }
 }
 
@@ -125,7 +125,7 @@ pub fn run(script: &str) -> StepSpec {
     StepSpec { action, ..StepSpec::default() }
 }
 
-pub fn native(what: Native, with: &[(&str, &str)]) -> StepSpec {
+pub fn native(what: BuiltinAction, with: &[(&str, &str)]) -> StepSpec {
     let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     StepSpec { action: Action::Native { what, with, version: 0.into() }, ..StepSpec::default() }
 }
@@ -138,22 +138,12 @@ impl Pair {
     pub fn new(kind: Kind, number: u64) -> Self {
         let id = |n: u64| NodeId(number << 40 | n << 36 | u64::from(std::process::id()));
         let copy = OneCopy::led_by(id(1));
-        copy.apply(Command::PutRepo {
-            id: REPO,
-            name: "team/demo".parse().unwrap(),
-            clone_url: "https://forge.example/team/demo.git".to_owned(),
-            webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        });
+        copy.apply(Command::from(domain::PutRepo::new(
+            REPO,
+            "team/demo".parse().unwrap(),
+            "https://forge.example/team/demo.git".to_owned(),
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )));
         let shelves = Arc::new(Shelves::default());
         let nodes = [1, 2].map(|n| Node::new(kind, id(n), n, &copy, &shelves));
         Self { copy, nodes, shelves, next: AtomicU64::new(1) }
@@ -162,7 +152,7 @@ impl Pair {
     /// Ends a rolling upgrade. Until then, nodes store only what the first release can read.
     pub fn upgrade(&self) {
         self.copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
-        assert!(self.copy.state().keeps_copies());
+        assert!(self.copy.state().replicates_blobs());
     }
 
     /// Submits a run with these jobs and starts none of them.
@@ -171,16 +161,16 @@ impl Pair {
         let (delivery, run) =
             (DeliveryId(n.into()), RunId(u128::from(self.nodes[0].id.0) << 8 | u128::from(n)));
         let (git_ref, payload) = (event.git_ref.clone(), event.payload.clone());
-        let accept = Command::AcceptDelivery {
+        let accept = Command::from(domain::AcceptDelivery {
             id: delivery,
             repo: REPO,
             key: n.to_string(),
             digest: [n as u8; 32],
             event,
             only_path: String::new(),
-        };
+        });
         self.copy.apply(accept);
-        self.copy.apply(Command::AssignExpansion { delivery, node: self.nodes[0].id });
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: self.nodes[0].id }));
         let state = self.copy.state();
         let DeliveryState::Expanding { fence, .. } = state.deliveries.get(&delivery).unwrap().state else {
             panic!("not given to the node: {:?}", state.deliveries.get(&delivery));
@@ -188,15 +178,15 @@ impl Pair {
         let resources = Resources { cpu_millis: 500, memory_mib: 128 };
         let job = |at: usize| NewJob {
             resources,
-            retry: domain::Retry::of_losses(3),
+            retry: domain::Retry::only_on_loss(3),
             spec: u16::try_from(at).unwrap(),
             ..NewJob::named(&format!("job{at}"))
         };
         let jobs = (0..specs.len()).map(job).collect();
         let encoded = |spec: &JobSpec| SpecBytes(codec::encode(spec).unwrap().into());
-        let runs = vec![NewRun::of(run, "x", jobs, specs.iter().map(encoded).collect())];
+        let runs = vec![NewRun::new(run, "x", jobs, specs.iter().map(encoded).collect())];
         let commit = "c".repeat(40);
-        self.copy.apply(Command::ExpandDelivery {
+        self.copy.apply(Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -208,7 +198,7 @@ impl Pair {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        });
+        }));
         run
     }
 
@@ -216,13 +206,13 @@ impl Pair {
     pub fn place(&self, run: RunId, index: u16, node: usize) -> Given {
         let attempt = AttemptId { job: JobId { run, index }, number: 1 };
         let placement = Placement { job: attempt.job, number: 1, node: self.nodes[node].id };
-        self.copy.apply(Command::Place { placements: vec![placement] });
+        self.copy.apply(Command::from(domain::Place { placements: vec![placement] }));
         let fence = self.copy.state().attempts.get(&attempt).unwrap().fence;
         Given { attempt, fence, node }
     }
 
     pub fn begin(&self, given: Given, adopted: bool) -> Running {
-        let (progress, told) = watch::channel(Told::default());
+        let (progress, told) = watch::channel(AttemptProgress::default());
         let lease = watch::channel(Some(Instant::now() + Duration::from_secs(3600))).0;
         let paused = watch::channel(false).0;
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
@@ -231,7 +221,7 @@ impl Pair {
             fence: given.fence,
             slot: 0,
             adopted,
-            start: Start {
+            start: StartRequest {
                 replica: Arc::clone(&self.copy) as _,
                 node: self.nodes[given.node].id,
                 attempt: given.attempt,
@@ -249,7 +239,7 @@ impl Pair {
     }
 
     /// Runs a job to its end and reports that. Returns the result and the log.
-    pub async fn job(&self, run: RunId, index: u16, node: usize) -> (Finished, String) {
+    pub async fn job(&self, run: RunId, index: u16, node: usize) -> (AttemptResult, String) {
         let mut running = self.begin(self.place(run, index, node), false);
         let finished = running.end().await;
         self.over(&running.given, &finished).await;
@@ -257,12 +247,12 @@ impl Pair {
     }
 
     /// Submits a run with one job and runs it to its end.
-    pub async fn alone(&self, event: Event, node: usize, spec: JobSpec) -> (Finished, String) {
+    pub async fn alone(&self, event: Event, node: usize, spec: JobSpec) -> (AttemptResult, String) {
         self.job(self.submit(event, &[spec]), 0, node).await
     }
 
     /// Reports an end to the cluster and cleans up.
-    pub async fn over(&self, given: &Given, finished: &Finished) {
+    pub async fn over(&self, given: &Given, finished: &AttemptResult) {
         let what = Progress::Finished {
             outcome: finished.outcome,
             reason: finished.reason.clone(),
@@ -288,7 +278,7 @@ impl Pair {
         String::from_utf8_lossy(&bytes.collect::<Vec<_>>().await.concat()).into_owned()
     }
 
-    pub async fn containers(&self, node: usize) -> Vec<Found> {
+    pub async fn containers(&self, node: usize) -> Vec<ListedContainer> {
         self.nodes[node].executor.list().await.unwrap()
     }
 }
@@ -301,7 +291,7 @@ impl Node {
             Kind::Processes => Arc::new(FakeExecutor::new(init)),
             Kind::Containers => Arc::new(DockerExecutor::connect(id, init).unwrap()),
         };
-        copy.apply(Command::RegisterNode(NodeFacts {
+        copy.apply(Command::RegisterNode(NodeRegistration {
             node: id,
             name: format!("n{n}").parse().unwrap(),
             boot: BootId(n),
@@ -323,7 +313,7 @@ impl Node {
     }
 }
 
-fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Executor>) -> Containers {
+fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Executor>) -> ContainerWork {
     let options = Options {
         node: storage.parts().node,
         name: "n1".parse().unwrap(),
@@ -343,5 +333,5 @@ fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Ex
         public_url: "https://ci.example".to_owned(),
     };
     let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);
-    Containers::new(options, storage.clone(), Arc::clone(executor), mirrors)
+    ContainerWork::new(options, storage.clone(), Arc::clone(executor), mirrors)
 }

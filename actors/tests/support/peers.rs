@@ -5,12 +5,12 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::gateway::{Answer, CallError, Gateway, Handler, Options, Rejection, Request, Wire};
+use actors::gateway::{Answer, CallError, Gateway, Handler, Options, PeerLinks, Rejection, Request};
 use actors::supervisor::{Child, Policy, Supervisor};
-use domain::{BootId, Capacity, Command, Labels, NodeFacts, NodeId};
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
+use domain::{BootId, Capacity, Command, Labels, NodeId, NodeRegistration};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::support::{OneCopy, PATIENCE};
 
@@ -20,8 +20,8 @@ const PEER_DIR: &str = "TROUPE_TEST_GATEWAY_PEER";
 /// The name and boot id that the peer claims: `NAME BOOT`. Its certificate is B's.
 const PEER_CLAIM: &str = "TROUPE_TEST_GATEWAY_CLAIM";
 
-pub fn facts((node, name, boot): (NodeId, &str, BootId), addr: &str) -> NodeFacts {
-    NodeFacts {
+pub fn facts((node, name, boot): (NodeId, &str, BootId), addr: &str) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: name.parse().unwrap(),
         boot,
@@ -87,7 +87,8 @@ fn node(
     copy: Arc<OneCopy>,
     port: Port,
 ) -> (Gateway, Vec<Child>) {
-    let wire = Wire { dialer: Dialer::new(identity), incoming: port.incoming(Protocol::Actors).unwrap() };
+    let wire =
+        PeerLinks { dialer: Dialer::new(identity), incoming: port.incoming(Protocol::Actors).unwrap() };
     let (gateway, child) = Gateway::new(options(me), copy, answering(), Some(wire));
     (gateway, child.into_iter().chain([port_child(port)]).collect())
 }

@@ -5,18 +5,18 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::attempt::{Containers, DeviceKind, Options};
-use actors::runner::work::{Finished, Start, Task, Told};
-use actors::secrets::JobSecrets;
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
+use attempt::{ContainerWork, DeviceKind, Options};
 use containers::init_binary;
-use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, FoundState};
+use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, ListedState};
 use domain::{
-    Access, Action, AnnounceTraits, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
-    EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeFacts, NodeId, NodeTraits, Outcome,
-    Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
+    Action, AnnounceTraits, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
+    EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeProperties, NodeRegistration,
+    Outcome, Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
+use expansion::job_secrets::JobSecrets;
 use futures::StreamExt;
-use sources::Mirrors;
+use git::Mirrors;
 use storage::artifacts::Limits;
 use storage::logs::{Content, Frame, LogStore, follow};
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ pub struct Rig {
     pub copy: Arc<OneCopy>,
     pub logs: LogStore,
     pub executor: Arc<dyn Executor>,
-    pub work: Containers,
+    pub work: ContainerWork,
     pub attempt: AttemptId,
     pub fence: Fence,
     /// The node's lease. Initially an hour.
@@ -56,8 +56,8 @@ pub struct Rig {
 
 /// A running attempt, its progress, and the tokens that end it.
 pub struct Running {
-    pub lives: JoinSet<Finished>,
-    pub told: watch::Receiver<Told>,
+    pub lives: JoinSet<AttemptResult>,
+    pub told: watch::Receiver<AttemptProgress>,
     pub cancel: CancellationToken,
     pub kill: CancellationToken,
 }
@@ -92,13 +92,13 @@ pub fn spec(steps: Vec<StepSpec>) -> JobSpec {
 
 pub fn new_run(run: RunId, spec: &JobSpec) -> NewRun {
     let resources = Resources { cpu_millis: 500, memory_mib: 64 };
-    let job = NewJob { resources, retry: domain::Retry::of_losses(3), ..NewJob::named("job") };
+    let job = NewJob { resources, retry: domain::Retry::only_on_loss(3), ..NewJob::named("job") };
     let spec = SpecBytes(codec::encode(spec).unwrap().into());
-    NewRun::of(run, "x", vec![job], vec![spec])
+    NewRun::new(run, "x", vec![job], vec![spec])
 }
 
-fn facts(node: NodeId) -> NodeFacts {
-    NodeFacts {
+fn facts(node: NodeId) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: "n1".parse().unwrap(),
         boot: BootId(1),
@@ -113,7 +113,7 @@ fn facts(node: NodeId) -> NodeFacts {
 /// Places the attempt on the node and returns the fence.
 fn place(copy: &OneCopy, attempt: AttemptId, node: NodeId) -> Fence {
     let placement = Placement { job: attempt.job, number: attempt.number, node };
-    copy.apply(Command::Place { placements: vec![placement] });
+    copy.apply(Command::from(domain::Place { placements: vec![placement] }));
     domain_state(copy).attempts.get(&attempt).unwrap().fence
 }
 
@@ -137,13 +137,13 @@ impl Rig {
         let run = RunId(u128::from(node.0));
         let attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         let executor = executor(node, init_binary::install(dir.path()).unwrap());
-        copy.apply(Command::SubmitRun {
+        copy.apply(Command::from(domain::SubmitRun {
             key: String::new(),
             digest: [0; 32],
             sender: "t".to_owned(),
             run: new_run(run, spec),
             max_open_jobs: 9,
-        });
+        }));
         copy.apply(Command::RegisterNode(facts(node)));
         let fence = place(&copy, attempt, node);
         assert_eq!(fence, FENCE);
@@ -174,10 +174,13 @@ impl Rig {
     /// Replaces the attempt with one that has requirements. The state says that the node has one device of each of
     /// the kinds `null` and `removed`, but its configuration has only the first.
     pub fn require(&mut self, spec: &JobSpec, requirements: Requirements, from_fork: bool) {
-        self.copy.apply(Command::RegisterNode(NodeFacts { version: "0.2.0".to_owned(), ..facts(self.node) }));
+        self.copy.apply(Command::RegisterNode(NodeRegistration {
+            version: "0.2.0".to_owned(),
+            ..facts(self.node)
+        }));
         raise_release(&self.copy);
         let devices = ["null", "removed"].map(|kind| (kind.into(), ["0".into()].into())).into();
-        let traits = Arc::new(NodeTraits { devices, ..NodeTraits::default() });
+        let traits = Arc::new(NodeProperties { devices, ..NodeProperties::default() });
         self.copy.apply(AnnounceTraits { node: self.node, boot: BootId(1), traits }.into());
         self.deliver("https://git.example/demo".to_owned(), spec, requirements, from_fork);
     }
@@ -192,41 +195,31 @@ impl Rig {
             sender: "ada".to_owned(),
             title: "change".to_owned(),
             from_fork,
-            ..Event::of(EventKind::Push)
+            ..Event::new(EventKind::Push)
         };
-        self.copy.apply(Command::PutRepo {
-            id: repo,
-            name: "team/demo".parse().unwrap(),
+        self.copy.apply(Command::from(domain::PutRepo::new(
+            repo,
+            "team/demo".parse().unwrap(),
             clone_url,
-            webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        });
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )));
         let (key, only_path) = (String::new(), String::new());
-        self.copy.apply(Command::AcceptDelivery {
+        self.copy.apply(Command::from(domain::AcceptDelivery {
             id: delivery,
             repo,
             key,
             digest: [0; 32],
             event,
             only_path,
-        });
-        self.copy.apply(Command::AssignExpansion { delivery, node: self.node });
+        }));
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: self.node }));
         let state = domain_state(&self.copy);
         let DeliveryState::Expanding { fence, .. } = state.deliveries.get(&delivery).unwrap().state else {
             panic!("not given to the node: {:?}", state.deliveries.get(&delivery));
         };
         let mut runs = vec![new_run(run, spec)];
         runs[0].jobs[0].requirements = requirements.stored();
-        self.copy.apply(Command::ExpandDelivery {
+        self.copy.apply(Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit: "c".repeat(40),
@@ -238,7 +231,7 @@ impl Rig {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        });
+        }));
         self.attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         self.fence = place(&self.copy, self.attempt, self.node);
     }
@@ -250,7 +243,7 @@ impl Rig {
         executor: &Arc<dyn Executor>,
         logs: &LogStore,
         grace: Duration,
-    ) -> Containers {
+    ) -> ContainerWork {
         let devices = [("0".into(), Device::Path("/dev/null".to_owned()))].into();
         let options = Options {
             node,
@@ -274,13 +267,13 @@ impl Rig {
         let storage =
             Arc::<crate::support::Shelves>::default().add(node, Arc::clone(copy) as _, dir, logs.clone());
         let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);
-        Containers::new(options, storage, Arc::clone(executor), mirrors)
+        ContainerWork::new(options, storage, Arc::clone(executor), mirrors)
     }
 
     /// Gives these secrets to the node's jobs.
     pub fn with_secrets(mut self, secrets: &'static [(&'static str, &'static str)]) -> Self {
         let all = |(name, value): &(&str, &str)| ((*name).to_owned(), Ok((*value).to_owned()));
-        let given = move |_: &domain::ClusterState, _, _: &Event| JobSecrets {
+        let given = move |_: &domain::ClusterState, _, _, _: &Event| JobSecrets {
             repository: secrets.iter().map(all).collect(),
             ..JobSecrets::default()
         };
@@ -303,15 +296,15 @@ impl Rig {
     }
 
     pub fn begin(&self, adopted: bool) -> Running {
-        use actors::runner::work::Work;
-        let (progress, told) = watch::channel(Told::default());
+        use attempt::work::Work;
+        let (progress, told) = watch::channel(AttemptProgress::default());
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
         let task = Task {
             attempt: self.attempt,
             fence: self.fence,
             slot: 0,
             adopted,
-            start: Start {
+            start: StartRequest {
                 replica: Arc::clone(&self.copy) as _,
                 node: self.node,
                 attempt: self.attempt,
@@ -328,7 +321,7 @@ impl Rig {
         Running { lives, told, cancel, kill }
     }
 
-    pub async fn finish(&self) -> Finished {
+    pub async fn finish(&self) -> AttemptResult {
         self.begin(false).end().await
     }
 
@@ -368,7 +361,7 @@ impl Rig {
         tokio::time::timeout(PATIENCE, looked).await.unwrap();
     }
 
-    pub async fn containers(&self) -> Vec<(ContainerId, FoundState)> {
+    pub async fn containers(&self) -> Vec<(ContainerId, ListedState)> {
         self.executor.list().await.unwrap().into_iter().map(|found| (found.id, found.state)).collect()
     }
 }
@@ -378,7 +371,7 @@ fn domain_state(copy: &OneCopy) -> Arc<domain::ClusterState> {
 }
 
 impl Running {
-    pub async fn end(mut self) -> Finished {
+    pub async fn end(mut self) -> AttemptResult {
         // Some attempts need many seconds of CPU time, which a busy machine takes long to give.
         tokio::time::timeout(PATIENCE * 4, self.lives.join_next()).await.unwrap().unwrap().unwrap()
     }
@@ -389,6 +382,6 @@ impl Running {
     }
 }
 
-pub fn codes(finished: &Finished) -> Vec<(Option<i32>, Option<Outcome>)> {
+pub fn codes(finished: &AttemptResult) -> Vec<(Option<i32>, Option<Outcome>)> {
     finished.steps.iter().map(|step| (step.exit_code, step.outcome)).collect()
 }

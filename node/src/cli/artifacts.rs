@@ -1,4 +1,4 @@
-//! `troupe artifacts`: lists or downloads what an attempt kept.
+//! `troupe artifacts`: lists or downloads the artifacts of jobs.
 
 mod download;
 
@@ -6,19 +6,17 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use domain::{AttemptId, JobId, RunId};
-use indicatif::HumanBytes;
-use reqwest::Method;
 use serde_json::json;
 use storage::artifacts::named::SUMMARY;
 
-use super::resolve::{self, TargetArgs};
-use super::target;
-use super::{Client, Failure, runs, table};
-use crate::api::Problem;
-use crate::api::dto::{ArtifactView, JobView, RunArtifactView};
-use crate::api::page::Page;
+use super::resolve::TargetArgs;
+use super::{Client, Failure, output, run_view, table, target, times};
+use api::Problem;
+use api::dto::{ArtifactView, JobView, RunArtifactView};
+use api::operations::artifacts::{ListArtifacts, ListRunArtifacts};
+use common::duration;
 use download::save_zip;
-pub use download::{Wanted, bring};
+pub use download::{DownloadRequest, download_files};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -47,59 +45,58 @@ pub struct Args {
     paths: Vec<String>,
 }
 
-type Kept = (AttemptId, Vec<ArtifactView>);
+type AttemptArtifacts = (AttemptId, Vec<ArtifactView>);
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let (target, attempt) = args.target.resolve(client).await?;
     let attempt = args.attempt.or(attempt);
-    let run = runs::fetch(client, target.run()).await?;
+    let run = run_view::fetch(client, target.run()).await?;
     let jobs = target.jobs(&run)?;
     if args.summary {
-        return summary(client, args, target.run(), &jobs, json).await;
+        return print_summary(client, args, target.run(), &jobs, json).await;
     }
     if attempt.is_some() {
         target.job(&run)?;
     }
-    let mut all = Vec::<Kept>::new();
+    let mut all = Vec::<AttemptArtifacts>::new();
     for (id, job) in &jobs {
-        let attempt = match target::attempt(*id, job, attempt) {
+        let attempt = match target::select_attempt(*id, job, attempt) {
             // One job that was never placed must not hide the artifacts of the others.
             Err(_) if jobs.len() > 1 => continue,
             attempt => attempt?,
         };
-        all.push((attempt, of(client, attempt, args.name.as_deref()).await?));
+        all.push((attempt, fetch_list(client, attempt, args.name.as_deref()).await?));
     }
     let is_empty = all.iter().all(|(_, artifacts)| artifacts.is_empty());
     if let Some(name) = args.name.as_ref().filter(|_| is_empty) {
         return Err(Problem::not_found("artifact", &format!("named {name:?}; --summary lists them")).into());
     }
     if let Some(file) = &args.zip {
-        return zip(client, args, &all, file, json).await;
+        return download_zip(client, args, &all, file, json).await;
     }
     if is_empty && args.paths.is_empty() {
-        table::say("no artifacts");
+        output::notice("no artifacts");
     }
     let Some(dir) = &args.download else { return list(&all, json) };
     // Files of several jobs could have the same names, so only one job can be downloaded.
     if jobs.len() > 1 {
         all.retain(|(_, artifacts)| !artifacts.is_empty());
     }
-    match <[Kept; 1]>::try_from(all) {
+    match <[AttemptArtifacts; 1]>::try_from(all) {
         Ok([(attempt, artifacts)]) => download(client, args, dir, attempt, artifacts, json).await,
         Err(none) if none.is_empty() && args.paths.is_empty() => Ok(0),
         Err(_) => Err(Failure::SeveralJobs {
             run: target.run(),
-            candidates: resolve::list_jobs(jobs.iter().map(|(_, job)| *job)),
+            candidates: target::list_jobs(jobs.iter().map(|(_, job)| *job)),
         }),
     }
 }
 
-fn list(all: &[Kept], json: bool) -> Result<u8, Failure> {
+fn list(all: &[AttemptArtifacts], json: bool) -> Result<u8, Failure> {
     let each = || all.iter().flat_map(|(attempt, artifacts)| artifacts.iter().map(move |one| (attempt, one)));
     if json {
         let item = |(attempt, one): (&AttemptId, &ArtifactView)| json!({ "attempt": attempt.to_string(), "name": one.name, "path": one.path, "size": one.size, "sha256": one.sha256, "mode": one.mode });
-        table::pretty(&json!({ "items": each().map(item).collect::<Vec<_>>(), "next": null }))?;
+        output::print_json(&json!({ "items": each().map(item).collect::<Vec<_>>(), "next": null }))?;
     } else if each().next().is_some() {
         let row = |(attempt, one): (&AttemptId, &ArtifactView)| {
             vec![
@@ -110,7 +107,7 @@ fn list(all: &[Kept], json: bool) -> Result<u8, Failure> {
                 one.sha256.clone(),
             ]
         };
-        table::table(&["job", "name", "path", "size", "sha256"], each().map(row))?;
+        table::print(&["job", "name", "path", "size", "sha256"], each().map(row))?;
     }
     Ok(0)
 }
@@ -123,22 +120,28 @@ async fn download(
     artifacts: Vec<ArtifactView>,
     json: bool,
 ) -> Result<u8, Failure> {
-    let wanted = wanted(artifacts, &args.paths, attempt)?;
-    let files = wanted.into_iter().map(|artifact| (place_of(&artifact), artifact)).collect();
-    let wanted = Wanted { attempt, files, are_whole: args.paths.is_empty() };
-    bring(client, (dir, args.force), wanted, |artifact, place| {
+    let wanted = select_files(artifacts, &args.paths, attempt)?;
+    let files = wanted.into_iter().map(|artifact| (local_path(&artifact), artifact)).collect();
+    let wanted = DownloadRequest { attempt, files, are_whole_artifacts: args.paths.is_empty() };
+    download_files(client, dir, args.force, wanted, |artifact, destination| {
         if json {
-            return table::line(
-                &json!({ "name": artifact.name, "path": artifact.path, "file": place, "size": artifact.size }),
+            return output::print_json_line(
+                &json!({ "name": artifact.name, "path": artifact.path, "file": destination, "size": artifact.size }),
             );
         }
-        table::print(&place.display().to_string())
+        output::print(&destination.display().to_string())
     })
     .await?;
     Ok(0)
 }
 
-async fn zip(client: &Client, args: &Args, all: &[Kept], file: &Path, json: bool) -> Result<u8, Failure> {
+async fn download_zip(
+    client: &Client,
+    args: &Args,
+    all: &[AttemptArtifacts],
+    file: &Path,
+    json: bool,
+) -> Result<u8, Failure> {
     let each =
         all.iter().flat_map(|(attempt, files)| files.iter().map(|file| (*attempt, file.name.as_str())));
     let mut found: Vec<_> = each.filter(|(_, name)| args.name.is_some() || *name != SUMMARY).collect();
@@ -155,35 +158,37 @@ async fn zip(client: &Client, args: &Args, all: &[Kept], file: &Path, json: bool
     };
     let size = save_zip(client, attempt, name, file, args.force).await?;
     match json {
-        true => table::line(&json!({ "name": name, "file": file.to_string_lossy(), "size": size }))?,
-        false => table::print(&file.display().to_string())?,
+        true => {
+            output::print_json_line(&json!({ "name": name, "file": file.to_string_lossy(), "size": size }))?
+        }
+        false => output::print(&file.display().to_string())?,
     }
     Ok(0)
 }
 
-async fn summary(
+async fn print_summary(
     client: &Client,
     args: &Args,
     run: RunId,
     jobs: &[(JobId, &JobView)],
     json: bool,
 ) -> Result<u8, Failure> {
-    let mut page: Page<RunArtifactView> = client.get(&format!("/v1/runs/{run}/artifacts")).await?;
+    let mut page = client.get(&ListRunArtifacts { run: run.to_string() }).await?;
     page.items.retain(|one| args.name.as_ref().is_none_or(|name| *name == one.name));
     page.items.retain(|one| jobs.iter().any(|(_, job)| one.job == job.id));
     let row = |one: RunArtifactView| {
         let left =
-            one.expires_at.map(|at| format!("in {}", table::duration(at.saturating_sub(table::now()))));
+            one.expires_at.map(|at| format!("in {}", duration::format(at.saturating_sub(times::now()))));
         let name = if one.name.is_empty() { "-".to_owned() } else { one.name };
         let expires = left.unwrap_or_else(|| "with the run".to_owned());
-        vec![name, one.job, one.job_name, one.files.to_string(), HumanBytes(one.size).to_string(), expires]
+        vec![name, one.job, one.job_name, one.files.to_string(), common::size::format(one.size), expires]
     };
     if json {
-        table::pretty(&page)?;
+        output::print_json(&page)?;
     } else if page.items.is_empty() {
-        table::say("no artifacts");
+        output::notice("no artifacts");
     } else {
-        table::table(
+        table::print(
             &["name", "job", "job name", "files", "size", "expires"],
             page.items.into_iter().map(row),
         )?;
@@ -192,26 +197,26 @@ async fn summary(
 }
 
 /// Fetches the list of an attempt's files, or of those in the artifact with this name.
-pub async fn of(
+pub async fn fetch_list(
     client: &Client,
     attempt: AttemptId,
     name: Option<&str>,
 ) -> Result<Vec<ArtifactView>, Failure> {
-    let (path, mut all, mut cursor) = (target::path(attempt, "/artifacts"), Vec::new(), None::<String>);
+    let (job, name) = (attempt.job.to_string(), name.map(str::to_owned));
+    let (mut request, mut all) =
+        (ListArtifacts { job, number: attempt.number, name, cursor: None }, Vec::new());
     loop {
-        let query = [("name", name), ("cursor", cursor.as_deref())];
-        let response = client.send(Method::GET, &path, |request| request.query(&query)).await?;
-        let page: Page<ArtifactView> = client.read(response).await?;
+        let page = client.get(&request).await?;
         all.extend(page.items);
-        cursor = page.next;
-        if cursor.is_none() {
+        request.cursor = page.next;
+        if request.cursor.is_none() {
             return Ok(all);
         }
     }
 }
 
 /// Returns the path in the folder. An artifact with a name goes into a subfolder of that name.
-fn place_of(artifact: &ArtifactView) -> String {
+fn local_path(artifact: &ArtifactView) -> String {
     match artifact.name.as_str() {
         "" => artifact.path.clone(),
         name => format!("{name}/{}", artifact.path),
@@ -219,7 +224,7 @@ fn place_of(artifact: &ArtifactView) -> String {
 }
 
 /// Selects the files with these paths, or all if there are none.
-fn wanted(
+fn select_files(
     all: Vec<ArtifactView>,
     paths: &[String],
     attempt: AttemptId,
@@ -227,7 +232,7 @@ fn wanted(
     if paths.is_empty() {
         return Ok(all);
     }
-    let all: HashMap<_, _> = all.into_iter().map(|file| (place_of(&file), file)).collect();
+    let all: HashMap<_, _> = all.into_iter().map(|file| (local_path(&file), file)).collect();
     let one = |path: &String| {
         all.get(path).cloned().ok_or_else(|| Failure::NoArtifact { attempt, path: path.clone() })
     };

@@ -10,17 +10,19 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::TryStreamExt;
 use raft_store::backup::{Backup, BackupError, Contents};
-use reqwest::{Method, Response};
+use reqwest::Response;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::{Client, Failure, lost_output, table};
-use crate::api::dto::LostOutputView;
-use crate::backup::{Beside, surviving};
+use super::client::ApiRequest;
+use super::{Client, Failure, lost_output, output, table};
+use api::archive::{BackupBlobs, list_output};
+use api::dto::LostOutputView;
+use api::operations::backup::TakeBackup;
 
 /// Exit code when some logs or files are missing from the backup.
-const INCOMPLETE: u8 = 1;
+const EXIT_INCOMPLETE: u8 = 1;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -45,77 +47,77 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     }
     let to_output = path.as_os_str() == "-";
     if !to_output {
-        check_place(path, args.force)?;
+        check_destination(path, args.force)?;
     }
-    let request = format!("/v1/cluster/backup?blobs={}", args.blobs);
-    let response = client.send(Method::GET, &request, |request| request).await?;
+    let request = ApiRequest::new(&TakeBackup { blobs: Some(args.blobs) });
+    let response = client.send(&request).await?;
     let contents = if to_output {
-        copy(client, response, io::stdout()).await?.1
+        copy_checked(client, response, io::stdout()).await?.1
     } else {
-        let in_folder = |source| Failure::Folder { path: folder(path).to_owned(), source };
+        let in_folder = |source| Failure::WriteFolder { path: parent_dir(path).to_owned(), source };
         // Readable by this user only: it holds sealed secrets and the hashes of tokens.
         let file =
-            tempfile::Builder::new().prefix(".troupe-").tempfile_in(folder(path)).map_err(in_folder)?;
-        let (file, contents) = copy(client, response, file).await?;
-        keep(file, path, args.force)?;
+            tempfile::Builder::new().prefix(".troupe-").tempfile_in(parent_dir(path)).map_err(in_folder)?;
+        let (file, contents) = copy_checked(client, response, file).await?;
+        persist_synced(file, path, args.force)?;
         contents
     };
-    let beside = Beside::of(&contents);
+    let blobs = BackupBlobs::from_contents(&contents);
     if to_output {
         let about = &contents.about;
-        table::say(&format!(
+        output::notice(&format!(
             "backed up {} runs at log entry {} of cluster {}",
             about.runs, about.index, about.cluster
         ));
     } else if json {
-        table::pretty(&view(path, &contents, beside.as_ref()))?;
+        output::print_json(&to_json(path, &contents, blobs.as_ref()))?;
     } else {
-        table::fields(&fields(&contents, beside.as_ref()))?;
+        table::print_fields(&to_fields(&contents, blobs.as_ref()))?;
     }
-    Ok(say_missing(beside))
+    Ok(report_missing(blobs))
 }
 
 /// Reads the file as a restore would, and checks each blob against its digest.
 fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
-    let failed = |source| Failure::Unverified { path: path.to_owned(), source };
+    let failed = |source| Failure::VerifyBackup { path: path.to_owned(), source };
     let backup = Backup::open(path).map_err(failed)?;
-    let has = surviving(&backup).map_err(|error| failed(BackupError::Read(error)))?;
-    let lost = LostOutputView::new(&has.lost(backup.state()), usize::MAX);
-    let beside = Beside::of(backup.contents());
+    let survivors = list_output(&backup).map_err(|error| failed(BackupError::Read(error)))?;
+    let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);
+    let blobs = BackupBlobs::from_contents(backup.contents());
     if json {
-        let mut all = view(path, backup.contents(), beside.as_ref());
+        let mut all = to_json(path, backup.contents(), blobs.as_ref());
         all["lost"] = json!(lost);
-        table::pretty(&all)?;
+        output::print_json(&all)?;
     } else {
-        let mut all = fields(backup.contents(), beside.as_ref());
+        let mut all = to_fields(backup.contents(), blobs.as_ref());
         all.push(("not in the backup", lost_output::summary(&lost).unwrap_or_default()));
-        table::fields(&all)?;
-        table::say(&format!("{} is intact, and this release can restore it", path.display()));
+        table::print_fields(&all)?;
+        output::notice(&format!("{} is intact, and this release can restore it", path.display()));
     }
-    Ok(say_missing(beside))
+    Ok(report_missing(blobs))
 }
 
 /// Names the nodes whose files could not be fetched. Returns the exit code.
-fn say_missing(beside: Option<Beside>) -> u8 {
-    let missing = beside.map(|beside| beside.missing).unwrap_or_default();
-    for of in &missing {
-        let (logs, files) = (of.logs, of.files);
-        table::say(&format!("{logs} logs and {files} files of {} are missing: {}", of.node, of.why));
+fn report_missing(blobs: Option<BackupBlobs>) -> u8 {
+    let missing = blobs.map(|blobs| blobs.missing).unwrap_or_default();
+    for gap in &missing {
+        let (logs, files) = (gap.logs, gap.files);
+        output::notice(&format!("{logs} logs and {files} files of {} are missing: {}", gap.node, gap.why));
     }
-    if missing.is_empty() { 0 } else { INCOMPLETE }
+    if missing.is_empty() { 0 } else { EXIT_INCOMPLETE }
 }
 
 /// Describes a backup as JSON.
-pub fn view(path: &Path, contents: &Contents, beside: Option<&Beside>) -> Value {
+pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&BackupBlobs>) -> Value {
     let about = &contents.about;
     json!({
         "file": path, "size": contents.size, "cluster": about.cluster, "index": about.index, "at": about.at.0,
-        "runs": about.runs, "version": about.version, "blobs": beside,
+        "runs": about.runs, "version": about.version, "blobs": blobs,
     })
 }
 
 /// Describes a backup as fields of text.
-pub fn fields(contents: &Contents, beside: Option<&Beside>) -> Vec<(&'static str, String)> {
+pub fn to_fields(contents: &Contents, blobs: Option<&BackupBlobs>) -> Vec<(&'static str, String)> {
     let about = &contents.about;
     let at = UNIX_EPOCH + Duration::from_millis(about.at.0);
     vec![
@@ -123,46 +125,46 @@ pub fn fields(contents: &Contents, beside: Option<&Beside>) -> Vec<(&'static str
         ("log entry", about.index.to_string()),
         ("taken", httpdate::fmt_http_date(at)),
         ("runs", about.runs.to_string()),
-        ("logs", beside.map(|beside| beside.logs.to_string()).unwrap_or_default()),
-        ("artifacts and caches", beside.map(|beside| beside.files.to_string()).unwrap_or_default()),
+        ("logs", blobs.map(|blobs| blobs.logs.to_string()).unwrap_or_default()),
+        ("artifacts and caches", blobs.map(|blobs| blobs.files.to_string()).unwrap_or_default()),
         ("bytes", contents.size.to_string()),
     ]
 }
 
-fn folder(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Checks the target before anything is downloaded.
-fn check_place(path: &Path, force: bool) -> Result<(), Failure> {
+fn check_destination(path: &Path, force: bool) -> Result<(), Failure> {
     match fs::metadata(path) {
         Ok(found) if !found.is_file() => {
             let source = io::Error::other("it exists and is not a regular file");
-            Err(Failure::Folder { path: path.to_owned(), source })
+            Err(Failure::WriteFolder { path: path.to_owned(), source })
         }
-        Ok(_) if !force => Err(Failure::Exists { path: path.to_owned() }),
+        Ok(_) if !force => Err(Failure::FileExists { path: path.to_owned() }),
         _ => Ok(()),
     }
 }
 
 /// Moves a complete file to its path and syncs both.
-fn keep(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
-    let failed = |source| Failure::Folder { path: folder(path).to_owned(), source };
+fn persist_synced(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
+    let failed = |source| Failure::WriteFolder { path: parent_dir(path).to_owned(), source };
     file.as_file().sync_all().map_err(failed)?;
     let named = if force { file.persist(path) } else { file.persist_noclobber(path) };
     match named {
         Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => {
-            Err(Failure::Exists { path: path.to_owned() })
+            Err(Failure::FileExists { path: path.to_owned() })
         }
         named => {
             named.map_err(|error| failed(error.error))?;
-            File::open(folder(path)).and_then(|folder| folder.sync_all()).map_err(failed)
+            File::open(parent_dir(path)).and_then(|folder| folder.sync_all()).map_err(failed)
         }
     }
 }
 
 /// Copies the backup from a response and checks it on the way.
-async fn copy<W: Write + Send + 'static>(
+async fn copy_checked<W: Write + Send + 'static>(
     client: &Client,
     response: Response,
     to: W,
@@ -170,7 +172,7 @@ async fn copy<W: Write + Send + 'static>(
     let stream = response.bytes_stream().map_err(io::Error::other);
     let from = SyncIoBridge::new(StreamReader::new(Box::pin(stream)));
     let copied = tokio::task::spawn_blocking(move || {
-        let mut copy = Copy { from, to, failed: None };
+        let mut copy = TeeReader { from, to, failed: None };
         let read = Contents::read(&mut copy);
         let flushed = copy.to.flush();
         (copy.to, copy.failed.or(flushed.err()), read)
@@ -179,7 +181,7 @@ async fn copy<W: Write + Send + 'static>(
     if let Some(error) = failed {
         return Err(error.into());
     }
-    let bad = |why| Failure::NoBackup { addr: client.addr().to_owned(), why };
+    let bad = |why| Failure::BadBackup { addr: client.addr().to_owned(), why };
     match read {
         Ok(contents) => Ok((to, contents)),
         Err(BackupError::Read(error)) => Err(bad(format!("the connection broke: {error}"))),
@@ -188,13 +190,13 @@ async fn copy<W: Write + Send + 'static>(
 }
 
 /// Writes everything that is read through it to `to`.
-struct Copy<R, W> {
+struct TeeReader<R, W> {
     from: R,
     to: W,
     failed: Option<io::Error>,
 }
 
-impl<R: Read, W: Write> Read for Copy<R, W> {
+impl<R: Read, W: Write> Read for TeeReader<R, W> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let count = self.from.read(bytes)?;
         self.to.write_all(&bytes[..count]).map_err(|error| {

@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use reqwest::Method;
-use serde_json::{Value, json};
+use common::duration;
 
-use super::client::escaped;
-use super::failure::REFUSED;
-use super::pages::Show;
-use super::{Client, Failure, backup, lost_output, recover, removing, reseed, restore, storage, table};
-use crate::api::dto::{Leads, MemberRemoved, MemberView};
+use super::failure::EXIT_REFUSED;
+use super::pagination::ListFormat;
+use super::{
+    Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
+};
+use api::dto::{self, MemberView};
+use api::operations::members::{ListMembers, RemoveMember, TransferLeader};
+use api::operations::storage::GetNodeStorage;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -58,44 +60,42 @@ pub enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Members => {
-            let list: Value = client.get("/v1/cluster/members").await?;
+            let list = client.call(&ListMembers {}).await?;
             let columns = ["name", "id", "role", "heard", "behind", "address"];
-            Show { noun: "members", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "members", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Remove { member, dry_run: true } => {
-            let answer: Value = client.get(&storage::path_of_node(&member)).await?;
-            let words = match storage::only_there(&client.take(answer.clone())?) {
-                Some(only) => removing::would_lose(&member, &only),
+            let answer = client.call(&GetNodeStorage { node: member.clone() }).await?;
+            let words = match storage::describe_sole_copies(&answer.parse()?) {
+                Some(only) => confirm_removal::describe_loss(&member, &only),
                 None => format!("removing {member} would lose no log, artifact or cache"),
             };
-            client.print_result(&answer, &words, json)?;
+            output::print_result(&answer, &words, json)?;
         }
         Command::Remove { member, dry_run: false } => {
-            if !json && !removing::is_member_wanted(client, &member).await? {
-                return Ok(REFUSED);
+            if !json && !confirm_removal::confirm_member(client, &member).await? {
+                return Ok(EXIT_REFUSED);
             }
-            let path = format!("/v1/cluster/members/{}", escaped(&member));
-            let answer = client.call(Method::DELETE, &path, &json!({})).await?;
-            let removed: MemberRemoved = client.take(answer.clone())?;
+
+            let answer = client.call(&RemoveMember { member }).await?;
+            let removed = answer.parse()?;
             let words = format!(
                 "removed {} (id {}); if it is still running, it stops by itself",
                 removed.name, removed.removed
             );
-            client.print_result(&answer, &words, json)?;
-            if let Some(only) = storage::only_there(&removed.storage) {
-                table::say(&format!("{} had the only copy of {only}", removed.name));
+            output::print_result(&answer, &words, json)?;
+            if let Some(only) = storage::describe_sole_copies(&removed.storage) {
+                output::notice(&format!("{} had the only copy of {only}", removed.name));
             }
         }
         Command::TransferLeader { to } => {
-            let body = json!({ "to": to });
-            let answer = client.call(Method::POST, "/v1/cluster/transfer-leader", &body).await?;
-            let leads: Leads = client.take(answer.clone())?;
+            let answer = client.call_with(&TransferLeader {}, &dto::TransferLeader { to }).await?;
+            let leads = answer.parse()?;
             let name = if leads.name.is_empty() { &leads.leader } else { &leads.name };
-            client.print_result(&answer, &format!("{name} is the leader"), json)?;
+            output::print_result(&answer, &format!("{name} is the leader"), json)?;
         }
         Command::Backup(args) => return backup::run(client, &args, json).await,
         Command::Restore(args) => return restore::run(&args, json).await,
@@ -109,7 +109,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 fn row(member: MemberView) -> Vec<String> {
     let role = member.role.as_str();
     let role = if member.leaving { format!("{role}, leaving") } else { role.to_owned() };
-    let heard = member.silent_ms.map(|silent| format!("{} ago", table::duration(silent)));
+    let heard = member.silent_ms.map(|silent| format!("{} ago", duration::format(silent)));
     let behind = member.behind.map(|behind| behind.to_string());
     vec![
         member.name,

@@ -13,7 +13,7 @@ pub fn is_allowed() -> bool {
 
 /// Returns the colour of a text that starts with a state, an outcome or a severity.
 #[must_use]
-pub fn of_state(text: &str) -> Option<AnsiColor> {
+pub fn for_state(text: &str) -> Option<AnsiColor> {
     match text.split([' ', ',', ':']).next()? {
         "succeeded" | "ready" => Some(AnsiColor::Green),
         "failed" | "timed_out" | "lost" | "unreachable" | "unfit" | "error" => Some(AnsiColor::Red),
@@ -28,13 +28,13 @@ pub fn of_state(text: &str) -> Option<AnsiColor> {
 
 /// Colours a state for the standard output.
 #[must_use]
-pub fn state(text: &str) -> String {
-    paint(text, Style::new().fg_color(of_state(text).map(Into::into)))
+pub fn paint_state(text: &str) -> String {
+    paint(text, Style::new().fg_color(for_state(text).map(Into::into)))
 }
 
 /// Makes a heading bold for the standard output.
 #[must_use]
-pub fn heading(text: &str) -> String {
+pub fn paint_heading(text: &str) -> String {
     paint(text, Style::new().bold())
 }
 

@@ -2,12 +2,11 @@
 
 use clap::Subcommand;
 use domain::{DeliveryId, RepoName};
-use reqwest::Method;
-use serde_json::{Value, json};
 
-use super::pages::{self, Limit, Show};
-use super::{Client, Failure, table};
-use crate::api::dto::DeliveryView;
+use super::pagination::{self, Limit, ListFormat};
+use super::{Client, Failure, output, table, times};
+use api::dto::DeliveryView;
+use api::operations::deliveries::{CancelDelivery, GetDelivery, ListDeliveries};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -42,33 +41,27 @@ enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     match (args.id, args.command) {
         (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
-        (None, None) => list(client, &[], Limit::default(), json).await?,
+        (None, None) => list(client, ListDeliveries::default(), Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
-            let filters =
-                [("repo", repo.as_ref().map(RepoName::as_str)), ("waiting", waiting.then_some("true"))];
-            list(client, &filters, limit, json).await?;
+            let (repo, waiting) = (repo.map(|repo| repo.to_string()), waiting.then_some(true));
+            list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
         }
         (None, Some(Command::Cancel { id })) => {
-            let answer =
-                client.call(Method::POST, &format!("/v1/deliveries/{id}/cancel"), &json!({})).await?;
-            client.print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
+            let answer = client.call(&CancelDelivery { delivery: id.to_string() }).await?;
+            output::print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
         }
         (Some(_), Some(_)) => return Err(Failure::IdAndCommand),
     }
     Ok(0)
 }
 
-async fn list(
-    client: &Client,
-    filters: &[(&str, Option<&str>)],
-    limit: Limit,
-    json: bool,
-) -> Result<(), Failure> {
-    let list = pages::fetch(client, "/v1/deliveries", filters, limit).await?;
+async fn list(client: &Client, filter: ListDeliveries, limit: Limit, json: bool) -> Result<(), Failure> {
+    let list =
+        pagination::fetch(client, limit, |limit, cursor| ListDeliveries { limit, cursor, ..filter.clone() })
+            .await?;
     let columns = ["delivery", "repo", "event", "ref", "state", "tries", "runs", "age", "reason"];
     let row = |one: DeliveryView| {
         vec![
@@ -79,24 +72,24 @@ async fn list(
             one.state,
             one.tries.to_string(),
             one.runs.len().to_string(),
-            table::age(Some(one.accepted_at)),
+            times::age(Some(one.accepted_at)),
             table::or_dash(Some(&table::one_line(&one.reason))),
         ]
     };
-    Show { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)
+    ListFormat { noun: "deliveries", columns: &columns, row: &row }.print(&list, json)
 }
 
 async fn show(client: &Client, id: DeliveryId, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("/v1/deliveries/{id}")).await?;
+    let answer = client.call(&GetDelivery { delivery: id.to_string() }).await?;
     if json {
-        table::pretty(&answer)?;
+        output::print_json(&answer)?;
         return Ok(());
     }
-    let delivery: DeliveryView = client.take(answer)?;
-    table::fields(&[
+    let delivery = answer.parse()?;
+    table::print_fields(&[
         ("delivery", delivery.id),
         ("state", delivery.state),
-        ("age", table::age(Some(delivery.accepted_at))),
+        ("age", times::age(Some(delivery.accepted_at))),
         ("tries", delivery.tries.to_string()),
         ("reason", delivery.reason),
         ("runs", delivery.runs.join("\n")),

@@ -3,12 +3,38 @@
 use domain::RepoName;
 use serde_json::{Map, Value};
 
-use super::repos::at;
-use super::{Client, Failure, table};
-use crate::api::dto::{Accepted, Dispatch, Input, RepositoryEvent};
+use super::client::Reply;
+use super::{Client, Failure, output};
+use api::dto::{self, DeliveryReceipt, Input, RepositoryEvent};
+use api::operations::dispatches::{Dispatch, TellRepository};
+
+#[derive(Debug, clap::Args)]
+pub struct DispatchArgs {
+    /// Name of the repository.
+    repo: RepoName,
+    /// Path of the workflow in the repository, or its file name.
+    workflow: String,
+    /// Branch, tag or full ref to run it for.
+    #[arg(long, value_name = "REF", default_value = "main")]
+    git_ref: String,
+    /// Input of the workflow; can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    input: Vec<(String, String)>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct EventArgs {
+    /// Name of the repository.
+    repo: RepoName,
+    /// Type of the event, as workflows list it under `types`.
+    event_type: String,
+    /// JSON object that workflows read as github.event.client_payload.
+    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = parse_object)]
+    payload: Map<String, Value>,
+}
 
 /// Parses `NAME=VALUE`.
-pub fn input(text: &str) -> Result<(String, String), String> {
+pub fn parse_assignment(text: &str) -> Result<(String, String), String> {
     let parts = text.split_once('=').filter(|(name, _)| !name.is_empty());
     parts
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -16,39 +42,31 @@ pub fn input(text: &str) -> Result<(String, String), String> {
 }
 
 /// Parses a JSON object.
-pub fn object(text: &str) -> Result<Map<String, Value>, String> {
+pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
     serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
 }
 
-pub async fn dispatch(
-    client: &Client,
-    repo: &RepoName,
-    (workflow, git_ref, inputs): (String, String, Vec<(String, String)>),
-    json: bool,
-) -> Result<u8, Failure> {
-    let inputs = inputs.into_iter().map(|(name, value)| (name, Input::Text(value))).collect();
-    let body = Dispatch { workflow, git_ref, inputs };
-    let answer = client.call_once(&format!("{}/dispatch", at(repo)), &body).await?;
-    accepted(client, answer, json)
+pub async fn dispatch(client: &Client, args: DispatchArgs, json: bool) -> Result<u8, Failure> {
+    let DispatchArgs { repo, workflow, git_ref, input } = args;
+    let inputs = input.into_iter().map(|(name, value)| (name, Input::Text(value))).collect();
+    let body = dto::Dispatch { workflow, git_ref, inputs };
+    let answer = client.call_with(&Dispatch { repo: repo.to_string() }, &body).await?;
+    print_delivery(&answer, json)
 }
 
-pub async fn event(
-    client: &Client,
-    repo: &RepoName,
-    (event_type, client_payload): (String, Map<String, Value>),
-    json: bool,
-) -> Result<u8, Failure> {
+pub async fn event(client: &Client, args: EventArgs, json: bool) -> Result<u8, Failure> {
+    let EventArgs { repo, event_type, payload: client_payload } = args;
     let body = RepositoryEvent { event_type, client_payload };
-    let answer = client.call_once(&format!("{}/events", at(repo)), &body).await?;
-    accepted(client, answer, json)
+    let answer = client.call_with(&TellRepository { repo: repo.to_string() }, &body).await?;
+    print_delivery(&answer, json)
 }
 
-fn accepted(client: &Client, answer: Value, json: bool) -> Result<u8, Failure> {
+fn print_delivery(answer: &Reply<DeliveryReceipt>, json: bool) -> Result<u8, Failure> {
     if json {
-        table::pretty(&answer)?;
+        output::print_json(answer)?;
     } else {
-        let accepted: Accepted = client.take(answer)?;
-        table::print(&accepted.delivery.unwrap_or_default())?;
+        let accepted = answer.parse()?;
+        output::print(&accepted.delivery.unwrap_or_default())?;
     }
     Ok(0)
 }

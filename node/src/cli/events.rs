@@ -1,57 +1,76 @@
-//! The events of a run. Each is the whole run: first as it is, then after each change.
-//!
-//! Must not depend on what callers do with them.
+//! `troupe events`: follows the changes of the whole cluster.
 
-use domain::{JobId, RunId};
+use domain::RepoName;
 
-use super::follow::{Follow, Patience, Say};
-use super::{Client, Failure, target};
-use crate::api::dto::RunView;
+use super::event_stream::{EventStream, ReconnectPolicy, to_stderr};
+use super::reference::RunName;
+use super::{Client, Failure, output, resolve};
+use api::dto::EventView;
+use api::logs::text::timestamp;
+use api::operations::events::WatchEvents;
 
-pub struct Events {
-    client: Client,
-    follow: Follow,
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Print only these types, separated by commas: run, job, node, or one like run.finished.
+    #[arg(long, visible_alias = "type", value_delimiter = ',')]
+    types: Vec<String>,
+    /// Print only events of this repository.
+    #[arg(long)]
+    repo: Option<RepoName>,
+    /// Print only events of this run and its jobs.
+    #[arg(long)]
+    run: Option<RunName>,
+    /// Print only events of this node and its jobs.
+    #[arg(long)]
+    node: Option<String>,
+    /// Start after the event with this id instead of now; 0-0 replays all that the node has.
+    #[arg(long, value_name = "ID")]
+    after: Option<String>,
+    /// Exit after this many events.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
 }
 
-impl Events {
-    /// Follows an existing run.
-    #[must_use]
-    pub fn of(client: &Client, run: RunId, patience: Patience, say: Say) -> Self {
-        let follow = Follow::new(client, format!("/v1/runs/{run}/events"), patience, say);
-        Self { client: client.clone(), follow }
-    }
-
-    /// Follows a run that was just created, which the answering node may not know yet.
-    #[must_use]
-    pub fn of_new(client: &Client, run: RunId, patience: Patience, say: Say) -> Self {
-        let this = Self::of(client, run, patience, say);
-        Self { follow: this.follow.may_be_absent(), ..this }
-    }
-
-    /// Returns the run as it is, then after each change. A connection that broke starts again with the
-    /// current run.
-    pub async fn next(&mut self) -> Result<RunView, Failure> {
-        let event = self.follow.next().await?;
-        serde_json::from_str(&event.data).map_err(|error| self.client.bad(error.to_string()))
-    }
-
-    /// Waits until one job of the run is finished.
-    pub async fn job_finished(&mut self, job: JobId) -> Result<RunView, Failure> {
-        loop {
-            let run = self.next().await?;
-            if target::view(job, &run)?.outcome.is_some() {
-                return Ok(run);
-            }
+pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
+    let run = match &args.run {
+        Some(name) => Some(resolve::run(client, name).await?.to_string()),
+        None => None,
+    };
+    let filter = WatchEvents {
+        types: Some(args.types.join(",")).filter(|types| !types.is_empty()),
+        repo: args.repo.map(|repo| repo.to_string()),
+        run,
+        node: args.node,
+        after: args.after,
+    };
+    let mut stream = EventStream::new(client, &filter, ReconnectPolicy::default(), to_stderr());
+    let mut printed = 0;
+    while Some(printed) != args.limit {
+        let event = stream.next().await?;
+        let data = client.parse_reply::<EventView>(event.data.as_bytes())?;
+        if json {
+            output::print_json_line(&data)?;
+        } else {
+            output::print(&format_event(data.parse()?))?;
+        }
+        if event.kind == "gap" {
+            output::notice("some events are missing here; to see how things stand: troupe runs");
+        } else {
+            printed += 1;
         }
     }
+    Ok(0)
+}
 
-    /// Waits until the run is finished.
-    pub async fn finished(&mut self) -> Result<RunView, Failure> {
-        loop {
-            let run = self.next().await?;
-            if run.outcome.is_some() {
-                return Ok(run);
-            }
-        }
-    }
+fn format_event(event: EventView) -> String {
+    let run = event.repo.zip(event.number).map(|(repo, number)| format!("{repo}#{number}")).or(event.run);
+    let details = [
+        run,
+        event.job_name.or(event.job).or(event.workflow),
+        event.outcome,
+        event.node_name.or(event.node),
+        event.drain.and_then(|drains| drains.then(|| "draining".to_owned())),
+    ];
+    let start = [timestamp(event.at).to_string(), event.id, event.kind];
+    start.into_iter().chain(details.into_iter().flatten()).collect::<Vec<_>>().join("  ")
 }

@@ -1,40 +1,38 @@
-//! Why a command fails, and the exit code for it (docs/cli.md).
-//!
-//! Must not depend on which command failed.
+//! Why a command fails, and the exit code for it .
 
 use std::path::PathBuf;
 
 use domain::{AttemptId, JobId, RunId};
-use raft_store::JoinError as Asked;
+use raft_store::JoinError as JoinRequestError;
 use raft_store::recovery::RecoverError;
 
 use super::join::Error as JoinError;
+use super::local_run::node_error::Error as LocalNodeError;
 use super::reference::RunName;
-use super::run::machine::Error as Local;
-use crate::api::Code;
 use crate::server::Error as ServerError;
+use api::Code;
 
-/// The exit code of failures that may pass: trying again can help.
-pub(super) const UNAVAILABLE: u8 = 5;
-/// The exit code of what is not allowed, or what the user declined.
-pub(super) const REFUSED: u8 = 4;
+/// The exit code of temporary failures, where a retry can help.
+pub(super) const EXIT_UNAVAILABLE: u8 = 5;
+/// The exit code when an action is not allowed, or the user declined it.
+pub(super) const EXIT_REFUSED: u8 = 4;
 /// The exit code of a node that was removed: starting it again does not help.
-const REMOVED: u8 = 7;
+const EXIT_REMOVED: u8 = 7;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     #[error("{0}")]
-    Problem(#[from] crate::api::Problem),
+    Problem(#[from] api::Problem),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
     Unreachable { tried: String },
     #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
-    Address { addr: String, why: String },
+    InvalidAddress { addr: String, why: String },
     #[error("{name} is running, but not with this data directory; check --config, or stop that node first")]
-    StillRuns { name: String },
+    NodeStillRunning { name: String },
     #[error("invalid name {found:?}")]
-    Name { found: String },
+    InvalidName { found: String },
     #[error("invalid token: only visible ASCII characters are allowed (--token, TROUPE_TOKEN)")]
-    TokenText,
+    InvalidToken,
     #[error("no token: set TROUPE_TOKEN, or give --token")]
     NoToken,
     #[error("no answer from {addr}: {why}; the change may or may not have been made")]
@@ -42,13 +40,13 @@ pub enum Failure {
     #[error("{addr} did not answer as Troupe's API does: {why}")]
     BadAnswer { addr: String, why: String },
     #[error("the connection to {addr} broke: {why}")]
-    Broken { addr: String, why: String },
+    ConnectionBroken { addr: String, why: String },
     #[error("cannot create an HTTP client: {0}")]
     Http(#[from] reqwest::Error),
     #[error("cannot read {}: {source}", path.display())]
-    Input { path: PathBuf, source: std::io::Error },
+    ReadInput { path: PathBuf, source: std::io::Error },
     #[error("cannot write in {}: {source}", path.display())]
-    Folder { path: PathBuf, source: std::io::Error },
+    WriteFolder { path: PathBuf, source: std::io::Error },
     #[error("run {} has no job {}", job.run, job.index)]
     NoJob { job: JobId },
     #[error(
@@ -72,11 +70,11 @@ pub enum Failure {
     #[error(
         "{addr} cannot search for runs: {why}\nupgrade the node, or use a full id from `troupe runs --json`"
     )]
-    NoSearch { addr: String, why: String },
+    SearchUnsupported { addr: String, why: String },
     #[error(
         "cannot find the commit that is checked out: {0}\nuse a git checkout, or name a run from `troupe runs`"
     )]
-    Head(#[from] super::git::Error),
+    NoHeadCommit(#[from] super::git::Error),
     #[error("commit {commit} is not pushed: no remote branch has it; run `git push` first")]
     NotPushed { commit: String },
     #[error(
@@ -97,21 +95,21 @@ pub enum Failure {
     #[error("refused to write the artifact {path:?}: {why}")]
     UnsafePath { path: String, why: &'static str },
     #[error("{} already exists; use --force to overwrite it", path.display())]
-    Exists { path: PathBuf },
+    FileExists { path: PathBuf },
     #[error("the artifact {path:?} differs from what the job kept: {what}; nothing was written")]
-    Corrupt { path: String, what: String },
+    CorruptArtifact { path: String, what: String },
     #[error("cannot measure the disk of {}: {source} (see --disk)", dir.display())]
-    Disk { dir: PathBuf, source: std::io::Error },
+    DiskBenchmark { dir: PathBuf, source: std::io::Error },
     #[error(
         "this needs {wanted} open files, but the limit is {allowed}; raise `ulimit -Hn` or use fewer clients"
     )]
-    OpenFiles {
+    OpenFileLimit {
         wanted: u64,
         /// The hard limit, which only the system's administrator can raise.
         allowed: u64,
     },
     #[error("the first {kind} failed, so there is nothing to measure: {why}")]
-    FirstJob { kind: &'static str, why: String },
+    WarmUpFailed { kind: &'static str, why: String },
     #[error(transparent)]
     Config(#[from] crate::config::Error),
     #[error(transparent)]
@@ -123,31 +121,31 @@ pub enum Failure {
     #[error(transparent)]
     Recover(#[from] RecoverError),
     #[error("cannot restore {}: {source}; nothing was written", path.display())]
-    Backup { path: PathBuf, source: raft_store::backup::BackupError },
+    RestoreBackup { path: PathBuf, source: raft_store::backup::BackupError },
     #[error("cannot verify {}: {source}", path.display())]
-    Unverified { path: PathBuf, source: raft_store::backup::BackupError },
+    VerifyBackup { path: PathBuf, source: raft_store::backup::BackupError },
     #[error(
         "refusing to shorten queue.retention_hours from {hours} to {own}, which would delete runs at the first start; \
          set it to {hours} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
     )]
     ShorterRetention { own: u64, hours: u64 },
     #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
-    NoBackup { addr: String, why: String },
+    BadBackup { addr: String, why: String },
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Transport(#[from] transport::Error),
     #[error("timed out waiting for {what}; see the nodes' logs for the reason")]
-    Failover { what: &'static str },
+    FailoverTimeout { what: &'static str },
     #[error("{command:?} ended with {status}")]
-    Hook { command: String, status: String },
+    HookFailed { command: String, status: String },
     #[error(transparent)]
-    Sources(#[from] super::run::checkout::Error),
+    Checkout(#[from] super::local_run::checkout::Error),
     #[error(transparent)]
-    Machine(#[from] super::run::machine::Error),
+    LocalNode(#[from] super::local_run::node_error::Error),
     #[error("{file}: no run, because {why}; use --event for another event, or --input to run it by hand")]
     NoRun { file: String, why: String },
     #[error("cannot create the run: {why}")]
-    NotMade { why: String },
-    /// The same, because of an option or the file.
+    RunNotCreated { why: String },
+    /// An option or the workflow file prevents the run.
     #[error("cannot create the run: {why}")]
     WrongInput { why: String },
     #[error("{file} has no job {job:?}; it has: {jobs}")]
@@ -155,7 +153,7 @@ pub enum Failure {
     #[error(
         "the secret {name} has no value: set the environment variable {name}, or use --secret {name}=VALUE"
     )]
-    NoSecret { name: String },
+    SecretWithoutValue { name: String },
     #[error("interrupted before the run ended")]
     Interrupted,
     #[error("cannot write: {0}")]
@@ -170,29 +168,29 @@ impl Failure {
             Self::Unreachable { .. }
             | Self::Unanswered { .. }
             | Self::BadAnswer { .. }
-            | Self::Broken { .. }
-            | Self::NoBackup { .. } => UNAVAILABLE,
+            | Self::ConnectionBroken { .. }
+            | Self::BadBackup { .. } => EXIT_UNAVAILABLE,
             Self::Config(_)
-            | Self::Address { .. }
-            | Self::TokenText
-            | Self::Name { .. }
-            | Self::Input { .. }
-            | Self::Folder { .. }
-            | Self::Backup { .. }
-            | Self::Unverified { .. }
+            | Self::InvalidAddress { .. }
+            | Self::InvalidToken
+            | Self::InvalidName { .. }
+            | Self::ReadInput { .. }
+            | Self::WriteFolder { .. }
+            | Self::RestoreBackup { .. }
+            | Self::VerifyBackup { .. }
             | Self::SeveralJobs { .. }
             | Self::Ambiguous { .. }
-            | Self::NoSearch { .. }
-            | Self::Head(_)
+            | Self::SearchUnsupported { .. }
+            | Self::NoHeadCommit(_)
             | Self::NoTerminal
             | Self::IdAndCommand
             | Self::CaCert { .. }
-            | Self::Disk { .. }
-            | Self::OpenFiles { .. }
-            | Self::Sources(_)
+            | Self::DiskBenchmark { .. }
+            | Self::OpenFileLimit { .. }
+            | Self::Checkout(_)
             | Self::NoSuchJob { .. }
             | Self::WrongInput { .. }
-            | Self::NoSecret { .. }
+            | Self::SecretWithoutValue { .. }
             | Self::Server(
                 ServerError::Secrets(_)
                 | ServerError::Certificates(_)
@@ -203,16 +201,19 @@ impl Failure {
                 | ServerError::CaKey(_),
             )
             | Self::Join(JoinError::Address { .. } | JoinError::Name(_)) => 2,
-            Self::StillRuns { .. } => REFUSED,
-            Self::Server(ServerError::Removed { .. }) => REMOVED,
-            Self::Join(JoinError::Asked(Asked::Unavailable(_))) => UNAVAILABLE,
+            Self::NodeStillRunning { .. } => EXIT_REFUSED,
+            Self::Server(ServerError::Removed { .. }) => EXIT_REMOVED,
+            Self::Join(JoinError::Request(JoinRequestError::Unavailable(_))) => EXIT_UNAVAILABLE,
             Self::Join(
-                JoinError::Asked(Asked::Refused(_))
+                JoinError::Request(JoinRequestError::Refused(_))
                 | JoinError::AlreadyNode { .. }
                 | JoinError::OtherCa { .. },
-            ) => REFUSED,
-            Self::Machine(Local::Engine { .. }) => UNAVAILABLE,
-            Self::FirstJob { .. } | Self::Failover { .. } | Self::Hook { .. } | Self::Interrupted => 1,
+            ) => EXIT_REFUSED,
+            Self::LocalNode(LocalNodeError::Engine { .. }) => EXIT_UNAVAILABLE,
+            Self::WarmUpFailed { .. }
+            | Self::FailoverTimeout { .. }
+            | Self::HookFailed { .. }
+            | Self::Interrupted => 1,
             Self::NoRun { .. }
             | Self::UnknownRun { .. }
             | Self::UnknownJob { .. }
@@ -221,43 +222,43 @@ impl Failure {
             | Self::NoJob { .. }
             | Self::NoAttempt { .. }
             | Self::NoArtifact { .. } => 3,
-            Self::Exists { .. }
+            Self::FileExists { .. }
             | Self::ShorterRetention { .. }
             | Self::NoToken
-            | Self::Links(links::Error::Exists { .. })
-            | Self::Recover(RecoverError::NotEmpty { .. }) => REFUSED,
+            | Self::Transport(transport::Error::Exists { .. })
+            | Self::Recover(RecoverError::NotEmpty { .. }) => EXIT_REFUSED,
             Self::Telemetry(_)
             | Self::Server(_)
-            | Self::Links(_)
+            | Self::Transport(_)
             | Self::Join(_)
             | Self::Recover(_)
-            | Self::Machine(_)
-            | Self::NotMade { .. }
+            | Self::LocalNode(_)
+            | Self::RunNotCreated { .. }
             | Self::Output(_)
             | Self::Http(_)
             | Self::UnsafePath { .. }
-            | Self::Corrupt { .. } => 6,
+            | Self::CorruptArtifact { .. } => 6,
         }
     }
 
     /// True when the same request may succeed later or at another node.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
-        self.exit_code() == UNAVAILABLE
+        self.exit_code() == EXIT_UNAVAILABLE
     }
 
     /// True when the output's node cannot be reached, or the connection broke.
     #[must_use]
-    pub fn is_away(&self) -> bool {
+    pub fn is_output_unreachable(&self) -> bool {
         match self {
             Self::Problem(problem) => problem.code == Code::OutputUnavailable,
-            other => matches!(other, Self::Broken { .. }),
+            other => matches!(other, Self::ConnectionBroken { .. }),
         }
     }
 
     /// True when the thing does not exist, or not yet.
     #[must_use]
-    pub fn is_absent(&self) -> bool {
+    pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Problem(problem) if problem.code == Code::NotFound)
     }
 

@@ -1,6 +1,4 @@
 //! Runs git in the user's checkout, with the user's configuration but without hooks.
-//!
-//! Must not depend on what it is used for.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -8,8 +6,8 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-/// Variables that a calling git sets, for example in a hook. They belong to that command, not to ours.
-const OF_OTHERS: [&str; 8] = [
+/// Variables that a calling git sets, for example in a hook. They would redirect our commands.
+const INHERITED_VARIABLES: [&str; 8] = [
     "GIT_DIR",
     "GIT_WORK_TREE",
     "GIT_INDEX_FILE",
@@ -20,8 +18,8 @@ const OF_OTHERS: [&str; 8] = [
     "GIT_PREFIX",
 ];
 
-/// Overrides of the user's configuration. A copied index must be complete, and no daemon knows about it.
-const CONFIGURED: [&str; 4] = [
+/// Overrides of the user's configuration. A copy of the index must be self-contained and must not rely on fsmonitor.
+const CONFIG_OVERRIDES: [&str; 4] = [
     "core.hooksPath=/dev/null",
     "advice.addEmbeddedRepo=false",
     "core.splitIndex=false",
@@ -32,8 +30,8 @@ const CONFIGURED: [&str; 4] = [
 pub enum Error {
     #[error("cannot start git: {source}; is it installed?")]
     Start { source: std::io::Error },
-    #[error("git {action} failed in {}: {words}", dir.display())]
-    Failed { action: String, dir: PathBuf, words: String },
+    #[error("git {action} failed in {}: {message}", dir.display())]
+    Failed { action: String, dir: PathBuf, message: String },
     #[error("git {action} printed something that is not UTF-8")]
     Text { action: String },
 }
@@ -46,13 +44,13 @@ pub struct Git {
 
 impl Git {
     #[must_use]
-    pub fn at(dir: &Path) -> Self {
+    pub fn in_dir(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), env: Vec::new() }
     }
 
     /// Sets an environment variable.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+    pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
         self.env.push((name, value.into()));
         self
     }
@@ -61,29 +59,29 @@ impl Git {
     pub async fn run(&self, args: &[&str]) -> Result<String, Error> {
         let action = args.first().copied().unwrap_or_default().to_owned();
         let mut command = Command::new("git");
-        for name in OF_OTHERS {
+        for name in INHERITED_VARIABLES {
             command.env_remove(name);
         }
         command
-            .args(CONFIGURED.into_iter().flat_map(|pair| ["-c", pair]))
+            .args(CONFIG_OVERRIDES.into_iter().flat_map(|pair| ["-c", pair]))
             .args(args)
             .current_dir(&self.dir)
             .env("LC_ALL", "C")
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .kill_on_drop(true);
-        let done = command.output().await.map_err(|source| Error::Start { source })?;
-        if !done.status.success() {
-            let words = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-            let words = if words.is_empty() { done.status.to_string() } else { words };
-            return Err(Error::Failed { action, dir: self.dir.clone(), words });
+        let output = command.output().await.map_err(|source| Error::Start { source })?;
+        if !output.status.success() {
+            let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            let message = if message.is_empty() { output.status.to_string() } else { message };
+            return Err(Error::Failed { action, dir: self.dir.clone(), message });
         }
-        let text = String::from_utf8(done.stdout).map_err(|_| Error::Text { action })?;
+        let text = String::from_utf8(output.stdout).map_err(|_| Error::Text { action })?;
         Ok(text.trim_end_matches('\n').to_owned())
     }
 
     /// Like [`Git::run`], but returns `None` if git fails, as it does when the thing does not exist.
-    pub async fn ask(&self, args: &[&str]) -> Result<Option<String>, Error> {
+    pub async fn try_run(&self, args: &[&str]) -> Result<Option<String>, Error> {
         match self.run(args).await {
             Ok(text) => Ok(Some(text).filter(|text| !text.is_empty())),
             Err(Error::Failed { .. }) => Ok(None),

@@ -4,11 +4,11 @@
 
 use super::Failure;
 use super::reference::RunName;
-use crate::api::dto::JobView;
-use crate::api::{Code, Problem};
+use api::dto::JobView;
+use api::{Code, Problem};
 
 /// The command that lists each kind of thing.
-const LISTS: [(&str, &str); 11] = [
+const LIST_COMMANDS: [(&str, &str); 11] = [
     ("run", "runs"),
     ("job", "run show RUN"),
     ("attempt", "run show RUN --steps"),
@@ -25,22 +25,22 @@ const LISTS: [(&str, &str); 11] = [
 /// Points to `troupe why` once, while a command waits for queued jobs.
 #[derive(Debug, Default)]
 pub struct WhyHint {
-    is_given: bool,
+    was_shown: bool,
 }
 
 impl WhyHint {
     /// Returns the hint if one of these jobs is the first that cannot start at once.
     pub fn next<'a>(&mut self, jobs: impl IntoIterator<Item = &'a JobView>) -> Option<String> {
         let job = jobs.into_iter().find(|job| job.state == "queued" && job.reason.is_some())?;
-        let is_first = !std::mem::replace(&mut self.is_given, true);
+        let is_first = !std::mem::replace(&mut self.was_shown, true);
         is_first.then(|| format!("to see what the queued job waits for: troupe why {}", job.id))
     }
 }
 
 #[must_use]
-pub fn after(failure: &Failure) -> Option<String> {
+pub fn for_failure(failure: &Failure) -> Option<String> {
     Some(match failure {
-        Failure::Problem(problem) => return after_problem(problem),
+        Failure::Problem(problem) => return for_problem(problem),
         Failure::UnknownRun { name: RunName::Number(repo, _) } => {
             format!("to list the repository's runs: troupe runs --repo {repo}")
         }
@@ -64,11 +64,11 @@ pub fn after(failure: &Failure) -> Option<String> {
     })
 }
 
-fn after_problem(problem: &Problem) -> Option<String> {
+fn for_problem(problem: &Problem) -> Option<String> {
     let hint = match problem.code {
         Code::NotFound => {
             let kind = problem.detail.strip_prefix("no ")?.split(' ').next()?;
-            let (_, command) = LISTS.iter().find(|(listed, _)| *listed == kind)?;
+            let (_, command) = LIST_COMMANDS.iter().find(|(listed, _)| *listed == kind)?;
             return Some(format!("to list them: troupe {command}"));
         }
         Code::Unauthorized | Code::Forbidden => {
@@ -96,8 +96,8 @@ mod tests {
 
     #[test]
     fn hints_for_missing_things_name_real_commands() {
-        for (kind, _) in LISTS {
-            let hint = after(&Problem::not_found(kind, &"x").into()).unwrap().replace("RUN", "demo#1");
+        for (kind, _) in LIST_COMMANDS {
+            let hint = for_failure(&Problem::not_found(kind, &"x").into()).unwrap().replace("RUN", "demo#1");
             let (_, command) = hint.split_once(": ").unwrap();
             assert!(super::super::Cli::try_parse_from(command.split(' ')).is_ok(), "{command}");
         }

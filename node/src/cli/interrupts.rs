@@ -1,13 +1,11 @@
 //! Counts interrupts. The first asks for an orderly end, the second for an immediate one.
-//!
-//! Must not depend on what is ended.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// Signals that ask for an end: from a key, from another process, or from a terminal that closes.
-const ASKING: [fn() -> SignalKind; 4] =
+const STOP_SIGNALS: [fn() -> SignalKind; 4] =
     [SignalKind::interrupt, SignalKind::terminate, SignalKind::hangup, SignalKind::quit];
 
 /// Counts SIGINT, SIGTERM, SIGHUP and SIGQUIT since it was created.
@@ -21,11 +19,11 @@ impl Interrupts {
     pub fn listen() -> std::io::Result<Self> {
         let (sender, count) = watch::channel(0);
         let mut listener = JoinSet::new();
-        let kinds = ASKING.into_iter().map(|kind| kind()).filter(|kind| !stays_ignored(*kind));
+        let kinds = STOP_SIGNALS.into_iter().map(|kind| kind()).filter(|kind| !stays_ignored(*kind));
         for kind in kinds {
-            let (mut asked, sender) = (signal(kind)?, sender.clone());
+            let (mut signals, sender) = (signal(kind)?, sender.clone());
             listener.spawn(async move {
-                while asked.recv().await.is_some() {
+                while signals.recv().await.is_some() {
                     sender.send_modify(|count| *count += 1);
                 }
             });
@@ -34,7 +32,7 @@ impl Interrupts {
     }
 
     /// Resolves once there were `number` interrupts.
-    pub async fn reach(&self, number: u32) {
+    pub async fn wait_for(&self, number: u32) {
         if self.count.clone().wait_for(|count| *count >= number).await.is_err() {
             // The listener has ended, so none will come.
             std::future::pending::<()>().await;
@@ -50,8 +48,8 @@ fn stays_ignored(kind: SignalKind) -> bool {
 
 /// Reads the signal's bit in `/proc/PID/status`; the lowest bit is signal 1.
 fn is_ignored(status: &str, signal: i32) -> bool {
-    let told = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = told.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = mask.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default();
     ignored.checked_shr((signal - 1).unsigned_abs()).unwrap_or_default() & 1 == 1
 }
 

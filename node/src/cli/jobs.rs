@@ -1,18 +1,17 @@
 //! `troupe jobs` and `troupe job`, and the table of jobs that other commands show.
 
-use reqwest::Method;
-
-use super::nodes::Names;
-use super::pages::{self, Limit, Show};
+use super::nodes::NodeNames;
+use super::pagination::{self, Limit, ListFormat};
 use super::resolve::TargetArgs;
-use super::target::{Target, standing};
-use super::{Client, Failure, runs, table};
-use crate::api::dto::JobView;
+use super::target::{Target, job_status};
+use super::{Client, Failure, output, run_view, table, times};
+use api::dto::JobView;
+use api::operations::jobs::{ApproveJob, ListJobs, RejectJob};
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 
 #[derive(Debug, clap::Args)]
-pub struct List {
+pub struct ListArgs {
     /// List only jobs in this state: waiting, deciding, queued, held, placed, running, open or finished.
     #[arg(long)]
     state: Option<String>,
@@ -28,54 +27,59 @@ pub enum Command {
     Reject(TargetArgs),
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, Failure> {
-    let (target, what, done) = match command {
-        Command::Approve(target) => (target, "approve", "is approved"),
-        Command::Reject(target) => (target, "reject", "is rejected and has failed"),
-    };
+    let (Command::Approve(target) | Command::Reject(target)) = command;
     let id = match target.resolve(client).await?.0 {
         Target::Job(id) => id,
-        run => run.job(&runs::fetch(client, run.run()).await?)?.0,
+        run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
     };
-    let answer = client.call(Method::POST, &format!("/v1/jobs/{id}/{what}"), &serde_json::json!({})).await?;
-    client.print_result(&answer, &format!("job {id} {done}"), json)?;
+    let (answer, done) = match command {
+        Command::Approve(_) => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
+        Command::Reject(_) => {
+            (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed")
+        }
+    };
+    output::print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)
 }
 
-pub async fn list(client: &Client, what: &List, json: bool) -> Result<u8, Failure> {
-    let filters = [("state", what.state.as_deref())];
-    let list = pages::fetch(client, "/v1/jobs", &filters, what.limit).await?;
-    let names = if json { Names::default() } else { Names::fetch(client).await? };
+pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
+    let list = pagination::fetch(client, args.limit, |limit, cursor| ListJobs {
+        limit,
+        cursor,
+        state: args.state.clone(),
+    })
+    .await?;
+    let names = if json { NodeNames::default() } else { NodeNames::fetch(client).await? };
     let row = |job: JobView| row(&job, &names);
-    Show { noun: "jobs", columns: &COLUMNS, row: &row }.list(client, list, json)?;
+    ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.print(&list, json)?;
     Ok(0)
 }
 
 /// Returns a job's cells for [`COLUMNS`].
 #[must_use]
-pub fn row(job: &JobView, names: &Names) -> Vec<String> {
+pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
     vec![
         job.id.clone(),
         job.key.clone(),
-        state(job),
-        names.of(node(job)).to_owned(),
+        format_state(job),
+        names.display(current_node(job)).to_owned(),
         job.attempts.to_string(),
-        table::took(job.started_at.filter(|_| node(job).is_some()), job.finished_at),
+        times::elapsed(job.started_at.filter(|_| current_node(job).is_some()), job.finished_at),
         table::or_dash(reason(job).as_deref()),
     ]
 }
 
 /// Returns the state or outcome, and whether a cancel is under way.
 #[must_use]
-pub fn state(job: &JobView) -> String {
+pub fn format_state(job: &JobView) -> String {
     let cancelling = job.cancel_requested && job.outcome.is_none();
-    format!("{}{}", standing(job), if cancelling { ", cancelling" } else { "" })
+    format!("{}{}", job_status(job), if cancelling { ", cancelling" } else { "" })
 }
 
 /// Returns the node that has the job or had it at the end. A job that waits again is on no node.
 #[must_use]
-pub fn node(job: &JobView) -> Option<&str> {
+pub fn current_node(job: &JobView) -> Option<&str> {
     job.node.as_deref().filter(|_| matches!(job.state.as_str(), "placed" | "running" | "finished"))
 }
 

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_store::disk::LocalDisk;
-use raft_store::{JoinError, Newcomer, Papers, Ticket, mark_joined, marked_joined};
+use raft_store::{JoinCredentials, JoinError, JoinTicket, JoiningNode, joined_cluster, mark_joined};
 
 use crate::config::Config;
 use crate::server;
@@ -17,7 +17,7 @@ use crate::server;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Asked(#[from] JoinError),
+    Request(#[from] JoinError),
     #[error(
         "{} already exists: this machine is or was a node. To start that node, omit --join; to join as a new one, first move \
          its data directory, certificate and key away",
@@ -31,9 +31,9 @@ pub enum Error {
     )]
     Address { listen: String },
     #[error(transparent)]
-    Name(#[from] links::InvalidPeerName),
+    Name(#[from] transport::InvalidPeerName),
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Links(#[from] transport::Error),
     #[error(transparent)]
     DataDir(#[from] server::Error),
     #[error("cannot {action} {}: {source}", path.display())]
@@ -42,33 +42,33 @@ pub enum Error {
 
 /// Joins the cluster, unless this machine already has. After a failure, running it again continues where it
 /// was.
-pub async fn join(config: &Config, ticket: &Ticket) -> Result<(), Error> {
+pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
     let data = &config.node.data_dir;
-    let _lock = server::lock(data)?;
-    let unfinished = Unfinished::at(data);
-    let mark = || marked_joined(data).map_err(failed("read the joined mark in", data));
-    if mark()?.is_some() && !unfinished.begun() {
+    let _lock = server::lock_data_dir(data)?;
+    let pending = PendingJoin::in_data_dir(data);
+    let mark = || joined_cluster(data).map_err(file_error("read the joined mark in", data));
+    if mark()?.is_some() && !pending.has_started() {
         tracing::info!("this machine has already joined; the token is not used");
         return Ok(());
     }
-    if !unfinished.begun() {
+    if !pending.has_started() {
         ensure_not_a_node(config)?;
     }
-    let name: links::PeerName = config.node.name.parse()?;
-    let cluster_addr = address(config)?;
-    let csr_pem = unfinished.request(&name)?;
+    let name: transport::PeerName = config.node.name.parse()?;
+    let cluster_addr = advertised_address(config)?;
+    let csr_pem = pending.request(&name)?;
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
     let name = config.node.name.parse().map_err(server::Error::from)?;
-    let papers = ticket.join(&Newcomer { node, name, cluster_addr, csr_pem }).await?;
+    let papers = ticket.join(&JoiningNode { node, name, cluster_addr, csr_pem }).await?;
     // Write the mark first: from here on this machine never starts a cluster of its own, even if interrupted.
-    mark_joined(data, papers.cluster).map_err(failed("write the joined mark in", data))?;
-    unfinished.install(config, &papers)?;
+    mark_joined(data, papers.cluster).map_err(file_error("write the joined mark in", data))?;
+    pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");
     Ok(())
 }
 
 /// Returns the address at which other nodes reach this one.
-pub(super) fn address(config: &Config) -> Result<String, Error> {
+pub(super) fn advertised_address(config: &Config) -> Result<String, Error> {
     if !config.cluster.advertise.is_empty() {
         return Ok(config.cluster.advertise.clone());
     }
@@ -91,80 +91,80 @@ fn ensure_not_a_node(config: &Config) -> Result<(), Error> {
 }
 
 /// The files of an unfinished join, in the directory `join` of the data directory.
-struct Unfinished {
+struct PendingJoin {
     dir: PathBuf,
 }
 
-impl Unfinished {
-    fn at(data_dir: &Path) -> Self {
+impl PendingJoin {
+    fn in_data_dir(data_dir: &Path) -> Self {
         Self { dir: data_dir.join("join") }
     }
 
-    fn begun(&self) -> bool {
-        self.csr().exists()
+    fn has_started(&self) -> bool {
+        self.csr_path().exists()
     }
 
-    fn csr(&self) -> PathBuf {
+    fn csr_path(&self) -> PathBuf {
         self.dir.join("request.pem")
     }
 
-    fn key(&self) -> PathBuf {
+    fn key_path(&self) -> PathBuf {
         self.dir.join("key.pem")
     }
 
     /// Returns the certificate request and creates it once. The key is written first, so that an existing
     /// request always has its key.
-    fn request(&self, name: &links::PeerName) -> Result<String, Error> {
-        if self.begun() {
-            return fs::read_to_string(self.csr()).map_err(failed("read", &self.csr()));
+    fn request(&self, name: &transport::PeerName) -> Result<String, Error> {
+        if self.has_started() {
+            return fs::read_to_string(self.csr_path()).map_err(file_error("read", &self.csr_path()));
         }
-        let made = links::ca::request(name)?;
-        fs::create_dir_all(&self.dir).map_err(failed("create", &self.dir))?;
-        write(&self.key(), &made.key_pem, 0o600)?;
-        write(&self.csr(), &made.csr_pem, 0o644)?;
-        Ok(made.csr_pem)
+        let request = transport::ca::request(name)?;
+        fs::create_dir_all(&self.dir).map_err(file_error("create", &self.dir))?;
+        write_atomically(&self.key_path(), &request.key_pem, 0o600)?;
+        write_atomically(&self.csr_path(), &request.csr_pem, 0o644)?;
+        Ok(request.csr_pem)
     }
 
     /// Writes the certificates and the key to their configured paths, and removes the request.
-    fn install(&self, config: &Config, papers: &Papers) -> Result<(), Error> {
-        let key = fs::read_to_string(self.key()).map_err(failed("read", &self.key()))?;
+    fn install(&self, config: &Config, papers: &JoinCredentials) -> Result<(), Error> {
+        let key = fs::read_to_string(self.key_path()).map_err(file_error("read", &self.key_path()))?;
         let ca = &config.cluster.ca;
         match fs::read_to_string(ca) {
-            Ok(there) if there.trim() == papers.ca.trim() => {}
+            Ok(existing) if existing.trim() == papers.ca.trim() => {}
             Ok(_) => return Err(Error::OtherCa { path: ca.clone() }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => write(ca, &papers.ca, 0o644)?,
-            Err(error) => return Err(failed("read", ca)(error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => write_atomically(ca, &papers.ca, 0o644)?,
+            Err(error) => return Err(file_error("read", ca)(error)),
         }
-        write(&config.cluster.key, &key, 0o600)?;
-        write(&config.cluster.cert, &papers.certificate, 0o644)?;
-        for path in [self.csr(), self.key()] {
-            fs::remove_file(&path).map_err(failed("remove", &path))?;
+        write_atomically(&config.cluster.key, &key, 0o600)?;
+        write_atomically(&config.cluster.cert, &papers.certificate, 0o644)?;
+        for path in [self.csr_path(), self.key_path()] {
+            fs::remove_file(&path).map_err(file_error("remove", &path))?;
         }
-        fs::remove_dir(&self.dir).map_err(failed("remove", &self.dir))
+        fs::remove_dir(&self.dir).map_err(file_error("remove", &self.dir))
     }
 }
 
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path = path.to_owned();
     move |source| Error::File { action, path, source }
 }
 
 /// Writes a file atomically: to a temporary path first, then synced and renamed.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    let aside = path.with_extension("new");
+fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+    let temporary = path.with_extension("new");
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let write = || {
         fs::create_dir_all(dir)?;
         // Remove a leftover: it keeps the mode that it was created with.
-        match fs::remove_file(&aside) {
+        match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&aside)?;
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&aside, path)?;
+        fs::rename(&temporary, path)?;
         fs::File::open(dir)?.sync_all()
     };
-    write().map_err(failed("write", path))
+    write().map_err(file_error("write", path))
 }

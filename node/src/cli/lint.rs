@@ -5,14 +5,13 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use containers::beside::{ServicePort, Volume};
+use containers::sidecar::{ServicePort, Volume};
 use domain::RepoId;
 use serde_json::{Value, json};
 use workflow::model::{Container, Dynamic, Located, Work, Workflow};
-use workflow::{At, Diagnostic, Kind, directory_of};
+use workflow::{Diagnostic, Kind, Position, local_directory};
 
-use super::submit::bytes_of;
-use super::{Failure, table};
+use super::{Failure, input, output, table};
 
 /// How findings are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -43,7 +42,7 @@ impl Checkout {
 
 impl workflow::model::Files for Checkout {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        std::fs::read(self.0.join(directory_of(uses)?)).ok()
+        std::fs::read(self.0.join(local_directory(uses)?)).ok()
     }
 }
 
@@ -54,43 +53,45 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
     let mut known: BTreeSet<_> = files.iter().map(|path| real(path)).collect();
     let mut left = VecDeque::from(files.to_vec());
     while let Some(path) = left.pop_front() {
-        let (bytes, checkout) = (bytes_of(&path)?, Checkout::around(&path));
-        let mut of_file = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
-        of_file.extend(workflow::warnings(&bytes, &checkout));
-        let too_large = workflow::too_large(("", &bytes), &checkout, &super::plan::mint());
-        of_file.extend(too_large.map(|why| finding(At::START, Kind::Unsupported, why)));
+        let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
+        let mut findings = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
+        findings.extend(workflow::warnings(&bytes, &checkout));
+        let too_large = workflow::size_problem("", &bytes, &checkout, &super::plan::mint());
+        findings.extend(too_large.map(|why| finding(Position::START, Kind::Unsupported, why)));
         if let Some(workflow) = workflow::read(&bytes).0 {
-            let of_containers = containers_of(&workflow).flat_map(refusals);
+            let container_findings = all_containers(&workflow).flat_map(check_container);
             let is_new = |one: &Diagnostic| {
-                of_file.iter().all(|known| (known.line, known.column) != (one.line, one.column))
+                findings.iter().all(|known| (known.line, known.column) != (one.line, one.column))
             };
-            of_file.extend(of_containers.filter(is_new).collect::<Vec<_>>());
+            findings.extend(container_findings.filter(is_new).collect::<Vec<_>>());
             left.extend(
-                called(&workflow, &checkout).filter(|file| file.is_file() && known.insert(real(file))),
+                called_files(&workflow, &checkout).filter(|file| file.is_file() && known.insert(real(file))),
             );
         }
-        of_file.sort_by_key(|one| (one.line, one.column));
-        found.extend(of_file.into_iter().map(|one| (path.display().to_string(), one)));
+        findings.sort_by_key(|one| (one.line, one.column));
+        found.extend(findings.into_iter().map(|one| (path.display().to_string(), one)));
     }
     match format {
-        Format::Text => found.iter().try_for_each(|one| writeln!(std::io::stdout(), "{}", line(one)))?,
-        Format::Json => table::pretty(&found.iter().map(plain).collect::<Vec<_>>())?,
-        Format::Sarif => table::pretty(&sarif(&found))?,
+        Format::Text => {
+            found.iter().try_for_each(|one| writeln!(std::io::stdout(), "{}", format_line(one)))?
+        }
+        Format::Json => output::print_json(&found.iter().map(to_json).collect::<Vec<_>>())?,
+        Format::Sarif => output::print_json(&to_sarif(&found))?,
     }
     Ok(if found.iter().all(|(_, one)| one.kind == Kind::Warning) { 0 } else { 2 })
 }
 
 /// The files of this checkout that a workflow calls.
-fn called(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item = PathBuf> {
+fn called_files(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item = PathBuf> {
     let here = std::env::current_dir().unwrap_or_default();
     let root = checkout.0.strip_prefix(here).unwrap_or(&checkout.0).to_owned();
     workflow.jobs.iter().filter_map(move |job| match &job.work {
-        Work::Call(call) => Some(root.join(directory_of(&call.workflow.value)?)),
+        Work::Call(call) => Some(root.join(local_directory(&call.workflow.value)?)),
         Work::Steps(_) => None,
     })
 }
 
-fn containers_of(workflow: &Workflow) -> impl Iterator<Item = &Container> {
+fn all_containers(workflow: &Workflow) -> impl Iterator<Item = &Container> {
     let with_steps = workflow.jobs.iter().filter_map(|job| match &job.work {
         Work::Steps(work) => Some(work),
         Work::Call(_) => None,
@@ -99,10 +100,10 @@ fn containers_of(workflow: &Workflow) -> impl Iterator<Item = &Container> {
 }
 
 /// What a node would refuse when it creates the container. Values with expressions are known only then.
-fn refusals(container: &Container) -> Vec<Diagnostic> {
+fn check_container(container: &Container) -> Vec<Diagnostic> {
     let check = |texts: &[Located<Dynamic<String>>], parse: fn(&str) -> Result<(), containers::Error>| {
         let refusal = |text: &Located<Dynamic<String>>| {
-            Some(finding(text.at, Kind::Unsupported, parse(text.value.known()?).err()?.to_string()))
+            Some(finding(text.at, Kind::Unsupported, parse(text.value.literal()?).err()?.to_string()))
         };
         texts.iter().filter_map(refusal).collect::<Vec<_>>()
     };
@@ -112,7 +113,7 @@ fn refusals(container: &Container) -> Vec<Diagnostic> {
     let names =
         |text: &String| text.split_whitespace().any(|word| word == "--name" || word.starts_with("--name="));
     if let Some(options) =
-        container.options.as_ref().filter(|options| options.value.known().is_some_and(names))
+        container.options.as_ref().filter(|options| options.value.literal().is_some_and(names))
     {
         let why = "--name only sets a host name in the job's network; `docker` commands do not find the container by it";
         found.push(finding(options.at, Kind::Warning, why.to_owned()));
@@ -120,22 +121,22 @@ fn refusals(container: &Container) -> Vec<Diagnostic> {
     found
 }
 
-fn finding(At { line, column }: At, kind: Kind, message: String) -> Diagnostic {
+fn finding(Position { line, column }: Position, kind: Kind, message: String) -> Diagnostic {
     Diagnostic { line, column, kind, message }
 }
 
 /// Prints the warnings of a file: what runs, but probably not as intended.
-pub fn warn(file: &Path, bytes: &[u8], checkout: &Checkout) {
+pub fn print_warnings(file: &Path, bytes: &[u8], checkout: &Checkout) {
     for one in workflow::warnings(bytes, checkout) {
-        let _unread = writeln!(std::io::stderr(), "{}", line(&(file.display().to_string(), one)));
+        let _unread = writeln!(std::io::stderr(), "{}", format_line(&(file.display().to_string(), one)));
     }
 }
 
-fn line((file, one): &(String, Diagnostic)) -> String {
-    format!("{}:{} ({})", table::plain(file), table::plain(&one.to_string()), kind(one))
+fn format_line((file, one): &(String, Diagnostic)) -> String {
+    format!("{}:{} ({})", table::sanitize(file), table::sanitize(&one.to_string()), kind_name(one))
 }
 
-fn kind(one: &Diagnostic) -> &'static str {
+fn kind_name(one: &Diagnostic) -> &'static str {
     match one.kind {
         Kind::Invalid => "invalid",
         Kind::Unsupported => "unsupported",
@@ -143,27 +144,27 @@ fn kind(one: &Diagnostic) -> &'static str {
     }
 }
 
-fn plain((file, wrong): &(String, Diagnostic)) -> Value {
-    json!({ "file": file, "line": wrong.line, "column": wrong.column, "kind": kind(wrong),
-        "message": wrong.message })
+fn to_json((file, diagnostic): &(String, Diagnostic)) -> Value {
+    json!({ "file": file, "line": diagnostic.line, "column": diagnostic.column, "kind": kind_name(diagnostic),
+        "message": diagnostic.message })
 }
 
 /// Follows SARIF 2.1.0, sections 3.13 to 3.30.
-fn sarif(found: &[(String, Diagnostic)]) -> Value {
+fn to_sarif(found: &[(String, Diagnostic)]) -> Value {
     let rules = [
         ("invalid", "Not allowed in the workflow language"),
         ("unsupported", "Allowed in the workflow language, but not supported by Troupe"),
         ("warning", "Runs, but probably not as intended"),
     ];
     let rules = rules.map(|(id, about)| json!({ "id": id, "shortDescription": { "text": about } }));
-    let result = |(file, wrong): &(String, Diagnostic)| {
-        let region = json!({ "startLine": wrong.line, "startColumn": wrong.column });
-        let place = json!({ "artifactLocation": { "uri": uri(file) }, "region": region });
-        let level = if wrong.kind == Kind::Warning { "warning" } else { "error" };
-        json!({ "ruleId": kind(wrong), "level": level, "message": { "text": wrong.message },
+    let result = |(file, diagnostic): &(String, Diagnostic)| {
+        let region = json!({ "startLine": diagnostic.line, "startColumn": diagnostic.column });
+        let place = json!({ "artifactLocation": { "uri": to_uri(file) }, "region": region });
+        let level = if diagnostic.kind == Kind::Warning { "warning" } else { "error" };
+        json!({ "ruleId": kind_name(diagnostic), "level": level, "message": { "text": diagnostic.message },
             "locations": [{ "physicalLocation": place }] })
     };
-    let files: BTreeSet<_> = found.iter().map(|(file, _)| uri(file)).collect();
+    let files: BTreeSet<_> = found.iter().map(|(file, _)| to_uri(file)).collect();
     let artifacts: Vec<_> = files.into_iter().map(|uri| json!({ "location": { "uri": uri } })).collect();
     let driver = json!({ "name": "troupe", "version": env!("CARGO_PKG_VERSION"), "rules": rules });
     let run = json!({ "tool": { "driver": driver }, "columnKind": "unicodeCodePoints",
@@ -172,7 +173,20 @@ fn sarif(found: &[(String, Diagnostic)]) -> Value {
 }
 
 /// Converts a path to a relative URI reference.
-fn uri(path: &str) -> String {
+fn to_uri(path: &str) -> String {
     let path = path.strip_prefix("./").unwrap_or(path);
-    path.split('/').map(super::client::escaped).collect::<Vec<_>>().join("/")
+    path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
+}
+
+/// Escapes one segment of a path.
+fn percent_encode(part: &str) -> String {
+    let mut text = String::with_capacity(part.len());
+    for byte in part.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            text.push(char::from(byte));
+        } else {
+            text.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    text
 }

@@ -1,7 +1,5 @@
 //! `troupe logs`: prints the output of jobs byte for byte on the standard output, and everything else on the
 //! standard error.
-//!
-//! Must not depend on where output is stored.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,23 +8,23 @@ use std::rc::Rc;
 use domain::{AttemptId, JobId, RunId};
 use regex::bytes::Regex;
 
-use super::events::Events;
-use super::follow::{Patience, to_stderr};
+use super::event_stream::{ReconnectPolicy, to_stderr};
 use super::hints::WhyHint;
 use super::resolve::TargetArgs;
-use super::target::{self, Target, standing};
-use super::{Client, Failure, runs, table};
-use crate::api::dto::{AttemptView, JobView, RunView};
+use super::run_stream::RunStream;
+use super::target::{self, Target, job_status};
+use super::{Client, Failure, output, run_view, table};
+use api::dto::{AttemptView, JobView, RunView};
 
-pub mod attempt;
 mod grep;
-mod part;
+pub mod reader;
 pub mod screen;
+mod selection;
 pub mod sink;
 
-use attempt::Reader;
 use grep::Grep;
-use part::Part;
+use reader::LogReader;
+use selection::LogSelection;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -43,7 +41,7 @@ pub struct Args {
     #[arg(long, value_name = "BYTE", default_value_t = 0)]
     from: u64,
     #[command(flatten)]
-    part: Part,
+    selection: LogSelection,
     /// Print only the lines that match this regular expression; begin it with (?i) to ignore case. Without
     /// --follow, the exit code is 1 if no line matches.
     #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
@@ -55,42 +53,42 @@ pub struct Args {
 
 /// Prints jobs one after another.
 struct Printer {
-    reader: Reader,
+    reader: LogReader,
     is_search: bool,
     /// Comes before each line that a search finds.
     label: Rc<RefCell<String>>,
     found_line: Rc<Cell<bool>>,
-    /// Whether some job had the wanted step, and the error of the last one that had not.
+    /// Whether some job had the wanted step, and the error of the last job that lacked it.
     found_step: Cell<bool>,
     no_step: Cell<Option<Failure>>,
 }
 
 impl Printer {
-    fn new(client: &Client, (json, raw): (bool, bool), part: Part, pattern: Option<Regex>) -> Self {
+    fn new(client: &Client, json: bool, raw: bool, selection: LogSelection, pattern: Option<Regex>) -> Self {
         let (label, found_line, is_search) = (Rc::default(), Rc::default(), pattern.is_some());
-        let mut sink = sink::standard(json, raw, Rc::clone(&label));
+        let mut sink = sink::for_stdout(json, raw, Rc::clone(&label));
         if let Some(pattern) = pattern {
             sink = Box::new(Grep::new(pattern, sink, Rc::clone(&found_line)));
         }
-        let reader = Reader::new(client, sink).only(part);
+        let reader = LogReader::new(client, sink).with_selection(selection);
         Self { reader, is_search, label, found_line, found_step: Cell::default(), no_step: Cell::default() }
     }
 
     /// Says which of several jobs comes next, with the job's state if given.
-    fn introduce(&self, job: &JobView, standing: Option<&str>) {
+    fn print_job_header(&self, job: &JobView, job_status: Option<&str>) {
         if self.is_search {
-            self.label.replace(table::plain(&format!("{} | ", job.key)));
+            self.label.replace(table::sanitize(&format!("{} | ", job.key)));
         } else {
-            let standing = standing.map(|standing| format!(" ({standing})")).unwrap_or_default();
-            eprintln!("{}", table::plain(&format!("==> {} {}{standing}", job.id, job.key)));
+            let job_status = job_status.map(|job_status| format!(" ({job_status})")).unwrap_or_default();
+            eprintln!("{}", table::sanitize(&format!("==> {} {}{job_status}", job.id, job.key)));
         }
     }
 
-    /// Passes over one of several jobs if it lacks the wanted step. `printed` tells whether it had an attempt.
-    fn allow_other_steps(&self, printed: Result<bool, Failure>, several: bool) -> Result<(), Failure> {
+    /// Skips one of several jobs if it lacks the wanted step. `printed` tells whether it had an attempt.
+    fn skip_if_step_missing(&self, printed: Result<bool, Failure>, several: bool) -> Result<(), Failure> {
         match printed {
             Err(Failure::Problem(mut problem)) if several && problem.field.as_deref() == Some("step") => {
-                table::say(&format!("{}{problem}", self.label.borrow()));
+                output::notice(&format!("{}{problem}", self.label.borrow()));
                 problem.detail = "--step selects no step in any job of the run".to_owned();
                 self.no_step.set(Some(problem.into()));
             }
@@ -105,36 +103,36 @@ impl Printer {
     }
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let (target, attempt) = args.target.resolve(client).await?;
     let attempt = args.attempt.or(attempt);
-    let run = runs::fetch(client, target.run()).await?;
+    let run = run_view::fetch(client, target.run()).await?;
     if attempt.is_some() || args.from > 0 {
         target.job(&run)?;
     }
-    let printer = Printer::new(client, (json, args.raw), args.part.clone(), args.grep.clone());
+    let printer = Printer::new(client, json, args.raw, args.selection.clone(), args.grep.clone());
     let may_be_several = match target {
         Target::Run(_) => true,
-        Target::Job(job) => matches!(target::view(job, &run)?.form.as_str(), "group" | "undecided"),
+        Target::Job(job) => matches!(target::find_job(job, &run)?.form.as_str(), "group" | "undecided"),
     };
     let code = if !args.follow {
         print_jobs(&printer, target.jobs(&run)?, attempt, args.from).await?
     } else if may_be_several && attempt.is_none() {
         return follow_jobs(client, &printer, target, &run, args.from).await;
     } else {
-        let ended = follow_job(client, &printer.reader, target.job(&run)?, attempt, args.from).await?;
-        runs::exit_code(ended.outcome.as_deref())
+        let (job, view) = target.job(&run)?;
+        let ended = follow_job(client, &printer.reader, job, view, attempt, args.from).await?;
+        run_view::exit_code(ended.outcome.as_deref())
     };
     if let Some(error) = &run.error {
-        table::say(error);
+        output::notice(error);
     }
     Ok(code)
 }
 
-fn say_if_reused(job: &JobView) {
+fn report_reuse(job: &JobView) {
     if let Some(original) = job.reused_from.as_ref().filter(|_| job.attempts > 0) {
-        table::say(&format!("job {} did not run again; this is the output of {original}", job.id));
+        output::notice(&format!("job {} did not run again; this is the output of {original}", job.id));
     }
 }
 
@@ -148,21 +146,21 @@ async fn print_jobs(
     let (several, mut code) = (jobs.len() > 1, None);
     for (id, job) in jobs {
         if several {
-            printer.introduce(job, Some(standing(job)));
+            printer.print_job_header(job, Some(job_status(job)));
         }
-        say_if_reused(job);
-        match target::attempt(id, job, attempt) {
+        report_reuse(job);
+        match target::select_attempt(id, job, attempt) {
             Ok(attempt) => match printer.reader.print(attempt, from).await {
                 // Go on with the other jobs, but let the exit code say that output is missing.
-                Err(failure) if several && (failure.is_away() || failure.is_absent()) => {
-                    table::say(&format!("attempt {attempt}: {failure}"));
+                Err(failure) if several && (failure.is_output_unreachable() || failure.is_not_found()) => {
+                    output::notice(&format!("attempt {attempt}: {failure}"));
                     code = Some(failure.exit_code());
                 }
-                printed => printer.allow_other_steps(printed.map(|()| true), several)?,
+                printed => printer.skip_if_step_missing(printed.map(|()| true), several)?,
             },
             // One job that was never placed must not hide the output of the others.
             Err(_) if several && printer.is_search => {}
-            Err(failure) if several => table::say(&failure.to_string()),
+            Err(failure) if several => output::notice(&failure.to_string()),
             Err(failure) => return Err(failure),
         }
         printer.reader.end()?;
@@ -175,8 +173,14 @@ async fn print_jobs(
 
 /// Follows all jobs of a run in order. Returns the exit code for the run's outcome.
 pub async fn follow_run(client: &Client, id: RunId, run: &RunView, json: bool) -> Result<u8, Failure> {
-    follow_jobs(client, &Printer::new(client, (json, false), Part::default(), None), Target::Run(id), run, 0)
-        .await
+    follow_jobs(
+        client,
+        &Printer::new(client, json, false, LogSelection::default(), None),
+        Target::Run(id),
+        run,
+        0,
+    )
+    .await
 }
 
 async fn follow_jobs(
@@ -189,87 +193,88 @@ async fn follow_jobs(
     let (id, mut run, mut followed) = (target.run(), run.clone(), BTreeSet::new());
     // New jobs may appear while others are followed: an undecided job can expand into several.
     loop {
-        let mut news = false;
+        let mut has_new_jobs = false;
         for (job, view) in target.jobs(&run)? {
             if !followed.insert(job) {
                 continue;
             }
-            news = true;
+            has_new_jobs = true;
             if run.jobs.len() > 1 && !matches!(target, Target::Job(only) if only == job) {
-                printer.introduce(view, None);
+                printer.print_job_header(view, None);
             }
-            let ended = follow_job(client, &printer.reader, (job, view), None, from).await;
+            let ended = follow_job(client, &printer.reader, job, view, None, from).await;
             let ran = ended.map(|ended| ended.outcome.as_deref() != Some("skipped"));
-            printer.allow_other_steps(ran, run.jobs.len() > 1)?;
+            printer.skip_if_step_missing(ran, run.jobs.len() > 1)?;
         }
-        if !news {
+        if !has_new_jobs {
             break;
         }
-        run = runs::fetch(client, id).await?;
+        run = run_view::fetch(client, id).await?;
     }
     printer.check_step()?;
     if let Target::Job(group) = target {
-        let run = Events::of(client, id, Patience::default(), to_stderr()).job_finished(group).await?;
-        return Ok(runs::exit_code(target::view(group, &run)?.outcome.as_deref()));
+        let run =
+            RunStream::new(client, id, ReconnectPolicy::default(), to_stderr()).job_finished(group).await?;
+        return Ok(run_view::exit_code(target::find_job(group, &run)?.outcome.as_deref()));
     }
-    let run = Events::of(client, id, Patience::default(), to_stderr()).finished().await?;
+    let run = RunStream::new(client, id, ReconnectPolicy::default(), to_stderr()).finished().await?;
     if let Some(error) = &run.error {
-        table::say(error);
+        output::notice(error);
     }
-    Ok(runs::exit_code(run.outcome.as_deref()))
+    Ok(run_view::exit_code(run.outcome.as_deref()))
 }
 
-struct Ended {
+struct FinalOutcome {
     outcome: Option<String>,
     reason: String,
 }
 
-impl From<AttemptView> for Ended {
+impl From<AttemptView> for FinalOutcome {
     fn from(attempt: AttemptView) -> Self {
         Self { outcome: attempt.outcome, reason: attempt.reason }
     }
 }
 
-impl Ended {
+impl FinalOutcome {
     /// Prints how it ended, unless it succeeded: the output alone does not tell.
-    fn say(self, what: impl std::fmt::Display) -> Self {
+    fn report(self, what: impl std::fmt::Display) -> Self {
         if let Some(outcome) = self.outcome.as_deref().filter(|outcome| *outcome != "succeeded") {
             let colon = if self.reason.is_empty() { "" } else { ": " };
-            table::say(&format!("{what} {}{colon}{}", outcome.replace('_', " "), self.reason));
+            output::notice(&format!("{what} {}{colon}{}", outcome.replace('_', " "), self.reason));
         }
         self
     }
 }
 
-enum Next {
+enum JobProgress {
     Attempt(AttemptId),
-    Finished(Ended),
+    Finished(FinalOutcome),
 }
 
 /// Waits until a job has an attempt after number `seen`, or is finished. Prints why the job waits.
-async fn next(client: &Client, job: JobId, seen: u16) -> Result<Next, Failure> {
-    let mut events = Events::of(client, job.run, Patience::default(), to_stderr());
-    let (mut said, mut hint) = (None, WhyHint::default());
+async fn wait_for_progress(client: &Client, job: JobId, seen: u16) -> Result<JobProgress, Failure> {
+    let mut events = RunStream::new(client, job.run, ReconnectPolicy::default(), to_stderr());
+    let (mut last_reason, mut hint) = (None, WhyHint::default());
     loop {
         let run = events.next().await?;
-        let view = target::view(job, &run)?;
+        let view = target::find_job(job, &run)?;
         if view.attempts > seen {
             // Start with the latest attempt; after that, skip none.
             let number = if seen == 0 { view.attempts } else { seen + 1 };
-            return Ok(Next::Attempt(AttemptId { job, number }));
+            return Ok(JobProgress::Attempt(AttemptId { job, number }));
         }
         // An undecided job may have become a group. Its members are followed next.
         if view.outcome.is_some() || view.form == "group" {
             let reason = view.reason.clone().unwrap_or_default();
-            return Ok(Next::Finished(Ended { outcome: view.outcome.clone(), reason }));
+            return Ok(JobProgress::Finished(FinalOutcome { outcome: view.outcome.clone(), reason }));
         }
-        if let Some(why) = view.reason.as_ref().filter(|_| view.reason != said) {
-            table::say(&format!(
+        if let Some(why) = view.reason.as_ref().filter(|_| view.reason != last_reason) {
+            output::notice(&format!(
                 "job {job} is {}: {why}\n{}",
                 view.state,
                 hint.next([view]).unwrap_or_default()
             ));
-            said = view.reason.clone();
+            last_reason = view.reason.clone();
         }
     }
 }
@@ -277,30 +282,31 @@ async fn next(client: &Client, job: JobId, seen: u16) -> Result<Next, Failure> {
 /// Follows a job until it ends, or only the attempt `only`.
 async fn follow_job(
     client: &Client,
-    reader: &Reader,
-    (job, view): (JobId, &JobView),
+    reader: &LogReader,
+    job: JobId,
+    view: &JobView,
     only: Option<u16>,
     from: u64,
-) -> Result<Ended, Failure> {
-    say_if_reused(view);
+) -> Result<FinalOutcome, Failure> {
+    report_reuse(view);
     if let Some(number) = only {
         let attempt = AttemptId { job, number };
         let ended = reader.follow(attempt, from).await?;
         reader.end()?;
-        return Ok(Ended::from(ended).say(format!("attempt {attempt}")));
+        return Ok(FinalOutcome::from(ended).report(format!("attempt {attempt}")));
     }
     let (mut seen, mut from) = (0, from);
     loop {
-        match next(client, job, seen).await? {
-            Next::Finished(ended) => return Ok(ended.say(format!("job {job}"))),
-            Next::Attempt(attempt) => {
+        match wait_for_progress(client, job, seen).await? {
+            JobProgress::Finished(ended) => return Ok(ended.report(format!("job {job}"))),
+            JobProgress::Attempt(attempt) => {
                 if seen > 0 {
-                    table::say(&format!("job {job} continues with attempt {}", attempt.number));
+                    output::notice(&format!("job {job} continues with attempt {}", attempt.number));
                 }
                 let ended = reader.follow(attempt, from).await?;
                 reader.end()?;
                 if ended.outcome.as_deref() == Some("lost") {
-                    table::say(&format!("attempt {attempt} was lost: {}", ended.reason));
+                    output::notice(&format!("attempt {attempt} was lost: {}", ended.reason));
                 }
                 (seen, from) = (attempt.number, 0);
             }

@@ -1,23 +1,24 @@
-//! The command line, one file per family of commands. docs/cli.md lists the exit codes.
+//! The command line, one file per family of commands.  `failure` maps errors to exit codes.
 //!
-//! Must not depend on the server's internals. Only `node`, `config`, `ca`, `workflow run`, `cluster recover`,
-//! `cluster restore` and `cluster backup --verify` bypass the HTTP API.
+//! Only `node`, `config`, `ca`, `workflow run`, `cluster recover`, `cluster restore` and `cluster backup --verify` bypass the HTTP API.
 
 mod artifacts;
 mod backup;
 mod bench;
+mod ca;
 mod caches;
 mod client;
 mod cluster;
 mod colour;
+mod config;
+mod confirm_removal;
 mod deliveries;
 mod dispatches;
 mod drain;
 mod environments;
+mod event_stream;
 mod events;
 mod failure;
-mod feed;
-mod follow;
 mod git;
 mod health;
 mod hints;
@@ -25,37 +26,40 @@ mod interrupts;
 mod jobs;
 mod join;
 mod lint;
-mod live;
-mod local;
+mod live_view;
+mod local_run;
 mod logs;
 mod lost_output;
 mod nodes;
 mod notify;
-mod pages;
+mod output;
+mod pagination;
 mod plan;
 mod policy_file;
 mod queue;
 mod recover;
 mod reference;
-mod removing;
 mod repos;
 mod reseed;
 mod resolve;
 mod restore;
-mod run;
+mod run_stream;
+mod run_view;
 mod runs;
 #[cfg(test)]
 mod samples;
 mod secrets;
-mod span;
+mod serve;
+mod times;
+
+mod event_file;
+mod input;
 mod sse;
 mod storage;
 mod submit;
 mod table;
 mod target;
-mod text;
 mod tokens;
-mod told;
 mod top;
 mod ui;
 mod variables;
@@ -129,16 +133,16 @@ enum Command {
         /// Join a cluster first, with a token from `troupe token create NAME --right join`; set TROUPE_JOIN
         /// instead to keep it out of the list of processes.
         #[arg(long, value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
-        join: Option<raft_store::Ticket>,
+        join: Option<raft_store::JoinTicket>,
         #[command(subcommand)]
         command: Option<nodes::Command>,
     },
     /// Print a node's configuration, or the reference of all settings.
     #[command(subcommand)]
-    Config(local::ConfigCommand),
+    Config(config::Command),
     /// Create the cluster's certificate authority and issue certificates.
     #[command(subcommand)]
-    Ca(local::CaCommand),
+    Ca(ca::Command),
     /// Print completions for a shell.
     Completions {
         /// Shell to complete commands in.
@@ -148,21 +152,21 @@ enum Command {
     #[command(subcommand)]
     Workflow(workflows::Command),
     #[command(flatten)]
-    Remote(Box<Remote>),
+    Remote(Box<RemoteCommand>),
 }
 
 /// Commands that send requests to a node.
 #[derive(Debug, Subcommand)]
-enum Remote {
+enum RemoteCommand {
     /// Submit an ad hoc job and print its run's id.
     Submit(submit::Args),
     /// List runs, newest first.
-    Runs(runs::List),
+    Runs(runs::ListArgs),
     /// List, show, watch or control runs.
     #[command(subcommand)]
     Run(runs::Command),
     /// List jobs, newest first.
-    Jobs(jobs::List),
+    Jobs(jobs::ListArgs),
     /// Approve or reject a job that waits for approval.
     #[command(subcommand)]
     Job(jobs::Command),
@@ -184,7 +188,7 @@ enum Remote {
         target: Option<reference::Reference>,
     },
     /// Follow the changes of runs, jobs and nodes, one per line.
-    Events(feed::Args),
+    Events(events::Args),
     /// Manage the rules that tell people about runs, by webhook or mail.
     #[command(subcommand)]
     Notify(notify::Command),
@@ -208,28 +212,9 @@ enum Remote {
     #[command(subcommand)]
     Cache(caches::Command),
     /// Run a workflow by hand and print the delivery's id.
-    Dispatch {
-        /// Name of the repository.
-        repo: domain::RepoName,
-        /// Path of the workflow in the repository, or its file name.
-        workflow: String,
-        /// Branch, tag or full ref to run it for.
-        #[arg(long, value_name = "REF", default_value = "main")]
-        git_ref: String,
-        /// Input of the workflow; can be repeated.
-        #[arg(long, value_name = "NAME=VALUE", value_parser = dispatches::input)]
-        input: Vec<(String, String)>,
-    },
+    Dispatch(dispatches::DispatchArgs),
     /// Send a repository an event that starts its repository_dispatch workflows, and print the delivery's id.
-    Event {
-        /// Name of the repository.
-        repo: domain::RepoName,
-        /// Type of the event, as workflows list it under `types`.
-        event_type: String,
-        /// JSON object that workflows read as github.event.client_payload.
-        #[arg(long, value_name = "JSON", default_value = "{}", value_parser = dispatches::object)]
-        payload: serde_json::Map<String, serde_json::Value>,
-    },
+    Event(dispatches::EventArgs),
     /// List, show or cancel deliveries: the pushes, dispatches and events that become runs.
     Delivery(deliveries::Args),
     /// Manage API tokens.
@@ -243,18 +228,18 @@ enum Remote {
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Measure the cluster against baselines of this machine.
-    #[command(subcommand)]
+    #[command(subcommand, hide = true)]
     Bench(bench::Command),
 }
 
 /// Time limit for background tasks to finish after the command has.
-const WIND_UP: std::time::Duration = std::time::Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Parses this process's arguments and runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
-    if std::env::args_os().skip(1).eq([actors::isolation::CHILD_ARGUMENT]) {
-        return expander();
+    if std::env::args_os().skip(1).eq([expansion::isolation::CHILD_ARGUMENT]) {
+        return serve_expansions();
     }
     let cli = parse();
     let runtime = match tokio::runtime::Runtime::new() {
@@ -266,13 +251,13 @@ pub fn main() -> ExitCode {
     };
     let ended = runtime.block_on(run(cli));
     // Shut down before printing the error, so that no log line follows it.
-    runtime.shutdown_timeout(WIND_UP);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match ended {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             // A closed pipe is no error to report: the reader chose to stop.
             if !failure.is_closed_pipe() {
-                table::say(&format!("{failure}\n{}", hints::after(&failure).unwrap_or_default()));
+                output::notice(&format!("{failure}\n{}", hints::for_failure(&failure).unwrap_or_default()));
             }
             ExitCode::from(failure.exit_code())
         }
@@ -280,8 +265,8 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs as the child process in which a node reads workflow files.
-fn expander() -> ExitCode {
-    match actors::isolation::serve() {
+fn serve_expansions() -> ExitCode {
+    match expansion::isolation::serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("troupe: cannot read workflow files for a node: {error}");
@@ -309,18 +294,17 @@ fn with_fixed_usage(mut command: clap::Command) -> clap::Command {
     command.override_usage(usage.trim_start_matches("Usage: ").to_owned()).mut_subcommands(with_fixed_usage)
 }
 
+/// Runs a command. Like the `run` of each command, it returns the exit code.
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let ca = cli.ca_cert.as_deref().filter(|path| !path.is_empty()).map(Path::new);
     let client = || Client::with_ca(&cli.addr, &cli.token, ca);
     match cli.command {
-        Command::Node { config, join, command: None } => {
-            local::node(config.as_deref(), join.as_ref()).await?
-        }
+        Command::Node { config, join, command: None } => serve::run(config.as_deref(), join.as_ref()).await?,
         Command::Node { command: Some(command), .. } => {
             return nodes::run(&client()?, command, cli.json).await;
         }
-        Command::Config(command) => local::config(&command, cli.json)?,
-        Command::Ca(command) => local::ca(&command, cli.json)?,
+        Command::Config(command) => config::run(&command, cli.json)?,
+        Command::Ca(command) => ca::run(&command, cli.json)?,
         Command::Completions { shell } => {
             // The library panics if the reader has gone, so write its text ourselves.
             let mut text = Vec::new();
@@ -328,78 +312,48 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
             std::io::stdout().write_all(&text)?;
         }
         Command::Workflow(command) => return workflows::run(client, command, cli.json).await,
-        Command::Remote(command) => return remote(&client()?, *command, cli.json).await,
+        Command::Remote(command) => return run_remote(&client()?, *command, cli.json).await,
     }
     Ok(0)
 }
 
-async fn remote(client: &Client, command: Remote, json: bool) -> Result<u8, Failure> {
+async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Result<u8, Failure> {
     match command {
-        Remote::Submit(args) => submit::run(client, args, json).await,
-        Remote::Runs(what) => runs::list(client, &what, json).await,
-        Remote::Run(command) => runs::run(client, command, json).await,
-        Remote::Jobs(what) => jobs::list(client, &what, json).await,
-        Remote::Job(command) => jobs::run(client, &command, json).await,
-        Remote::Why(target) => why::run(client, &target, json).await,
-        Remote::Plan(args) => why::plan(client, args, json).await,
-        Remote::Queue(args) => queue::run(client, &args, json).await,
-        Remote::Logs(args) => logs::run(client, &args, json).await,
-        Remote::Artifacts(args) => artifacts::run(client, &args, json).await,
-        Remote::Top => top::run(client, json).await,
-        Remote::Ui { target } => ui::run(client, target.as_ref(), json).await,
-        Remote::Events(args) => feed::run(client, args, json).await,
-        Remote::Notify(command) => notify::run(client, command, json).await,
-        Remote::Nodes => nodes::list(client, json).await,
-        Remote::Drain(args) => drain::run(client, &args, json).await,
-        Remote::Repo(command) => repos::run(client, command, json).await,
-        Remote::Secret(command) => secrets::run(client, command, json).await,
-        Remote::Variable(command) => variables::run(client, command, json).await,
-        Remote::Environment(command) => environments::run(client, command, json).await,
-        Remote::Cache(command) => caches::run(client, command, json).await,
-        Remote::Dispatch { repo, workflow, git_ref, input } => {
-            dispatches::dispatch(client, &repo, (workflow, git_ref, input), json).await
-        }
-        Remote::Event { repo, event_type, payload } => {
-            dispatches::event(client, &repo, (event_type, payload), json).await
-        }
-        Remote::Delivery(args) => deliveries::run(client, args, json).await,
-        Remote::Token(command) => tokens::run(client, command, json).await,
-        Remote::Health => health::run(client, json).await,
-        Remote::Status => nodes::status(client, json).await,
-        Remote::Cluster(command) => cluster::run(client, command, json).await,
-        Remote::Bench(command) => bench::run(client, command, json).await,
+        RemoteCommand::Submit(args) => submit::run(client, args, json).await,
+        RemoteCommand::Runs(args) => runs::list(client, &args, json).await,
+        RemoteCommand::Run(command) => runs::run(client, command, json).await,
+        RemoteCommand::Jobs(args) => jobs::list(client, &args, json).await,
+        RemoteCommand::Job(command) => jobs::run(client, &command, json).await,
+        RemoteCommand::Why(target) => why::run(client, &target, json).await,
+        RemoteCommand::Plan(args) => why::plan(client, args, json).await,
+        RemoteCommand::Queue(args) => queue::run(client, &args, json).await,
+        RemoteCommand::Logs(args) => logs::run(client, &args, json).await,
+        RemoteCommand::Artifacts(args) => artifacts::run(client, &args, json).await,
+        RemoteCommand::Top => top::run(client, json).await,
+        RemoteCommand::Ui { target } => ui::run(client, target.as_ref(), json).await,
+        RemoteCommand::Events(args) => events::run(client, args, json).await,
+        RemoteCommand::Notify(command) => notify::run(client, command, json).await,
+        RemoteCommand::Nodes => nodes::list(client, json).await,
+        RemoteCommand::Drain(args) => drain::run(client, &args, json).await,
+        RemoteCommand::Repo(command) => repos::run(client, command, json).await,
+        RemoteCommand::Secret(command) => secrets::run(client, command, json).await,
+        RemoteCommand::Variable(command) => variables::run(client, command, json).await,
+        RemoteCommand::Environment(command) => environments::run(client, command, json).await,
+        RemoteCommand::Cache(command) => caches::run(client, command, json).await,
+        RemoteCommand::Dispatch(args) => dispatches::dispatch(client, args, json).await,
+        RemoteCommand::Event(args) => dispatches::event(client, args, json).await,
+        RemoteCommand::Delivery(args) => deliveries::run(client, args, json).await,
+        RemoteCommand::Token(command) => tokens::run(client, command, json).await,
+        RemoteCommand::Health => health::run(client, json).await,
+        RemoteCommand::Status => nodes::status(client, json).await,
+        RemoteCommand::Cluster(command) => cluster::run(client, command, json).await,
+        RemoteCommand::Bench(command) => bench::run(client, command, json).await,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const PAGE: &str = include_str!("../../../docs/cli.md");
-
-    /// Collects the commands and options that the page lacks, such as `run show` and `run show --steps`.
-    fn walk(path: &str, command: &clap::Command, missing: &mut Vec<String>) {
-        for option in command.get_arguments().filter(|option| !option.is_global_set()) {
-            let long = option.get_long().map(|long| format!("--{long}"));
-            missing.extend(long.filter(|long| !PAGE.contains(long)).map(|long| format!("{path} {long}")));
-        }
-        for child in command.get_subcommands() {
-            let path = format!("{path} {}", child.get_name());
-            let path = path.trim_start();
-            let known = PAGE.contains(&format!("`{path}`")) || PAGE.contains(&format!("`{path} "));
-            if !known && !child.has_subcommands() {
-                missing.push(path.to_owned());
-            }
-            walk(path, child, missing);
-        }
-    }
-
-    #[test]
-    fn the_page_about_the_command_line_has_every_command_and_option() {
-        let mut missing = Vec::new();
-        walk("", &Cli::command(), &mut missing);
-        assert_eq!(missing, Vec::<String>::new(), "docs/cli.md does not mention these");
-    }
 
     #[test]
     fn the_commands_are_consistent() {

@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use domain::NodeId;
-use serde_json::Value;
 
-use super::client::escaped;
-use super::failure::UNAVAILABLE;
-use super::pages::Show;
-use super::{Client, Failure, health, storage, table};
-use crate::api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
-use crate::api::page::Page;
+use super::failure::EXIT_UNAVAILABLE;
+use super::pagination::ListFormat;
+use super::{Client, Failure, health, output, storage, table, times};
+use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
+use api::operations::nodes::{GetCluster, GetNode, ListActors, ListNodes};
 
 /// Maximum number of repositories to name in one row.
-const SHOWN: usize = 5;
+const MAX_LISTED_REPOS: usize = 5;
 const COLUMNS: [&str; 11] =
     ["name", "id", "state", "jobs", "cpus", "memory", "labels", "address", "version", "pool", "taints"];
 
@@ -29,40 +27,39 @@ pub enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Actors => actors(client, json).await,
+        Command::Actors => list_actors(client, json).await,
         Command::Show { node } => show(client, &node, json).await.map(|()| 0),
     }
 }
 
 async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
     if name.is_empty() {
-        return Err(Failure::Name { found: String::new() });
+        return Err(Failure::InvalidName { found: String::new() });
     }
-    let answer: Value = client.get(&format!("/v1/nodes/{}", escaped(name))).await?;
+    let answer = client.call(&GetNode { node: name.to_owned() }).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
-    let node: NodeView = client.take(answer)?;
+    let node = answer.parse()?;
     let details = [
         ("takes no work", node.obstacles.join("\n")),
         ("disk", format!("{} reserved", node.reserved_disk())),
         ("devices", node.device_lines().join("\n")),
         ("attributes", node.attribute_pairs().join("\n")),
     ];
-    table::fields(&COLUMNS.into_iter().zip(row(node)).chain(details).collect::<Vec<_>>())
+    table::print_fields(&COLUMNS.into_iter().zip(row(node)).chain(details).collect::<Vec<_>>())
 }
 
-async fn actors(client: &Client, json: bool) -> Result<u8, Failure> {
-    let actors: Value = client.get("/v1/actors").await?;
+async fn list_actors(client: &Client, json: bool) -> Result<u8, Failure> {
+    let actors = client.call(&ListActors {}).await?;
     let columns = ["name", "type", "state", "age", "restarts", "waiting", "last error"];
-    Show { noun: "actors", columns: &columns, row: &row_of_actor }.list(client, actors, json)?;
+    ListFormat { noun: "actors", columns: &columns, row: &actor_row }.print(&actors, json)?;
     Ok(0)
 }
 
-fn row_of_actor(actor: ActorView) -> Vec<String> {
+fn actor_row(actor: ActorView) -> Vec<String> {
     let state = match actor.state {
         ActorState::Running => "running",
         ActorState::Restarting => "restarting",
@@ -72,7 +69,7 @@ fn row_of_actor(actor: ActorView) -> Vec<String> {
         actor.name,
         actor.kind,
         state.to_owned(),
-        table::age(Some(actor.since)),
+        times::age(Some(actor.since)),
         actor.restarts.to_string(),
         table::or_dash(actor.waiting.map(|count| count.to_string()).as_deref()),
         table::or_dash(actor.last_error.as_deref()),
@@ -80,11 +77,13 @@ fn row_of_actor(actor: ActorView) -> Vec<String> {
 }
 
 pub async fn list(client: &Client, json: bool) -> Result<u8, Failure> {
-    let nodes: Value = client.get("/v1/nodes").await?;
-    Show { noun: "nodes", columns: &COLUMNS, row: &row }.list(client, nodes.clone(), json)?;
+    let nodes = client.call(&ListNodes {}).await?;
+    ListFormat { noun: "nodes", columns: &COLUMNS, row: &row }.print(&nodes, json)?;
     if !json {
-        for node in client.take::<Page<NodeView>>(nodes)?.items {
-            node.obstacles.iter().for_each(|why| table::say(&format!("{} takes no work: {why}", node.name)));
+        for node in nodes.parse()?.items {
+            node.obstacles
+                .iter()
+                .for_each(|why| output::notice(&format!("{} takes no work: {why}", node.name)));
         }
     }
     Ok(0)
@@ -119,16 +118,16 @@ pub fn state(node: &NodeView) -> &'static str {
 }
 
 pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
-    let answer: Value = client.get("/v1/cluster").await?;
-    let cluster: ClusterView = client.take(answer.clone())?;
-    let code = if cluster.leader.is_some() { 0 } else { UNAVAILABLE };
+    let answer = client.call(&GetCluster {}).await?;
+    let cluster = answer.parse()?;
+    let code = if cluster.leader.is_some() { 0 } else { EXIT_UNAVAILABLE };
     if json {
-        return table::pretty(&answer).map(|()| code);
+        return output::print_json(&answer).map(|()| code);
     }
-    let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
-    let names = Names::of_nodes(&nodes.items);
-    let leader = cluster.leader.as_deref().map(|id| names.of(Some(id)).to_owned());
-    table::fields(&[
+    let nodes = client.get(&ListNodes {}).await?;
+    let names = NodeNames::from_nodes(&nodes.items);
+    let leader = cluster.leader.as_deref().map(|id| names.display(Some(id)).to_owned());
+    table::print_fields(&[
         ("cluster", cluster.id.clone().unwrap_or_else(|| "not created yet".to_owned())),
         (
             "leader",
@@ -139,28 +138,28 @@ pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
         ("release", table::or_dash(Some(&cluster.release))),
         ("storage", table::or_dash(storage::summary(client).await?.as_deref())),
     ])?;
-    table::table(
+    table::print(
         &["node", "id", "role", "state", "behind"],
-        members(&cluster, &nodes.items, &names).into_iter(),
+        member_rows(&cluster, &nodes.items, &names).into_iter(),
     )?;
     let keys = &cluster.secret_keys;
     // Show keys only while they are being rotated, or while a node lacks one.
     if keys.iter().any(|key| key.current) && (keys.len() > 1 || !keys[0].missing_on.is_empty()) {
-        table::print("")?;
+        output::print("")?;
         let columns = ["key for secrets", "secrets", "first on", "missing on", "still needed by"];
-        table::table(&columns, keys.iter().map(|key| row_of_key(key, &names)))?;
+        table::print(&columns, keys.iter().map(|key| key_row(key, &names)))?;
     }
     health::print_problems(client).await?;
     Ok(code)
 }
 
-fn row_of_key(key: &SecretKeyView, names: &Names) -> Vec<String> {
+fn key_row(key: &SecretKeyView, names: &NodeNames) -> Vec<String> {
     let nodes = |ids: &[String]| {
-        let nodes: Vec<_> = ids.iter().map(|id| names.of(Some(id))).collect();
+        let nodes: Vec<_> = ids.iter().map(|id| names.display(Some(id))).collect();
         table::or_dash(Some(&nodes.join(", ")))
     };
-    let mut needed = key.repositories.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
-    if let Some(more) = key.repositories.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+    let mut needed = key.repositories.iter().take(MAX_LISTED_REPOS).cloned().collect::<Vec<_>>().join(", ");
+    if let Some(more) = key.repositories.len().checked_sub(MAX_LISTED_REPOS).filter(|more| *more > 0) {
         needed = format!("{needed} and {more} more");
     }
     let secrets = key.secrets.to_string();
@@ -168,7 +167,7 @@ fn row_of_key(key: &SecretKeyView, names: &Names) -> Vec<String> {
 }
 
 /// Returns one row per member of the cluster, voters first.
-fn members(cluster: &ClusterView, nodes: &[NodeView], names: &Names) -> Vec<Vec<String>> {
+fn member_rows(cluster: &ClusterView, nodes: &[NodeView], names: &NodeNames) -> Vec<Vec<String>> {
     let voters = cluster.voters.iter().map(|id| (id, "voter"));
     let all = voters.chain(cluster.learners.iter().map(|id| (id, "learner")));
     let row = |(id, role): (&String, &str)| {
@@ -177,7 +176,7 @@ fn members(cluster: &ClusterView, nodes: &[NodeView], names: &Names) -> Vec<Vec<
         // Only the leader knows how far behind the others are.
         let lag = cluster.lag.iter().find(|lag| lag.node == *id).map(|lag| lag.entries.to_string());
         vec![
-            names.of(Some(id)).to_owned(),
+            names.display(Some(id)).to_owned(),
             id.clone(),
             role.to_owned(),
             node.map_or("unknown", state).to_owned(),
@@ -189,28 +188,28 @@ fn members(cluster: &ClusterView, nodes: &[NodeView], names: &Names) -> Vec<Vec<
 
 /// Names of nodes, by id as the API writes it.
 #[derive(Debug, Default)]
-pub struct Names(BTreeMap<String, String>);
+pub struct NodeNames(BTreeMap<String, String>);
 
-impl Names {
+impl NodeNames {
     pub async fn fetch(client: &Client) -> Result<Self, Failure> {
-        let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
-        Ok(Self::of_nodes(&nodes.items))
+        let nodes = client.get(&ListNodes {}).await?;
+        Ok(Self::from_nodes(&nodes.items))
     }
 
     #[must_use]
-    pub fn of_nodes(nodes: &[NodeView]) -> Self {
+    pub fn from_nodes(nodes: &[NodeView]) -> Self {
         Self(nodes.iter().map(|node| (node.id.clone(), node.name.clone())).collect())
     }
 
     /// Returns a node's name, or its id if the node joined after the names were fetched; `-` for no node.
     #[must_use]
-    pub fn of<'a>(&'a self, id: Option<&'a str>) -> &'a str {
+    pub fn display<'a>(&'a self, id: Option<&'a str>) -> &'a str {
         id.map_or("-", |id| self.0.get(id).map_or(id, String::as_str))
     }
 
     /// True when the names of all these nodes are known.
     #[must_use]
-    pub fn know<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> bool {
+    pub fn contains_all<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> bool {
         // Ignore what is not a node id: fetching again would not help.
         ids.all(|id| self.0.contains_key(id) || id.parse::<NodeId>().is_err())
     }

@@ -3,19 +3,18 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use reqwest::Method;
-use serde_json::{Value, json};
 
-use super::client::escaped;
-use super::pages::Show;
-use super::secrets::value_in;
-use super::{Client, Failure, table};
-use crate::api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
+use super::pagination::ListFormat;
+use super::{Client, Failure, input, output, table, times};
+use api::dto::{NotifyOn, PutRule, PutRuleReply, RuleTestResult, RuleView};
+use api::operations::notifications::{
+    ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a rule or replace it; prints the secret that signs its webhooks, if one is created.
-    Add(Box<Add>),
+    Add(Box<AddArgs>),
     /// List rules, with their waiting messages and last errors.
     List,
     /// Remove a rule and its waiting messages.
@@ -32,7 +31,7 @@ pub enum Command {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("receiver").required(true))]
-pub struct Add {
+pub struct AddArgs {
     /// Name of the rule: letters, digits, . _ and -.
     name: String,
     /// Send webhooks to this URL.
@@ -54,36 +53,35 @@ pub struct Add {
     #[arg(long)]
     pull_requests: bool,
     /// Report only a failure, or only a recovery [default: failure,recovery].
-    #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_occasion)]
+    #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_trigger)]
     on: Option<Vec<NotifyOn>>,
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
         Command::List => {
-            let rules: Value = client.get("/v1/notifications").await?;
+            let rules = client.call(&ListNotificationRules {}).await?;
             let columns =
                 ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
-            Show { noun: "notification rules", columns: &columns, row: &row }.list(client, rules, json)?;
+            ListFormat { noun: "notification rules", columns: &columns, row: &row }.print(&rules, json)?;
         }
         Command::Remove { name } => {
-            let answer = client.call(Method::DELETE, &path(&name), &json!({})).await?;
-            client.print_result(&answer, &format!("rule {name} is removed"), json)?;
+            let answer = client.call(&RemoveNotificationRule { name: name.clone() }).await?;
+            output::print_result(&answer, &format!("rule {name} is removed"), json)?;
         }
         Command::Test { name } => {
-            let answer = client.call(Method::POST, &format!("{}/test", path(&name)), &json!({})).await?;
-            let RuleTested { sent, error } = client.take(answer.clone())?;
+            let answer = client.call(&TestNotificationRule { name: name.clone() }).await?;
+            let RuleTestResult { sent, error } = answer.parse()?;
             let result = error.map_or_else(|| "was accepted".to_owned(), |why| format!("failed: {why}"));
-            client.print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
+            output::print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
             return Ok(u8::from(!sent));
         }
     }
     Ok(0)
 }
 
-async fn add(client: &Client, rule: Add, json: bool) -> Result<(), Failure> {
+async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> {
     let trimmed = |items: &[String]| items.iter().map(|item| item.trim().to_owned()).collect();
     let body = PutRule {
         repos: trimmed(&rule.repo),
@@ -91,51 +89,47 @@ async fn add(client: &Client, rule: Add, json: bool) -> Result<(), Failure> {
         pull_requests: rule.pull_requests,
         on: rule.on,
         url: rule.webhook,
-        secret: rule.secret_file.as_deref().map(value_in).transpose()?,
+        secret: rule.secret_file.as_deref().map(input::read_secret_file).transpose()?,
         mail: rule.mail,
     };
-    let answer = client.call(Method::PUT, &path(&rule.name), &body).await?;
+    let answer = client.call_with(&PutNotificationRule { name: rule.name }, &body).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
-    let RulePut { name, existed, secret } = client.take(answer)?;
+    let PutRuleReply { name, existed, secret } = answer.parse()?;
     let done = if existed { "replaced" } else { "added" };
-    table::say(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
+    output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
     if let Some(secret) = secret {
-        table::say("the secret that signs its webhooks is shown only now");
-        table::print(&secret)?;
+        output::notice("the secret that signs its webhooks is shown only now");
+        output::print(&secret)?;
     }
     Ok(())
 }
 
 fn row(rule: RuleView) -> Vec<String> {
     let or_all = |items: &[String]| if items.is_empty() { "all".to_owned() } else { items.join(",") };
-    let error = rule.last_error.map(|why| format!("{}: {why}", table::when(rule.last_error_at)));
+    let error = rule.last_error.map(|why| format!("{}: {why}", times::relative(rule.last_error_at)));
     vec![
         rule.name,
         rule.server.unwrap_or_else(|| rule.mail.join(",")),
-        rule.on.into_iter().map(occasion).collect::<Vec<_>>().join(","),
+        rule.on.into_iter().map(trigger_name).collect::<Vec<_>>().join(","),
         or_all(&rule.repos),
         or_all(&rule.branches) + if rule.pull_requests { " and pull requests" } else { "" },
         rule.pending.to_string(),
         rule.dropped.to_string(),
-        table::when(rule.last_sent_at),
+        times::relative(rule.last_sent_at),
         table::or_dash(error.as_deref()),
     ]
 }
 
-fn occasion(on: NotifyOn) -> &'static str {
+fn trigger_name(on: NotifyOn) -> &'static str {
     match on {
         NotifyOn::Failure => "failure",
         NotifyOn::Recovery => "recovery",
     }
 }
 
-fn parse_occasion(text: &str) -> Result<NotifyOn, &'static str> {
+fn parse_trigger(text: &str) -> Result<NotifyOn, &'static str> {
     let mut all = [NotifyOn::Failure, NotifyOn::Recovery].into_iter();
-    all.find(|on| occasion(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/notifications/{}", escaped(name))
+    all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
 }

@@ -2,22 +2,21 @@
 
 use std::path::Path;
 
-use actors::mint::Mint;
 use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, Release};
+use expansion::run_factory::RunFactory;
 use serde_json::{Value, json};
-use workflow::Occasion;
-use workflow::contexts::Facts;
+use workflow::ExpansionInput;
+use workflow::contexts::RunFacts;
 use workflow::graph::ancestors;
 use workflow::model::Workflow;
 
+use super::event_file::{self, EventFile};
 use super::lint::{self, Checkout};
-use super::submit::bytes_of;
-use super::told::{self, Told};
-use super::{Failure, table};
+use super::{Failure, input, output, table};
 
 /// Encodes as a cluster of this release does, so that sizes are the same.
-pub fn mint() -> Mint {
-    Mint { release: Release::present() }
+pub fn mint() -> RunFactory {
+    RunFactory { release: Release::current() }
 }
 
 /// Prints the plan. Returns the exit code: 2 if the file is wrong.
@@ -27,10 +26,10 @@ pub fn run(
     variables: Vec<(String, String)>,
     json: bool,
 ) -> Result<u8, Failure> {
-    let bytes = bytes_of(file)?;
-    let Told { mut event, changed } = match event {
-        None => Told { event: Event::of(EventKind::Push), changed: None },
-        Some(path) => told::read(path)?,
+    let bytes = input::read_bytes(file)?;
+    let EventFile { mut event, changed } = match event {
+        None => EventFile { event: Event::new(EventKind::Push), changed: None },
+        Some(path) => event_file::read(path)?,
     };
     if event.git_ref.is_empty() {
         event.git_ref = "refs/heads/main".to_owned();
@@ -38,54 +37,55 @@ pub fn run(
     let name = file.display().to_string();
     let event = workflow::with_inputs(event, &bytes);
     let checkout = Checkout::around(file);
-    let run = planned((&name, &bytes), &checkout, &event, changed, variables);
+    let run = expand(&name, &bytes, &checkout, &event, changed, variables);
     if !matches!(&run, Ok(NewRun { error: Some(_), .. })) {
-        lint::warn(file, &bytes, &checkout);
+        lint::print_warnings(file, &bytes, &checkout);
     }
     match run {
-        Err(why) => no_run(&name, &why, json),
+        Err(why) => print_no_run(&name, &why, json),
         Ok(NewRun { error: Some(error), .. }) => {
             if json {
-                table::pretty(&json!({ "run": false, "error": error }))?;
+                output::print_json(&json!({ "run": false, "error": error }))?;
             } else {
-                table::print(&error)?;
+                output::print(&error)?;
             }
             Ok(2)
         }
-        Ok(run) => shown(&run, workflow::read(&bytes).0.as_ref(), json),
+        Ok(run) => print_plan(&run, workflow::read(&bytes).0.as_ref(), json),
     }
 }
 
-/// Expands a workflow file (its name and bytes) for an event. Without a run, returns the reason in words.
-pub fn planned(
-    (name, bytes): (&str, &[u8]),
+/// Expands a workflow file  for an event. Without a run, returns the reason in words.
+pub fn expand(
+    name: &str,
+    bytes: &[u8],
     files: &Checkout,
     event: &Event,
     changed: Option<Vec<String>>,
     variables: Vec<(String, String)>,
 ) -> Result<NewRun, String> {
     let repository = "owner/name".to_owned();
-    let facts = Facts { repository, run_number: 1, variables, ..Facts::default() };
+    let facts = RunFacts { repository, run_number: 1, variables, ..RunFacts::default() };
     let changed = || changed.clone();
-    let occasion = Occasion { event, only_path: "", facts: &facts, files, changed: &changed };
+    let occasion = ExpansionInput { event, only_path: "", facts: &facts, files, changed: &changed };
     let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut mint()).pop();
     run.ok_or_else(|| {
-        let why = workflow::read(bytes).0.and_then(|workflow| workflow::held_back(&workflow, &occasion));
+        let why = workflow::read(bytes).0.and_then(|workflow| workflow::skip_reason(&workflow, &occasion));
         why.unwrap_or_default()
     })
 }
 
-fn no_run(name: &str, why: &str, json: bool) -> Result<u8, Failure> {
+fn print_no_run(name: &str, why: &str, json: bool) -> Result<u8, Failure> {
     if json {
-        table::pretty(&json!({ "run": false, "reason": why }))?;
+        output::print_json(&json!({ "run": false, "reason": why }))?;
     } else {
-        table::print(&format!("{name}: no run, because {why}"))?;
+        output::print(&format!("{name}: no run, because {why}"))?;
     }
     Ok(0)
 }
 
-/// A skipped job that this one or its group needs, also indirectly, if that skips this one too.
-fn skipped_with<'a>(jobs: &'a [NewJob], needs: &[Vec<usize>], index: usize) -> Option<&'a NewJob> {
+/// Finds a skipped job that causes this job, or its group, to be skipped too.
+fn skipped_dependency<'a>(jobs: &'a [NewJob], needs: &[Vec<usize>], index: usize) -> Option<&'a NewJob> {
     let mut with_groups = std::iter::successors(Some(index), |at| jobs[*at].group.map(usize::from));
     with_groups.find_map(|at| {
         let needs_success = jobs[at].form != JobForm::Undecided && jobs[at].condition == Condition::Success;
@@ -95,8 +95,8 @@ fn skipped_with<'a>(jobs: &'a [NewJob], needs: &[Vec<usize>], index: usize) -> O
 }
 
 /// Says in words what will happen to a job.
-fn fate(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: Option<&Workflow>) -> String {
-    if let Some(skipped) = skipped_with(jobs, needs, index) {
+fn describe_outcome(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: Option<&Workflow>) -> String {
+    if let Some(skipped) = skipped_dependency(jobs, needs, index) {
         return format!("skipped: it needs {}, which is skipped", skipped.key);
     }
     let job = &jobs[index];
@@ -121,7 +121,7 @@ fn fate(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: Option<&Work
     }
 }
 
-fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failure> {
+fn print_plan(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failure> {
     let key = |index: &u16| run.jobs.get(usize::from(*index)).map(|job| job.key.clone());
     let graph =
         Vec::from_iter(run.jobs.iter().map(|job| Vec::from_iter(job.needs.iter().copied().map(usize::from))));
@@ -132,28 +132,34 @@ fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failu
         .map(|(index, job)| {
             let needs: Vec<_> = job.needs.iter().filter_map(key).collect();
             let labels: Vec<_> = job.labels.iter().map(str::to_owned).collect();
-            (job, needs, labels, job.group.as_ref().and_then(key), fate(&run.jobs, &graph, index, model))
+            (
+                job,
+                needs,
+                labels,
+                job.group.as_ref().and_then(key),
+                describe_outcome(&run.jobs, &graph, index, model),
+            )
         })
         .collect();
     if json {
         let jobs: Vec<_> = rows
             .iter()
-            .map(|(job, needs, labels, group, fate)| {
+            .map(|(job, needs, labels, group, describe_outcome)| {
                 json!({ "key": job.key, "name": job.name, "needs": needs, "group": group, "labels": labels,
-                    "plan": fate, "may_fail": job.may_fail,
+                    "plan": describe_outcome, "may_fail": job.may_fail,
                     "contexts": serde_json::from_str::<Value>(&job.contexts).unwrap_or(Value::Null) })
             })
             .collect();
         let concurrency = run.concurrency.as_ref().map(|one| one.group.clone());
-        table::pretty(
+        output::print_json(
             &json!({ "run": true, "name": run.name, "title": run.title, "concurrency": concurrency, "jobs": jobs }),
         )?;
         return Ok(0);
     }
-    let rows = rows.into_iter().map(|(job, needs, labels, _, fate)| {
+    let rows = rows.into_iter().map(|(job, needs, labels, _, describe_outcome)| {
         let labels = table::or_dash(Some(&labels.join(",")));
-        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, fate]
+        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, describe_outcome]
     });
-    table::table(&["job", "needs", "runs_on", "plan"], rows)?;
+    table::print(&["job", "needs", "runs_on", "plan"], rows)?;
     Ok(0)
 }

@@ -3,11 +3,11 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use pages::text::shorten;
+use common::text::shorten;
 use toml::de::DeTable;
 
-use super::{Failure, text};
-use crate::api::dto::QueuePolicy;
+use super::{Failure, input};
+use api::dto::QueuePolicy;
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -20,9 +20,9 @@ pub fn read(path: &Path) -> Result<QueuePolicy, Failure> {
         if file.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
             return Err(io::Error::other("it is larger than 1 MiB"));
         }
-        text::decoded(&bytes).and_then(|text| parse(&text)).map_err(io::Error::other)
+        input::decode_text(&bytes).and_then(|text| parse(&text)).map_err(io::Error::other)
     };
-    read().map_err(|source| Failure::Input { path: path.to_owned(), source })
+    read().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
 }
 
 fn parse(text: &str) -> Result<QueuePolicy, String> {
@@ -37,14 +37,14 @@ fn parse(text: &str) -> Result<QueuePolicy, String> {
         serde_json::from_str(text).map_err(|error| {
             let (why, place) =
                 (error.to_string(), format!(" at line {} column {}", error.line(), error.column()));
-            located(text, Some(error.line()), why.trim_end_matches(&place))
+            with_location(text, Some(error.line()), why.trim_end_matches(&place))
         })?
     } else {
         toml::from_str(text).map_err(|error: toml::de::Error| {
-            located(text, error.span().map(|span| line_at(text, span.start)), error.message())
+            with_location(text, error.span().map(|span| line_at(text, span.start)), error.message())
         })?
     };
-    policy.checked().map_err(|why| located(text, line_of_key(text, &why), &why))?;
+    policy.to_policy().map_err(|why| with_location(text, line_of_key(text, &why), &why))?;
     Ok(policy)
 }
 
@@ -67,7 +67,7 @@ fn line_of_key(text: &str, message: &str) -> Option<usize> {
 }
 
 /// Adds the line's number and text, which shows the key.
-fn located(text: &str, number: Option<usize>, why: &str) -> String {
+fn with_location(text: &str, number: Option<usize>, why: &str) -> String {
     let why = shorten(&why.replace("expected u32", "expected a whole number, 0 to 4294967295"), 500);
     let Some(number) = number else { return why };
     let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default();

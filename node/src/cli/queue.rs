@@ -2,17 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use reqwest::Method;
-use serde_json::Value;
-
-use super::{Client, Failure, policy_file, table};
-use crate::api::dto::{PolicyPut, QueuePolicy, QueueView, TurnView};
-use crate::api::page;
+use super::{Client, Failure, output, policy_file, table, times};
+use api::dto::{QueueView, TurnView};
+use api::operations::policy::{GetQueuePolicy, PutQueuePolicy};
+use api::operations::queue::GetQueue;
+use api::page;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Show at most this many jobs, up to 500.
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=page::MAX as i64))]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=page::MAX_LIMIT as i64))]
     limit: u16,
     #[command(subcommand)]
     command: Option<Command>,
@@ -36,7 +35,6 @@ enum PolicyCommand {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     match &args.command {
         None => show(client, args.limit, json).await?,
@@ -49,27 +47,27 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 }
 
 async fn show(client: &Client, limit: u16, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("/v1/queue?limit={limit}")).await?;
+    let answer = client.call(&GetQueue { limit: Some(limit.into()) }).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
-    let queue: QueueView = client.take(answer)?;
-    table::fields(&[
+    let queue = answer.parse()?;
+    table::print_fields(&[
         ("queued", queue.queued.to_string()),
         ("aging", queue.aging()),
         ("preemptions", queue.preemptions()),
     ])?;
-    table::print("")?;
-    table::table(&QueueView::SCOPE_COLUMNS, queue.scope_rows())?;
+    output::print("")?;
+    table::print(&QueueView::SCOPE_COLUMNS, queue.scope_rows())?;
     if !queue.next.is_empty() {
-        table::print("")?;
-        table::table(
+        output::print("")?;
+        table::print(
             &["id", "name", "share", "position", "priority", "waited", "reason"],
             queue.next.iter().map(row),
         )?;
     }
     if queue.queued > queue.next.len() {
-        table::say(&format!("showing {} of {} queued jobs (--limit)", queue.next.len(), queue.queued));
+        output::notice(&format!("showing {} of {} queued jobs (--limit)", queue.next.len(), queue.queued));
     }
     Ok(())
 }
@@ -77,29 +75,29 @@ async fn show(client: &Client, limit: u16, json: bool) -> Result<(), Failure> {
 fn row(TurnView { job, share, position, .. }: &TurnView) -> Vec<String> {
     vec![
         job.id.clone(),
-        pages::text::shorten(&job.name, 40),
+        common::text::shorten(&job.name, 40),
         share.clone(),
         position.to_string(),
         job.priority.to_string(),
-        table::age(job.queued_at),
+        times::age(job.queued_at),
         table::or_dash(job.reason.as_deref()),
     ]
 }
 
 async fn print_policy(client: &Client, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get("/v1/queue/policy").await?;
+    let answer = client.call(&GetQueuePolicy {}).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
-    let policy: QueuePolicy = client.take(answer)?;
-    let text = toml::to_string(&policy).map_err(|error| client.bad(error.to_string()))?;
-    text.lines().try_for_each(table::print)
+    let policy = answer.parse()?;
+    let text = toml::to_string(&policy).map_err(|error| client.bad_answer(error.to_string()))?;
+    text.lines().try_for_each(output::print)
 }
 
 async fn set_policy(client: &Client, file: &Path, json: bool) -> Result<(), Failure> {
-    let answer = client.call(Method::PUT, "/v1/queue/policy", &policy_file::read(file)?).await?;
-    for warning in client.take::<PolicyPut>(answer.clone())?.warnings {
-        table::say(&format!("warning: {warning}"));
+    let answer = client.call_with(&PutQueuePolicy {}, &policy_file::read(file)?).await?;
+    for warning in answer.parse()?.warnings {
+        output::notice(&format!("warning: {warning}"));
     }
-    client.print_result(&answer, "the queue's policy is replaced", json)
+    output::print_result(&answer, "the queue's policy is replaced", json)
 }

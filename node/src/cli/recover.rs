@@ -4,17 +4,15 @@ use std::path::Path;
 
 use domain::{ClusterId, NodeId};
 use raft_store::NodeAddress;
-use raft_store::recovery::{Found, Recovery};
+use raft_store::recovery::{Recovery, StoredCluster};
 use serde_json::json;
 
-use super::{Failure, join, lost_output, restore, table};
-use crate::api::dto::LostOutputView;
+use super::failure::EXIT_REFUSED;
+use super::{Failure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
-use crate::surviving::Surviving;
-
-/// Exit code without --yes: nothing was changed.
-const NOT_DONE: u8 = 4;
+use api::dto::LostOutputView;
+use api::surviving::AvailableOutput;
 
 /// Shows what a stopped node has. With `yes`, makes a new cluster of it.
 pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
@@ -22,30 +20,31 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     let data = &config.node.data_dir;
     // Taking the lock would create the directory, and hide a wrong path.
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-    let _lock = server::lock(data)?;
-    let recovery = Recovery::look(data).await?;
+    let _lock = server::lock_data_dir(data)?;
+    let recovery = Recovery::open(data).await?;
     let (node, found) = (recovery.node(), recovery.found().clone());
-    let (state, mut has) = (recovery.state(), Surviving::default());
-    has.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-    let lost = LostOutputView::new(&has.lost(&state), usize::MAX);
+    let (state, mut survivors) = (recovery.state(), AvailableOutput::default());
+    survivors.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
+    let lost = LostOutputView::new(&survivors.lost(&state), usize::MAX);
     if let Some(doubt) = found.doubt {
-        table::say(&format!("{doubt}; prefer a node that has those entries"));
+        output::notice(&format!("{doubt}; prefer a node that has those entries"));
     }
-    lost_output::advise(&lost);
+    lost_output::print_advice(&lost);
     if !yes {
         show(&found, node, None, &lost, json)?;
-        table::say(
+        output::notice(
             "nothing was changed. Make sure that all other nodes are stopped for good and that none has a later last entry. \
              Then run this again with --yes: this node becomes the only member of a new cluster, with all its data",
         );
-        return Ok(NOT_DONE);
+        return Ok(EXIT_REFUSED);
     }
     restore::check_retention(&state, &config)?;
-    let me = NodeAddress { name: config.node.name.clone(), cluster_addr: join::address(&config)? };
-    let cluster = recovery.carry_out(me, crate::api::now()).await?;
+    let address =
+        NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
+    let cluster = recovery.recover(address, api::now()).await?;
     show(&found, node, Some(cluster), &lost, json)?;
     if !json {
-        table::say(
+        output::notice(
             "start this node. On the other machines that still have their disks, run `troupe cluster reseed \
              --config FILE`; new ones join with a token from `troupe token create NAME --right join`",
         );
@@ -54,13 +53,13 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
 }
 
 fn show(
-    found: &Found,
+    found: &StoredCluster,
     node: NodeId,
-    made: Option<ClusterId>,
+    new_cluster: Option<ClusterId>,
     lost: &LostOutputView,
     json: bool,
 ) -> Result<(), Failure> {
-    let made = made.map(|made| made.to_string());
+    let new_cluster = new_cluster.map(|new_cluster| new_cluster.to_string());
     if json {
         let member = |(id, address, votes): &(NodeId, NodeAddress, bool)| {
             json!({
@@ -68,25 +67,25 @@ fn show(
             })
         };
         let members: Vec<_> = found.members.iter().map(member).collect();
-        return table::pretty(&json!({
+        return output::print_json(&json!({
             "node": node.to_string(), "cluster": found.cluster.to_string(), "term": found.term,
             "last_log": found.last_log, "committed": found.committed, "runs": found.runs, "at": found.at.0,
-            "members": members, "new_cluster": made, "lost": lost,
+            "members": members, "new_cluster": new_cluster, "lost": lost,
         }));
     }
-    let last = format!("{} of term {}, {} ago", found.last_log, found.term, table::age(Some(found.at.0)));
-    table::fields(&[
+    let last = format!("{} of term {}, {} ago", found.last_log, found.term, times::age(Some(found.at.0)));
+    table::print_fields(&[
         ("cluster", found.cluster.to_string()),
         ("last entry", last),
         ("known to be committed", found.committed.to_string()),
         ("runs", found.runs.to_string()),
-        ("new cluster", made.unwrap_or_default()),
+        ("new cluster", new_cluster.unwrap_or_default()),
     ])?;
     let row = |(id, address, votes): &(NodeId, NodeAddress, bool)| {
         let role = if *votes { "voter" } else { "learner" };
         let role = if *id == node { format!("{role}, this node") } else { role.to_owned() };
         vec![address.name.clone(), id.to_string(), role, address.cluster_addr.clone()]
     };
-    table::table(&["member", "id", "role", "address"], found.members.iter().map(row))?;
+    table::print(&["member", "id", "role", "address"], found.members.iter().map(row))?;
     lost_output::list(lost)
 }

@@ -1,6 +1,4 @@
 //! Parses the ways in which people name runs, jobs and attempts.
-//!
-//! Must not depend on the API: `resolve` finds what a reference means.
 
 use std::fmt;
 use std::str::FromStr;

@@ -4,20 +4,17 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
-use super::client::escaped;
-use super::failure::REFUSED;
-use super::pages::{self, Limit, Show};
-use super::secrets::value_in;
-use super::{Client, Failure, removing, table};
-use crate::api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
+use super::failure::EXIT_REFUSED;
+use super::pagination::{self, Limit, ListFormat};
+use super::{Client, Failure, confirm_removal, input, output, table, times};
+use api::dto::{self, PutRepoReply, PutStatuses, RepoView};
+use api::operations::repos::{GetRepo, ListRepos, PutRepo, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a repository or change it; secrets that are omitted stay as they are.
-    Add(Box<Add>),
+    Add(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
         /// Name of the repository.
@@ -40,7 +37,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Args)]
-pub struct Add {
+pub struct AddArgs {
     /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
     name: RepoName,
     /// URL to clone it from: https, http, ssh or git.
@@ -130,22 +127,22 @@ pub struct Add {
     job_statuses: Option<bool>,
 }
 
-impl Add {
-    fn body(self) -> Result<PutRepo, Failure> {
-        let file = |path: &Option<PathBuf>| path.as_deref().map(value_in).transpose();
+impl AddArgs {
+    fn body(self) -> Result<dto::PutRepo, Failure> {
+        let file = |path: &Option<PathBuf>| path.as_deref().map(input::read_secret_file).transpose();
         let statuses = match (self.status_api, self.status_forge) {
             (Some(api_url), Some(forge)) => {
                 Some(Some(PutStatuses { forge, api_url, token: file(&self.status_token_file)? }))
             }
             _ => self.no_status.then_some(None),
         };
-        let gone = self.anonymous.then_some(None);
-        Ok(PutRepo {
+        let cleared = self.anonymous.then_some(None);
+        Ok(dto::PutRepo {
             clone_url: self.clone_url,
             webhook_secret: self.secret,
             labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
-            token: file(&self.token_file)?.map(Some).or(gone.clone()),
-            ssh_key: file(&self.ssh_key_file)?.map(Some).or(gone),
+            token: file(&self.token_file)?.map(Some).or(cleared.clone()),
+            ssh_key: file(&self.ssh_key_file)?.map(Some).or(cleared),
             statuses,
             approve_forks: self.approve_forks,
             docker: self.docker,
@@ -166,56 +163,61 @@ impl Add {
     }
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(add) => {
             let name = add.name.clone();
             let body = add.body()?;
-            if !body.renamed && !json && !removing::is_url_wanted(client, &name, &body.clone_url).await? {
-                return Ok(REFUSED);
+            if !body.renamed
+                && !json
+                && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await?
+            {
+                return Ok(EXIT_REFUSED);
             }
-            let answer = client.call(Method::PUT, &at(&name), &body).await?;
-            let done = if answer["existed"] == true { "changed" } else { "added" };
+            let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
+            let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
+            let done = if existed { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
-            client.print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
-            let RepoPut { dropped_secrets, replaced, .. } = client.take(answer)?;
+            output::print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
+
             if replaced {
-                table::say(
+                output::notice(
                     "the new URL leads to another repository, which starts without the old one's variables, \
                      caches, runs and rights; --renamed would have kept them",
                 );
             }
             let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
             if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
-                table::fields(&rights(&client.get(&at(&name)).await?))?;
+                table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;
             }
             if !dropped_secrets.is_empty() {
-                table::say(&format!(
+                output::notice(&format!(
                     "removed these secrets, because the new URL leads to another repository: {}",
                     dropped_secrets.join(", ")
                 ));
             }
         }
-        Command::Show { name } if json => table::pretty(&client.get::<serde_json::Value>(&at(&name)).await?)?,
-        Command::Show { name } => show(&client.get(&at(&name)).await?)?,
+        Command::Show { name } if json => {
+            output::print_json(&client.call(&GetRepo { repo: name.to_string() }).await?)?
+        }
+        Command::Show { name } => show(&client.get(&GetRepo { repo: name.to_string() }).await?)?,
         Command::List { limit } => {
-            let list = pages::fetch(client, "/v1/repos", &[], limit).await?;
+            let list = pagination::fetch(client, limit, |limit, cursor| ListRepos { limit, cursor }).await?;
             let columns = ["name", "clone_url", "cloned_with", "statuses", "labels", "age"];
             let row = |repo: RepoView| {
                 let labels = table::or_dash(Some(&repo.labels.join(",")));
                 let statuses = table::or_dash(repo.statuses.map(|to| to.forge).as_deref());
-                let age = table::age(Some(repo.created_at));
+                let age = times::age(Some(repo.created_at));
                 vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age]
             };
-            Show { noun: "repositories", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "repositories", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Remove { name, yes } => {
-            if !yes && !json && !removing::is_wanted(client, &name).await? {
-                return Ok(REFUSED);
+            if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
+                return Ok(EXIT_REFUSED);
             }
-            let answer = client.call(Method::DELETE, &at(&name), &json!({})).await?;
-            client.print_result(&answer, &format!("repository {name} is removed; its runs stay"), json)?;
+            let answer = client.call(&RemoveRepo { repo: name.to_string() }).await?;
+            output::print_result(&answer, &format!("repository {name} is removed; its runs stay"), json)?;
         }
     }
     Ok(0)
@@ -245,12 +247,12 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("separate volumes", repo.separate_volumes),
     ];
     fields.extend(switches.map(|(name, value)| (name, value.to_string())));
-    fields.extend(rights(repo));
-    table::fields(&fields)
+    fields.extend(rights_fields(repo));
+    table::print_fields(&fields)
 }
 
 /// The lists that give rights.
-fn rights(repo: &RepoView) -> [(&'static str, String); 3] {
+fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
     let list = |list: Option<&[String]>| match list {
         None => "all".to_owned(),
         Some([]) => "none".to_owned(),
@@ -266,10 +268,4 @@ fn rights(repo: &RepoView) -> [(&'static str, String); 3] {
         ("private submodules", list(repo.submodules.as_deref())),
         ("actions shared with", list(users)),
     ]
-}
-
-/// Returns the API path of a repository. Its name is one escaped segment, so that no part of it can be taken
-/// for another path.
-pub(super) fn at(name: &RepoName) -> String {
-    format!("/v1/repos/{}", escaped(name.as_str()))
 }

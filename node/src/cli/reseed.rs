@@ -1,7 +1,7 @@
 //! `troupe cluster reseed`: replaces a stopped node whose data is damaged by a new node of the same name, on
 //! the same machine. The others send it all their data.
 //!
-//! The rest of its log must not vote, since it may lack entries that the node acknowledged. So its old id is
+//! The old node must never vote again: its log may lack entries that it acknowledged. So its old id is
 //! removed permanently before any file is moved. The cluster refuses that while the old node has jobs and
 //! does not count as lost. If interrupted, the command can be run again; it starts over with what is left.
 
@@ -10,16 +10,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft_store::backup::NODE_FILES;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::client::escaped;
-use super::{Client, Failure, join};
-use crate::api::dto::{MemberView, NewToken, TokenMade, TokenRight};
+use super::{Client, Failure, join, output};
 use crate::config::Config;
 use crate::server::{self, Error};
+use api::dto::{MemberView, NewToken, TokenRight};
+use api::operations::members::{ListMembers, RemoveMember};
+use api::operations::tokens::CreateToken;
 
-/// After this many, a node counts as stopped.
+/// After this many missed heartbeats, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;
 
 /// Replaces a stopped node by a new one of the same name. Fails if the node runs, the cluster refuses to
@@ -29,13 +29,13 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     let (name, data) = (&config.node.name, &config.node.data_dir);
     // Taking the lock would create the directory, and hide a wrong path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-    let lock = server::lock(data)?;
-    if let Some(old) = stopped_member(client, &config).await? {
-        client.call(Method::DELETE, &format!("/v1/cluster/members/{}", escaped(&old.id)), &json!({})).await?;
+    let lock = server::lock_data_dir(data)?;
+    if let Some(old) = find_stopped_member(client, &config).await? {
+        client.call(&RemoveMember { member: old.id }).await?;
     }
-    let wanted = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
-    let made: TokenMade = client.take(client.call(Method::POST, "/v1/tokens", &wanted).await?)?;
-    let ticket = made.token.parse().map_err(|why| Error::DataDir {
+    let request = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
+    let token = client.call_with(&CreateToken {}, &request).await?.parse()?;
+    let ticket = token.token.parse().map_err(|why| Error::DataDir {
         path: data.clone(),
         source: std::io::Error::other(format!("cannot use the join token from the cluster: {why}")),
     })?;
@@ -47,28 +47,27 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
          data is in {} and can be removed",
         aside.display()
     );
-    client.print_result(&json!({ "name": name, "set_aside": aside }), &words, json)?;
+    output::print_result(&json!({ "name": name, "set_aside": aside }), &words, json)?;
     Ok(0)
 }
 
 /// The member with the name in this configuration. Fails if the leader still hears from it: the file may be that of
 /// another machine.
-async fn stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
+async fn find_stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
     let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
-    let is_heard =
+    let is_alive =
         |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
-    let mut found = member(client, name).await?;
-    if is_heard(&found) {
+    let mut found = find_member(client, name).await?;
+    if is_alive(&found) {
         // It may have stopped a moment ago.
         tokio::time::sleep(Duration::from_millis(enough)).await;
-        found = member(client, name).await?;
+        found = find_member(client, name).await?;
     }
-    if is_heard(&found) { Err(Failure::StillRuns { name: name.clone() }) } else { Ok(found) }
+    if is_alive(&found) { Err(Failure::NodeStillRunning { name: name.clone() }) } else { Ok(found) }
 }
 
-async fn member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
-    let list: Value = client.get("/v1/cluster/members").await?;
-    let members: Vec<MemberView> = client.take(list["items"].clone())?;
+async fn find_member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
+    let members = client.get(&ListMembers {}).await?.items;
     Ok(members.into_iter().find(|member| member.name == name))
 }
 

@@ -1,19 +1,14 @@
 //! Finds the run or job that a reference names. A full id needs no request.
-//!
-//! Must not depend on what commands do with the result.
 
 use domain::{JobId, RunId};
 
-use super::client::escaped;
 use super::reference::{self, JobName, Reference, RunName};
-use super::target::{Target, standing};
-use super::{Client, Failure, runs, table};
-use crate::api::dto::{JobView, RunView};
-use crate::api::page::Page;
-use crate::api::{Code, Problem};
-
-/// Most candidates to list in an error.
-const MAX_CANDIDATES: usize = 10;
+use super::target::{MAX_CANDIDATES, Target, list_candidates, list_jobs};
+use super::{Client, Failure, run_view};
+use api::dto::{JobView, RunView};
+use api::operations::run_list::ListRuns;
+use api::operations::runs::GetRun;
+use api::{Code, Problem};
 
 pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, or the URL of its page";
 
@@ -44,29 +39,31 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
     let filter = match name {
         RunName::Id(id) => return Ok(*id),
         RunName::Numeric(number) => {
-            return client.id(&client.get::<RunView>(&format!("/v1/runs/{number}")).await?.id);
+            return client.parse_id(&client.get(&GetRun { run: number.to_string() }).await?.id);
         }
-        RunName::Prefix(prefix) => format!("id={prefix}"),
-        RunName::Number(repo, number) => format!("repo={}&number={number}", escaped(repo.as_str())),
+        RunName::Prefix(prefix) => ListRuns { id: Some(prefix.clone()), ..ListRuns::default() },
+        RunName::Number(repo, number) => {
+            ListRuns { repo: Some(repo.to_string()), number: Some(*number), ..ListRuns::default() }
+        }
     };
     // One more than is listed tells whether there are others.
     let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;
     match found.as_slice() {
         [] => Err(Failure::UnknownRun { name: name.clone() }),
-        [run] => client.id(&run.id),
+        [run] => client.parse_id(&run.id),
         several => {
-            let line = |run: &RunView| format!("{}  {}", run.id, runs::summary(run));
-            let candidates = candidates(several.iter().map(line));
+            let line = |run: &RunView| format!("{}  {}", run.id, run_view::summary(run));
+            let candidates = list_candidates(several.iter().map(line));
             Err(Failure::Ambiguous { name: name.to_string(), kind: "runs", candidates })
         }
     }
 }
 
 /// Fetches the newest runs that pass a filter, which must be valid.
-pub async fn find_runs(client: &Client, filter: &str, limit: usize) -> Result<Vec<RunView>, Failure> {
-    match client.get::<Page<RunView>>(&format!("/v1/runs?{filter}&limit={limit}")).await {
+pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Result<Vec<RunView>, Failure> {
+    match client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await {
         Err(Failure::Problem(problem)) if problem.code == Code::Invalid => {
-            Err(Failure::NoSearch { addr: client.addr().to_owned(), why: problem.detail })
+            Err(Failure::SearchUnsupported { addr: client.addr().to_owned(), why: problem.detail })
         }
         page => Ok(page?.items),
     }
@@ -79,9 +76,9 @@ pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, O
         None => Ok((Target::Run(run), None)),
         Some(JobName::Index(index)) => Ok((Target::Job(JobId { run, index: *index }), reference.attempt)),
         Some(JobName::Text(name)) => {
-            let view = runs::fetch(client, run).await?;
+            let view = run_view::fetch(client, run).await?;
             let (job, attempt) = find_job(&view, name.trim())?;
-            Ok((Target::Job(client.id(&job.id)?), attempt))
+            Ok((Target::Job(client.parse_id(&job.id)?), attempt))
         }
     }
 }
@@ -98,7 +95,7 @@ fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16
     let name = name.to_owned();
     match found.as_slice() {
         [job] => Ok((job, attempt)),
-        [] => Err(Failure::UnknownJob { run: runs::label(run), name, candidates: list_jobs(&run.jobs) }),
+        [] => Err(Failure::UnknownJob { run: run_view::label(run), name, candidates: list_jobs(&run.jobs) }),
         _ => Err(Failure::Ambiguous { name, kind: "jobs", candidates: list_jobs(found) }),
     }
 }
@@ -112,16 +109,6 @@ fn matching_jobs<'a>(run: &'a RunView, name: &str) -> Vec<&'a JobView> {
     }];
     let mut matches = tests.iter().map(|test| run.jobs.iter().filter(|job| test(job)).collect::<Vec<_>>());
     matches.find(|jobs| !jobs.is_empty() && !name.is_empty()).unwrap_or_default()
-}
-
-/// Lists jobs for the end of an error message, each on a new line.
-pub fn list_jobs<'a>(jobs: impl IntoIterator<Item = &'a JobView>) -> String {
-    candidates(jobs.into_iter().map(|job| format!("{}  {}: {}", job.id, job.key, standing(job))))
-}
-
-fn candidates(mut lines: impl Iterator<Item = String>) -> String {
-    let listed = lines.by_ref().take(MAX_CANDIDATES).map(|line| format!("\n{}", table::plain(&line)));
-    listed.collect::<String>() + lines.next().map_or("", |_| "\nand more")
 }
 
 #[cfg(test)]
@@ -148,7 +135,7 @@ mod tests {
 
     #[test]
     fn candidates_are_limited_and_keep_to_their_lines() {
-        let text = candidates(std::iter::repeat("a\nb".to_owned()));
+        let text = list_candidates(std::iter::repeat("a\nb".to_owned()));
         assert_eq!(text, "\na\u{fffd}b".repeat(MAX_CANDIDATES) + "\nand more");
     }
 }

@@ -4,20 +4,20 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use actors::secrets::kept;
 use domain::ClusterState;
 use domain::settings::{RETENTION_HOURS, Value};
+use expansion::job_secrets::stored_secrets;
 use raft_store::NodeAddress;
 use raft_store::backup::{Backup, BackupError};
+use secrets::Vault;
 use serde_json::json;
-use vault::Vault;
 
-use super::backup::{fields, view};
-use super::{Failure, join, lost_output, reseed, table};
-use crate::api::dto::LostOutputView;
-use crate::backup::{Beside, surviving, unpack};
+use super::backup::{to_fields, to_json};
+use super::{Failure, join, lost_output, output, reseed, table};
 use crate::config::Config;
 use crate::server::{self, Error};
+use api::archive::{BackupBlobs, list_output, unpack};
+use api::dto::LostOutputView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -38,55 +38,56 @@ pub struct Args {
 /// Makes a new cluster from a backup. Refuses a truncated or changed backup before anything is written.
 pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     let (file, config) = (&args.file, Config::load(Some(&args.config))?);
-    let me = NodeAddress { name: config.node.name.clone(), cluster_addr: join::address(&config)? };
-    let unusable = |source| Failure::Backup { path: file.clone(), source };
+    let address =
+        NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
+    let unusable = |source| Failure::RestoreBackup { path: file.clone(), source };
     let backup = Backup::open(file).map_err(unusable)?;
-    let (contents, beside) = (backup.contents(), Beside::of(backup.contents()));
+    let (contents, blobs) = (backup.contents(), BackupBlobs::from_contents(backup.contents()));
     check_retention(backup.state(), &config)?;
-    let sealed = unopened(backup.state(), &vault(&config)?);
+    let sealed = undecryptable_repos(backup.state(), &load_vault(&config)?);
     let data = &config.node.data_dir;
     let in_data = |source| Error::DataDir { path: data.clone(), source };
-    let mut has = surviving(&backup).map_err(|error| unusable(BackupError::Read(error)))?;
-    let complete = has.blobs.clone();
-    has.add_disk(backup.state(), data).map_err(in_data)?;
-    let lost = LostOutputView::new(&has.lost(backup.state()), usize::MAX);
-    let mut all = view(file, contents, beside.as_ref());
+    let mut survivors = list_output(&backup).map_err(|error| unusable(BackupError::Read(error)))?;
+    let complete = survivors.blobs.clone();
+    survivors.add_disk(backup.state(), data).map_err(in_data)?;
+    let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);
+    let mut all = to_json(file, contents, blobs.as_ref());
     (all["lost"], all["unopened_repositories"]) = (json!(lost), json!(sealed));
     if args.dry_run {
         if json {
-            table::pretty(&all)?;
+            output::print_json(&all)?;
         } else {
-            table::fields(&fields(contents, beside.as_ref()))?;
+            table::print_fields(&to_fields(contents, blobs.as_ref()))?;
             lost_output::list(&lost)?;
         }
-        warn(&lost, &sealed);
-        table::say("nothing was changed");
+        warn_of_losses(&lost, &sealed);
+        output::notice("nothing was changed");
         return Ok(0);
     }
-    let _lock = server::lock(data)?;
+    let _lock = server::lock_data_dir(data)?;
     if args.replace && Backup::check_empty(data).is_err() {
         let aside = reseed::set_aside(data, &[])?;
-        table::say(&format!("moved the state of the old node to {}", aside.display()));
+        output::notice(&format!("moved the state of the old node to {}", aside.display()));
     }
     Backup::check_empty(data)?;
-    warn(&lost, &sealed);
+    warn_of_losses(&lost, &sealed);
     let node = Backup::claim(data)?;
     let files = unpack(&backup, &complete, data).map_err(in_data)?;
-    let made = backup.restore(data, (node, me), crate::api::now(), |digest| files.contains(digest)).await?;
+    let restored = backup.restore(data, node, address, api::now(), |digest| files.contains(digest)).await?;
     if json {
         all["node"] = json!(node.to_string());
-        all["new_cluster"] = json!(made.cluster.to_string());
-        all["interrupted_jobs"] = json!(made.interrupted);
-        all["dropped_statuses"] = json!(made.dropped);
-        table::pretty(&all)?;
+        all["new_cluster"] = json!(restored.cluster.to_string());
+        all["interrupted_jobs"] = json!(restored.interrupted);
+        all["dropped_statuses"] = json!(restored.dropped);
+        output::print_json(&all)?;
     } else {
-        let mut all = fields(contents, beside.as_ref());
-        all.push(("interrupted jobs", made.interrupted.to_string()));
-        all.push(("statuses not sent", made.dropped.to_string()));
-        all.push(("new cluster", made.cluster.to_string()));
-        table::fields(&all)?;
+        let mut all = to_fields(contents, blobs.as_ref());
+        all.push(("interrupted jobs", restored.interrupted.to_string()));
+        all.push(("statuses not sent", restored.dropped.to_string()));
+        all.push(("new cluster", restored.cluster.to_string()));
+        table::print_fields(&all)?;
         lost_output::list(&lost)?;
-        table::say(
+        output::notice(
             "start this node; the tokens of the old cluster still work. Other machines join as new nodes, \
              each with a token from `troupe token create NAME --right join`",
         );
@@ -94,8 +95,7 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// A cluster of one node follows its own configuration at once, so a shorter retention would delete the runs that
-/// are being saved.
+/// A single node applies its configuration immediately, so a shorter retention would delete restored runs.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
     let own = config.queue.retention_hours;
     match state.settings.get(&RETENTION_HOURS.name.into()) {
@@ -104,10 +104,10 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
     }
 }
 
-fn warn(lost: &LostOutputView, sealed: &[String]) {
-    lost_output::advise(lost);
+fn warn_of_losses(lost: &LostOutputView, sealed: &[String]) {
+    lost_output::print_advice(lost);
     if !sealed.is_empty() {
-        table::say(&format!(
+        output::notice(&format!(
             "cannot decrypt the secrets of {}. Before you start this node, set \
              secrets.key_file to the key file of the old cluster",
             sealed.join(", ")
@@ -115,14 +115,15 @@ fn warn(lost: &LostOutputView, sealed: &[String]) {
     }
 }
 
-fn vault(config: &Config) -> Result<Vault, Error> {
+fn load_vault(config: &Config) -> Result<Vault, Error> {
     let file = &config.secrets.key_file;
     if file.as_os_str().is_empty() { Ok(Vault::default()) } else { Ok(Vault::read(file)?) }
 }
 
 /// Returns the repositories with secrets that this node has no key for.
-fn unopened(state: &ClusterState, vault: &Vault) -> Vec<String> {
-    let closed = kept(state).filter(|one| vault.open(one.name, one.purpose, &one.sealed.0).is_err());
+fn undecryptable_repos(state: &ClusterState, vault: &Vault) -> Vec<String> {
+    let closed =
+        stored_secrets(state).filter(|one| vault.open(one.name, one.purpose, &one.sealed.0).is_err());
     let names: BTreeSet<_> = closed.map(|one| one.name.to_owned()).collect();
     names.into_iter().collect()
 }

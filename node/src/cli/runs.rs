@@ -4,27 +4,28 @@ mod head;
 mod list;
 mod show;
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Subcommand;
+use common::duration;
 use domain::RunId;
-use reqwest::Method;
-use serde_json::{Value, json};
 
+use super::client::Reply;
 use super::reference::{Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
-use super::{Client, Failure, span, table, watch};
-use crate::api::Problem;
-use crate::api::dto::{JobView, RunMade, RunView};
-pub use list::{List, list};
+use super::{Client, Failure, output, run_view, table, watch};
+use api::Operation;
+use api::Problem;
+use api::dto::{CreatedRun, JobView};
+use api::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
+pub use list::{ListArgs, list};
 pub use show::annotation_row;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List runs, newest first.
-    List(Box<List>),
+    List(Box<ListArgs>),
     /// Show a run and its jobs, with the reasons why they wait or failed; the exit code is 1 if the run did
     /// not succeed.
     #[command(visible_alias = "view")]
@@ -41,7 +42,7 @@ pub enum Command {
         #[arg(help = format!("{RUN_HELP} [default: the runs of the commit that is checked out]"))]
         run: Option<RunName>,
         /// Wait this long for the commit's first run, in seconds or as 90s or 5m.
-        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = span::seconds, conflicts_with = "run")]
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration::parse_seconds::<u64>, conflicts_with = "run")]
         wait: u64,
     },
     /// Cancel a run's unfinished jobs; jobs whose `if` has always() or cancelled() still run.
@@ -79,8 +80,8 @@ pub enum Command {
 
 /// Names the jobs of a cancelled run that still run because of their conditions. Ignores errors, since the
 /// cancel itself succeeded.
-async fn say_what_runs_on(client: &Client, run: &str) -> Result<(), Failure> {
-    let Ok(view) = client.get::<RunView>(&format!("/v1/runs/{run}")).await else { return Ok(()) };
+async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failure> {
+    let Ok(view) = run_view::fetch(client, run).await else { return Ok(()) };
     let name = |job: &JobView| match job.form.as_str() {
         "undecided" => format!("{} (not decided yet)", job.key),
         _ => job.key.clone(),
@@ -92,18 +93,12 @@ async fn say_what_runs_on(client: &Client, run: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let how = format!("to cancel them, too: troupe run cancel {run} --force");
-    table::print(&format!("still running, because their conditions allow it: {}; {how}", keys.join(", ")))
+    output::print(&format!("still running, because their conditions allow it: {}; {how}", keys.join(", ")))
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
-    let change = async |run: &RunName, action: &str, result: &str| {
-        let id = resolve::run(client, run).await?;
-        let answer = client.call(Method::POST, &format!("/v1/runs/{id}/{action}"), &json!({})).await?;
-        client.print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
-    };
     match command {
-        Command::List(what) => list(client, &what, json).await,
+        Command::List(args) => list(client, &args, json).await,
         Command::Show { run, steps } => {
             show::show(client, resolve::run(client, &run.run).await?, steps, json).await
         }
@@ -112,115 +107,76 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Watch { run: None, wait } => watch_head(client, Duration::from_secs(wait), json).await,
         Command::Cancel { run, force } => {
-            let id = change(&run, if force { "cancel?force=true" } else { "cancel" }, "is being cancelled")
-                .await?;
+            let cancel = |run| CancelRun { run, force: force.then_some(true) };
+            let id = control(client, &run, cancel, "is being cancelled", json).await?;
             if !force && !json {
-                say_what_runs_on(client, &id.to_string()).await?;
+                report_remaining_jobs(client, id).await?;
             }
             Ok(0)
         }
-        Command::Pause { run } => change(&run, "pause", "is being paused").await.map(|_| 0),
-        Command::Resume { run } => change(&run, "resume", "is resumed").await.map(|_| 0),
-        Command::Approve { run } => change(&run, "approve", "is approved").await.map(|_| 0),
+        Command::Pause { run } => {
+            control(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
+        }
+        Command::Resume { run } => {
+            control(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
+        }
+        Command::Approve { run } => {
+            control(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
+        }
         Command::Rerun { target, failed } => {
             rerun(client, target.resolve(client).await?.0, failed, json).await
         }
     }
 }
 
+/// Calls the operation that `operation` makes for the run's id, and prints "run ID `result`". Returns the id.
+async fn control<O: Operation<Body = ()>>(
+    client: &Client,
+    run: &RunName,
+    operation: impl FnOnce(String) -> O,
+    result: &str,
+    json: bool,
+) -> Result<RunId, Failure> {
+    let id = resolve::run(client, run).await?;
+    let answer = client.call(&operation(id.to_string())).await?;
+    output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
+}
+
 /// Watches the runs of the checkout's commit, one after another. Returns 1 if any did not succeed.
 async fn watch_head(client: &Client, wait: Duration, json: bool) -> Result<u8, Failure> {
-    let (runs, mut code) = (head::runs(client, wait).await?, 0);
+    let (runs, mut code) = (head::find_runs(client, wait).await?, 0);
     for (index, run) in runs.iter().enumerate() {
-        table::say(&table::plain(&format!("run {} of {}: {}", index + 1, runs.len(), summary(run))));
-        code = code.max(watch::run(client, client.id(&run.id)?, json).await?);
+        output::notice(&table::sanitize(&format!(
+            "run {} of {}: {}",
+            index + 1,
+            runs.len(),
+            run_view::summary(run)
+        )));
+        code = code.max(watch::run(client, client.parse_id(&run.id)?, json).await?);
     }
     Ok(code)
 }
 
 async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Result<u8, Failure> {
-    let query = match (target, failed) {
-        (Target::Run(_), false) => String::new(),
-        (Target::Run(_), true) => "?jobs=failed".to_owned(),
-        (Target::Job(job), false) => format!("?job={job}"),
+    let job = match (target, failed) {
+        (Target::Run(_), _) => None,
+        (Target::Job(job), false) => Some(job.to_string()),
         (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
     };
-    let answer = client.call_once(&format!("/v1/runs/{}/rerun{query}", target.run()), &json!({})).await?;
-    made(client, answer, json)?;
+    let jobs = failed.then(|| "failed".to_owned());
+    let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job }).await?;
+    print_new_run(&answer, json)?;
     Ok(0)
 }
 
 /// Prints the id of a new run.
-pub fn made(client: &Client, answer: Value, json: bool) -> Result<(), Failure> {
+pub fn print_new_run(answer: &Reply<CreatedRun>, json: bool) -> Result<(), Failure> {
     if json {
-        return table::pretty(&answer);
+        return output::print_json(answer);
     }
-    let made: RunMade = client.take(answer)?;
-    if made.duplicate {
-        table::say("the key was used before; this is the run that it created");
+    let created = answer.parse()?;
+    if created.duplicate {
+        output::notice("the key was used before; this is the run that it created");
     }
-    table::print(&made.id)
-}
-
-pub async fn fetch(client: &Client, id: RunId) -> Result<RunView, Failure> {
-    client.get(&format!("/v1/runs/{id}")).await
-}
-
-/// Returns the exit code for an outcome: 0 for success or an open run, else 1.
-#[must_use]
-pub fn exit_code(outcome: Option<&str>) -> u8 {
-    u8::from(outcome.is_some_and(|outcome| outcome != "succeeded"))
-}
-
-/// Tells a person at a terminal what to do about a run that failed.
-pub fn suggest_next(run: &RunView) {
-    let has_failed = |job: &JobView| {
-        job.attempts > 0 && matches!(job.outcome.as_deref(), Some("failed" | "timed_out" | "lost"))
-    };
-    if let Some(index) = run.jobs.iter().position(has_failed)
-        && exit_code(run.outcome.as_deref()) != 0
-        && std::io::stdout().is_terminal()
-    {
-        // A job's key could contain anything that a shell acts on; its index cannot.
-        let run = label(run);
-        table::say(&format!("to see why it failed: troupe logs {run}.{index} --tail 50"));
-        table::say(&format!("to try again: troupe run rerun {run} --failed"));
-    }
-}
-
-/// Returns a name that commands accept: `REPO#NUMBER`, or the id of a run without a repository.
-#[must_use]
-pub fn label(run: &RunView) -> String {
-    run.repo.as_ref().map_or_else(|| run.id.clone(), |repo| format!("{repo}#{}", run.number))
-}
-
-/// Describes a run in a few words, without its id.
-#[must_use]
-pub fn summary(run: &RunView) -> String {
-    let name = run.repo.as_ref().map(|_| label(run)).unwrap_or_default();
-    format!("{name} {} ({}) {}", run.name, standing(run), run.title).trim().to_owned()
-}
-
-/// Returns the run's outcome, or its state while it has none.
-#[must_use]
-pub fn standing(run: &RunView) -> &str {
-    match &run.outcome {
-        Some(outcome) => outcome,
-        None if run.paused_at.is_some() => "paused",
-        None if run.needs_approval => "held",
-        None => "open",
-    }
-}
-
-/// Returns the run's branch, or the short form of another ref.
-#[must_use]
-pub fn branch(run: &RunView) -> &str {
-    ["refs/heads/", "refs/"]
-        .iter()
-        .find_map(|prefix| run.git_ref.strip_prefix(prefix))
-        .unwrap_or(&run.git_ref)
-}
-
-fn short_commit(commit: &str) -> String {
-    commit.chars().take(12).collect()
+    output::print(&created.id)
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{from_value, json};
 
-use crate::api::dto::{JobView, RunView};
+use api::dto::{JobView, RunView};
 
 /// Run `demo#NUMBER`, without jobs.
 pub fn run(number: u64, outcome: Option<&str>) -> RunView {

@@ -1,17 +1,13 @@
 //! `troupe secret`.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
-use super::client::escaped;
-use super::repos::at;
-use super::{Client, Failure, table};
-use crate::api::dto::{MAX_SECRET_BYTES, PutSecret, SecretLimitsView, SecretNames};
+use super::{Client, Failure, input, output};
+use api::dto::{self, SecretLimitsView, SecretNames};
+use api::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -23,7 +19,7 @@ pub enum Command {
         /// Name of the secret: upper-case letters, digits and _.
         name: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
         /// File with the value; newlines at its end are ignored.
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
@@ -38,7 +34,7 @@ pub enum Command {
         /// Name of the secret.
         name: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
         #[command(flatten)]
         limits: Limits,
     },
@@ -47,7 +43,7 @@ pub enum Command {
         /// Name of the repository.
         repo: RepoName,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
     /// Remove a secret.
     Remove {
@@ -56,7 +52,7 @@ pub enum Command {
         /// Name of the secret.
         name: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
 }
 
@@ -77,44 +73,43 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// None if they stay as they are. A list that is left out stays too: nobody who adds a limit means to lift another.
-    async fn wanted(
+    /// Returns None if no option changes the limits. Lists that no option names keep their stored values.
+    async fn merge_with_stored(
         self,
         client: &Client,
         repo: &RepoName,
         name: &str,
-        of: &Of,
+        scope: &Scope,
     ) -> Result<Option<SecretLimitsView>, Failure> {
         if !self.unlimited && self.refs.is_empty() && self.event.is_empty() && self.workflow.is_empty() {
             return Ok(None);
         }
-        let mut all: SecretNames = client.get(&format!("{}/secrets{}", at(repo), of.query())).await?;
+        let mut all = client
+            .get(&ListSecrets { repo: repo.to_string(), environment: scope.environment.clone() })
+            .await?;
         let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
         let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
         let (refs, events) = (or(self.refs, known.refs), or(self.event, known.events));
         let workflows = or(self.workflow, known.workflows);
         if refs.is_empty() && !workflows.is_empty() {
-            table::say("every branch can have a workflow file of that name; add --ref to keep branches out");
+            output::notice(
+                "every branch can have a workflow file of that name; add --ref to keep branches out",
+            );
         }
         Ok(Some(SecretLimitsView { refs, events, workflows }))
     }
 }
 
 #[derive(Debug, clap::Args)]
-pub struct Of {
+pub struct Scope {
     /// Use those of this environment. Only its jobs get them, after approval if it requires that.
     #[arg(long, value_name = "NAME")]
-    environment: Option<String>,
+    pub(super) environment: Option<String>,
 }
 
-impl Of {
-    /// Returns the query for the API path; empty for the repository's own.
-    pub(super) fn query(&self) -> String {
-        self.environment.as_ref().map(|name| format!("?environment={}", escaped(name))).unwrap_or_default()
-    }
-
+impl Scope {
     /// Names the owner in words.
-    pub(super) fn shown(&self, repo: &RepoName) -> String {
+    pub(super) fn describe(&self, repo: &RepoName) -> String {
         match &self.environment {
             None => repo.to_string(),
             Some(name) => format!("the environment {name} of {repo}"),
@@ -122,55 +117,62 @@ impl Of {
     }
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, of, from_file, limits } => {
+        Command::Set { repo, name, scope, from_file, limits } => {
             let value = match from_file {
-                Some(path) => value_in(&path)?,
-                None => value_of(std::io::stdin(), Path::new("-"))?,
+                Some(path) => input::read_secret_file(&path)?,
+                None => input::read_secret(std::io::stdin(), Path::new("-"))?,
             };
-            warn_of_short(&name, &value);
-            let body =
-                PutSecret { value: Some(value), limits: limits.wanted(client, &repo, &name, &of).await? };
-            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &body).await?;
+            warn_if_short(&name, &value);
+            let body = dto::PutSecret {
+                value: Some(value),
+                limits: limits.merge_with_stored(client, &repo, &name, &scope).await?,
+            };
+            let answer = client.call_with(&put_secret(&repo, &name, &scope), &body).await?;
             let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
-            let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
-            client.print_result(
+            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            output::print_result(
                 &answer,
-                &format!("the secret {name} of {} {done}{limits}", of.shown(&repo)),
+                &format!("the secret {name} of {} {done}{limits}", scope.describe(&repo)),
                 json,
             )?;
         }
-        Command::Limit { repo, name, of, limits } => {
-            let limits = limits.wanted(client, &repo, &name, &of).await?.unwrap_or_default();
-            let done = format!("the secret {name} of {} is changed ({limits})", of.shown(&repo));
-            let body = PutSecret { value: None, limits: Some(limits) };
-            client.print_result(
-                &client.call(Method::PUT, &path(&repo, &name, &of), &body).await?,
+        Command::Limit { repo, name, scope, limits } => {
+            let limits = limits.merge_with_stored(client, &repo, &name, &scope).await?.unwrap_or_default();
+            let done = format!("the secret {name} of {} is changed ({limits})", scope.describe(&repo));
+            let body = dto::PutSecret { value: None, limits: Some(limits) };
+            output::print_result(
+                &client.call_with(&put_secret(&repo, &name, &scope), &body).await?,
                 &done,
                 json,
             )?;
         }
-        Command::List { repo, of } => {
-            let answer: serde_json::Value =
-                client.get(&format!("{}/secrets{}", at(&repo), of.query())).await?;
+        Command::List { repo, scope } => {
+            let answer =
+                client.call(&ListSecrets { repo: repo.to_string(), environment: scope.environment }).await?;
             if json {
-                table::pretty(&answer)?;
+                output::print_json(&answer)?;
                 return Ok(0);
             }
-            let SecretNames { names, limits } = client.take(answer)?;
+            let SecretNames { names, limits } = answer.parse()?;
             for name in names {
-                table::print(
+                output::print(
                     &limits.get(&name).map_or(name.clone(), |limits| format!("{name}  ({limits})")),
                 )?;
             }
         }
-        Command::Remove { repo, name, of } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name, &of), &json!({})).await?;
-            client.print_result(
+        Command::Remove { repo, name, scope } => {
+            let answer = client
+                .call(&RemoveSecret {
+                    repo: repo.to_string(),
+                    secret: name.clone(),
+                    environment: scope.environment.clone(),
+                })
+                .await?;
+            output::print_result(
                 &answer,
-                &format!("the secret {name} of {} is removed", of.shown(&repo)),
+                &format!("the secret {name} of {} is removed", scope.describe(&repo)),
                 json,
             )?;
         }
@@ -179,34 +181,19 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 }
 
 /// Shorter secrets occur in many words by chance.
-const SHORT: usize = 4;
+const MIN_MASKABLE_LENGTH: usize = 4;
 
 /// Warns that a secret is so short that masking it makes logs unreadable.
-pub(super) fn warn_of_short(name: &str, value: &str) {
+pub(super) fn warn_if_short(name: &str, value: &str) {
     let count = value.chars().count();
-    if (1..SHORT).contains(&count) {
+    if (1..MIN_MASKABLE_LENGTH).contains(&count) {
         let characters = if count == 1 { "character" } else { "characters" };
-        table::say(&format!(
+        output::notice(&format!(
             "the secret {name} has only {count} {characters}: logs show *** wherever the same text occurs"
         ));
     }
 }
 
-/// Reads a file without the byte order mark and the last newlines, which editors add.
-pub(super) fn value_in(path: &Path) -> Result<String, Failure> {
-    let file = std::fs::File::open(path);
-    value_of(file.map_err(|source| Failure::Input { path: path.to_owned(), source })?, path)
-}
-
-fn value_of(from: impl Read, path: &Path) -> Result<String, Failure> {
-    let mut text = String::new();
-    // Read slightly more than the limit, so that the API can refuse the value and name the limit.
-    let most = MAX_SECRET_BYTES as u64 + 6;
-    let read = from.take(most).read_to_string(&mut text);
-    read.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
-}
-
-fn path(repo: &RepoName, name: &str, of: &Of) -> String {
-    format!("{}/secrets/{}{}", at(repo), escaped(name), of.query())
+fn put_secret(repo: &RepoName, name: &str, scope: &Scope) -> PutSecret {
+    PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
 }

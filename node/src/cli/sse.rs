@@ -1,6 +1,4 @@
 //! Parses server-sent events from a stream of bytes (WHATWG HTML, "Server-sent events").
-//!
-//! Must not depend on connections or on what events mean.
 
 use std::borrow::Cow;
 use std::io::BufRead as _;
@@ -20,7 +18,7 @@ pub struct Event {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an event of more than {MAX_EVENT_BYTES} bytes")]
-pub struct TooLong;
+pub struct EventTooLong;
 
 #[derive(Debug, Default)]
 pub struct Parser {
@@ -43,7 +41,7 @@ impl Parser {
     }
 
     /// Returns the next event, once it is complete. It may have nothing but an id.
-    pub fn next(&mut self) -> Result<Option<Event>, TooLong> {
+    pub fn next(&mut self) -> Result<Option<Event>, EventTooLong> {
         while let Some(line) = self.line() {
             let line = &self.bytes[line];
             let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -72,10 +70,10 @@ impl Parser {
                 _ => {}
             }
             if self.event.data.len() > MAX_EVENT_BYTES {
-                return Err(TooLong);
+                return Err(EventTooLong);
             }
         }
-        if self.bytes.len() - self.begin > MAX_EVENT_BYTES { Err(TooLong) } else { Ok(None) }
+        if self.bytes.len() - self.begin > MAX_EVENT_BYTES { Err(EventTooLong) } else { Ok(None) }
     }
 
     /// Returns where the next complete line is, without its newline.
@@ -119,11 +117,11 @@ mod tests {
         let line = format!("data:{}\n", "x".repeat(1 << 20));
         let refused = (0..5).any(|_| {
             lines.push(line.as_bytes());
-            lines.next() == Err(TooLong)
+            lines.next() == Err(EventTooLong)
         });
         assert!(refused);
         let mut one = Parser::default();
         one.push(&vec![b'x'; MAX_EVENT_BYTES + 1]);
-        assert_eq!(one.next(), Err(TooLong));
+        assert_eq!(one.next(), Err(EventTooLong));
     }
 }

@@ -1,17 +1,19 @@
-//! Says how well logs, artifacts and caches are protected.
+//! Describes how well logs, artifacts and caches are replicated.
 
-use indicatif::HumanBytes;
+use common::text;
 use serde::de::DeserializeOwned;
 
-use super::client::escaped;
 use super::{Client, Failure};
-use crate::api::Code;
-use crate::api::dto::{NodeStorageView, StorageView};
+use api::Code;
+use api::Operation;
+use api::dto::NodeStorageView;
+use api::operations::storage::{GetNodeStorage, GetStorage};
 
 /// One line about all blobs.
 pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> {
-    let Some(all) = if_known::<StorageView>(client, "/v1/storage").await? else { return Ok(None) };
-    let mut line = format!("{}, {}", counted(all.blobs, "blob"), HumanBytes(all.bytes));
+    let Some(all) = fetch_if_known(client, &GetStorage {}).await? else { return Ok(None) };
+    let mut line =
+        format!("{}, {}", text::count(all.blobs as usize, "blob"), common::size::format(all.bytes));
     for (count, state) in [(all.under_replicated, "under-replicated"), (all.unavailable, "unavailable")] {
         if count > 0 {
             line = format!("{line}, {count} {state}");
@@ -20,33 +22,28 @@ pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> 
     Ok(Some(line))
 }
 
-pub(super) fn path_of_node(node: &str) -> String {
-    format!("/v1/storage/nodes/{}", escaped(node))
-}
-
-pub(super) async fn of_node(client: &Client, node: &str) -> Result<NodeStorageView, Failure> {
-    Ok(if_known(client, &path_of_node(node)).await?.unwrap_or_default())
+pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorageView, Failure> {
+    Ok(fetch_if_known(client, &GetNodeStorage { node: node.to_owned() }).await?.unwrap_or_default())
 }
 
 /// Lists what only this node has. None if there is nothing.
-pub(super) fn only_there(node: &NodeStorageView) -> Option<String> {
-    counted_output(node.logs, node.artifacts, node.caches)
+pub(super) fn describe_sole_copies(node: &NodeStorageView) -> Option<String> {
+    describe_output_counts(node.logs, node.artifacts, node.caches)
 }
 
 /// None if all are 0.
-pub(super) fn counted_output(logs: u64, artifacts: u64, caches: u64) -> Option<String> {
+pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> Option<String> {
     let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache")];
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
-    some.map(|(count, noun)| counted(count, noun)).reduce(|list, next| format!("{list}, {next}"))
+    some.map(|(count, noun)| text::count(count as usize, noun)).reduce(|list, next| format!("{list}, {next}"))
 }
 
-pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-/// None from a node of release 0.1, and about a member that has never registered.
-async fn if_known<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, Failure> {
-    match client.get(path).await {
+/// Returns None if the node runs release 0.1, or if the member in question has never registered.
+async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure>
+where
+    O: Operation<Body = (), Answer: DeserializeOwned>,
+{
+    match client.get(operation).await {
         Err(Failure::Problem(problem)) if matches!(problem.code, Code::NoRoute | Code::NotFound) => Ok(None),
         answer => answer.map(Some),
     }

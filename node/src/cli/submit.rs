@@ -1,18 +1,19 @@
 //! `troupe submit`: submits an ad hoc job. With `--follow`, prints its output and outcome.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
 
+use std::path::PathBuf;
+
+use common::duration;
 use domain::Expression;
-use serde_json::Value;
 
-use super::events::Events;
-use super::follow::{Patience, to_stderr};
-use super::span::short_seconds;
-use super::{Client, Failure, logs, runs, table, text};
-use crate::api::Problem;
-use crate::api::dto::{RunMade, Submit};
+use super::client::ApiRequest;
+use super::event_stream::{ReconnectPolicy, to_stderr};
+use super::run_stream::RunStream;
+use super::{Client, Failure, input, logs, output, runs};
+use api::Problem;
+use api::dto::{CreatedRun, Submit};
+use api::operations::runs::SubmitRun;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -42,7 +43,7 @@ pub struct JobArgs {
     #[arg(long, default_value = "", hide_default_value = true)]
     image: String,
     /// Environment variable for the script; can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_env)]
     env: Vec<(String, String)>,
     /// Label that the node must have; can be repeated.
     #[arg(long)]
@@ -58,7 +59,7 @@ pub struct JobArgs {
         value_parser = clap::value_parser!(i8).range(-100..=100))]
     priority: i8,
     /// Time limit: seconds, or a value such as 90s, 30m, 12h or 7d; at most 7 days.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = short_seconds)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse_seconds::<u32>)]
     timeout: u32,
     /// Pattern of workspace files to keep as artifacts; can be repeated.
     #[arg(long, value_name = "GLOB")]
@@ -73,10 +74,10 @@ pub struct JobArgs {
     #[arg(long, value_name = "TAINT", value_delimiter = ',')]
     tolerate: Vec<String>,
     /// Disk space to reserve on the node: MiB, or a value such as 500Mi or 20Gi.
-    #[arg(long, value_name = "SIZE", value_parser = disk)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_disk)]
     disk: Option<u32>,
     /// Device that the job needs, such as gpu or gpu=2; can be repeated for other kinds.
-    #[arg(long, value_name = "KIND[=COUNT]", value_delimiter = ',', value_parser = device)]
+    #[arg(long, value_name = "KIND[=COUNT]", value_delimiter = ',', value_parser = parse_device)]
     device: Vec<(String, u16)>,
     /// Let a job with a higher priority stop the first attempt; the job is then queued again.
     #[arg(long)]
@@ -87,7 +88,7 @@ impl JobArgs {
     /// The request for this job. `--file` takes the place of `script`.
     pub fn body(self, script: String) -> Result<Submit, Failure> {
         let file = self.file.or_else(|| (script == "-").then(|| "-".into()));
-        let script = file.map_or(Ok(script), |file| text_of(&file))?;
+        let script = file.map_or(Ok(script), |file| input::read_text(&file))?;
         let mut devices = BTreeMap::new();
         for (kind, count) in self.device {
             if devices.insert(kind.clone(), count).is_some() {
@@ -117,11 +118,11 @@ impl JobArgs {
     }
 }
 
-fn disk(text: &str) -> Result<u32, &'static str> {
+fn parse_disk(text: &str) -> Result<u32, &'static str> {
     workflow::mebibytes(text).ok_or("expected a whole number of MiB, or a value such as 500Mi or 20Gi")
 }
 
-fn device(text: &str) -> Result<(String, u16), &'static str> {
+fn parse_device(text: &str) -> Result<(String, u16), &'static str> {
     let (kind, count) = text.split_once('=').unwrap_or((text, "1"));
     if kind.starts_with('/') {
         return Err("expected a kind such as kvm, not a path; `troupe node show NODE` lists the kinds");
@@ -130,44 +131,25 @@ fn device(text: &str) -> Result<(String, u16), &'static str> {
     Ok((kind.trim().to_owned(), count))
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+fn parse_env(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     let body = args.job.body(args.script.unwrap_or_default())?;
-    // A random key makes it safe to send the request to the next node if one does not answer.
-    let key = args.key.unwrap_or_else(|| format!("troupe-{:032x}", rand::random::<u128>()));
-    let response = client.post_once("/v1/runs", &key, |request| request.json(&body)).await?;
-    let answer: Value = client.read(response).await?;
+    let mut request = ApiRequest::with_body(&SubmitRun {}, &body)?;
+    if let Some(key) = args.key {
+        request = request.idempotency_key(key);
+    }
+    let answer = client.read::<CreatedRun>(client.send(&request).await?).await?;
     if !args.follow {
-        runs::made(client, answer, json)?;
+        runs::print_new_run(&answer, json)?;
         return Ok(0);
     }
-    let made: RunMade = client.take(answer)?;
-    let id = client.id(&made.id)?;
-    table::say(&format!("run {id}"));
-    let view = Events::of_new(client, id, Patience::default(), to_stderr()).next().await?;
+    let created = answer.parse()?;
+    let id = client.parse_id(&created.id)?;
+    output::notice(&format!("run {id}"));
+    let view = RunStream::for_new_run(client, id, ReconnectPolicy::default(), to_stderr()).next().await?;
     logs::follow_run(client, id, &view, json).await
-}
-
-/// Reads a file; `-` is the standard input.
-pub fn bytes_of(path: &Path) -> Result<Vec<u8>, Failure> {
-    let read = || {
-        if path != Path::new("-") {
-            return std::fs::read(path);
-        }
-        let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
-    };
-    read().map_err(|source| Failure::Input { path: path.to_owned(), source })
-}
-
-fn text_of(path: &Path) -> Result<String, Failure> {
-    text::decoded(&bytes_of(path)?).map_err(|why| Failure::Input {
-        path: path.to_owned(),
-        source: std::io::Error::new(std::io::ErrorKind::InvalidData, why),
-    })
 }

@@ -2,8 +2,8 @@
 
 use domain::{AttemptId, JobId, RunId};
 
-use super::{Failure, resolve};
-use crate::api::dto::{JobView, RunView};
+use super::{Failure, table};
+use api::dto::{JobView, RunView};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
@@ -28,7 +28,7 @@ impl Target {
         // Skip groups: they run nowhere themselves, and their members are jobs of the run, too.
         let all = all.filter(|(_, job)| job.form != "group");
         let Self::Job(wanted) = self else { return Ok(all.collect()) };
-        let named = view(wanted, run)?;
+        let named = find_job(wanted, run)?;
         let members: Vec<_> = all.filter(|(_, job)| is_member(job, named, run)).collect();
         Ok(if members.is_empty() { vec![(wanted, named)] } else { members })
     }
@@ -41,14 +41,14 @@ impl Target {
             [one] => Ok(*one),
             more => Err(Failure::SeveralJobs {
                 run: self.run(),
-                candidates: resolve::list_jobs(more.iter().map(|(_, job)| *job)),
+                candidates: list_jobs(more.iter().map(|(_, job)| *job)),
             }),
         }
     }
 }
 
 /// Returns a job of the run.
-pub fn view(job: JobId, run: &RunView) -> Result<&JobView, Failure> {
+pub fn find_job(job: JobId, run: &RunView) -> Result<&JobView, Failure> {
     run.jobs.get(usize::from(job.index)).ok_or(Failure::NoJob { job })
 }
 
@@ -59,10 +59,10 @@ fn is_member(job: &JobView, group: &JobView, run: &RunView) -> bool {
 }
 
 /// Returns the attempt with this number, or the latest. Fails if there was none yet.
-pub fn attempt(job: JobId, view: &JobView, number: Option<u16>) -> Result<AttemptId, Failure> {
+pub fn select_attempt(job: JobId, view: &JobView, number: Option<u16>) -> Result<AttemptId, Failure> {
     match number.unwrap_or(view.attempts) {
         0 => {
-            let (state, finished) = (standing(view).to_owned(), view.outcome.is_some());
+            let (state, finished) = (job_status(view).to_owned(), view.outcome.is_some());
             Err(Failure::NoAttempt { job, state, finished })
         }
         number => Ok(AttemptId { job, number }),
@@ -71,13 +71,21 @@ pub fn attempt(job: JobId, view: &JobView, number: Option<u16>) -> Result<Attemp
 
 /// Returns the job's outcome, or its state while it has none.
 #[must_use]
-pub fn standing(job: &JobView) -> &str {
+pub fn job_status(job: &JobView) -> &str {
     let still = job.paused_at.map(|_| "paused");
     job.outcome.as_deref().or(still).unwrap_or(&job.state)
 }
 
-/// Returns the API path below an attempt.
-#[must_use]
-pub fn path(attempt: AttemptId, rest: &str) -> String {
-    format!("/v1/attempts/{}/{}{rest}", attempt.job, attempt.number)
+/// Maximum number of candidates to list in an error.
+pub const MAX_CANDIDATES: usize = 10;
+
+/// Lists jobs for the end of an error message, each on a new line.
+pub fn list_jobs<'a>(jobs: impl IntoIterator<Item = &'a JobView>) -> String {
+    list_candidates(jobs.into_iter().map(|job| format!("{}  {}: {}", job.id, job.key, job_status(job))))
+}
+
+/// Lists the first few lines for the end of an error message.
+pub fn list_candidates(mut lines: impl Iterator<Item = String>) -> String {
+    let listed = lines.by_ref().take(MAX_CANDIDATES).map(|line| format!("\n{}", table::sanitize(&line)));
+    listed.collect::<String>() + lines.next().map_or("", |_| "\nand more")
 }

@@ -2,15 +2,11 @@
 
 use clap::Subcommand;
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
-use super::client::escaped;
-use super::repos::at;
-use super::secrets::Of;
-use super::{Client, Failure, table};
-use crate::api::dto::{PutVariable, VariableView};
-use crate::api::page::Page;
+use super::secrets::Scope;
+use super::{Client, Failure, output, table};
+use api::dto::{self};
+use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -23,14 +19,14 @@ pub enum Command {
         /// Value of the variable.
         value: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
     /// List a repository's variables.
     List {
         /// Name of the repository.
         repo: RepoName,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
     /// Remove a variable.
     Remove {
@@ -39,45 +35,51 @@ pub enum Command {
         /// Name of the variable.
         name: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, value, of } => {
-            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &PutVariable { value }).await?;
-            let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
-            client.print_result(
+        Command::Set { repo, name, value, scope } => {
+            let operation = PutVariable {
+                repo: repo.to_string(),
+                variable: name.clone(),
+                environment: scope.environment.clone(),
+            };
+            let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
+            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            output::print_result(
                 &answer,
-                &format!("the variable {name} of {} {done}", of.shown(&repo)),
+                &format!("the variable {name} of {} {done}", scope.describe(&repo)),
                 json,
             )?;
         }
-        Command::List { repo, of } => {
-            let answer: serde_json::Value =
-                client.get(&format!("{}/variables{}", at(&repo), of.query())).await?;
+        Command::List { repo, scope } => {
+            let answer = client
+                .call(&ListVariables { repo: repo.to_string(), environment: scope.environment })
+                .await?;
             if json {
-                table::pretty(&answer)?;
+                output::print_json(&answer)?;
                 return Ok(0);
             }
-            let Page { items, .. }: Page<VariableView> = client.take(answer)?;
+            let items = answer.parse()?.items;
             let rows = items.into_iter().map(|variable| vec![variable.name, variable.value]);
-            table::table(&["name", "value"], rows)?;
+            table::print(&["name", "value"], rows)?;
         }
-        Command::Remove { repo, name, of } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name, &of), &json!({})).await?;
-            client.print_result(
+        Command::Remove { repo, name, scope } => {
+            let operation = RemoveVariable {
+                repo: repo.to_string(),
+                variable: name.clone(),
+                environment: scope.environment.clone(),
+            };
+            let answer = client.call(&operation).await?;
+            output::print_result(
                 &answer,
-                &format!("the variable {name} of {} is removed", of.shown(&repo)),
+                &format!("the variable {name} of {} is removed", scope.describe(&repo)),
                 json,
             )?;
         }
     }
     Ok(0)
-}
-
-fn path(repo: &RepoName, name: &str, of: &Of) -> String {
-    format!("{}/variables/{}{}", at(repo), escaped(name), of.query())
 }

@@ -4,12 +4,11 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use domain::RepoName;
-use serde_json::Value;
 
 use super::lint::{self, Format};
-use super::{Client, Failure, dispatches, plan, repos, table};
-use crate::api::dto::{InputView, ScheduleView, WorkflowView};
-use crate::api::page::Page;
+use super::{Client, Failure, dispatches, output, plan, table, times};
+use api::dto::{InputView, ScheduleView, WorkflowView};
+use api::operations::repos::ListWorkflows;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -40,15 +39,14 @@ pub enum Command {
         #[arg(long, value_name = "EVENT.json")]
         event: Option<PathBuf>,
         /// Variable that the workflow reads as vars.NAME; can be repeated.
-        #[arg(long, value_name = "NAME=VALUE", value_parser = dispatches::input)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = dispatches::parse_assignment)]
         var: Vec<(String, String)>,
     },
     /// Run a workflow on this machine's Docker, without a cluster and with the working tree as it is; the
     /// exit code is 1 if the run did not succeed, 2 if the file is wrong.
-    Run(Box<super::run::Args>),
+    Run(Box<super::local_run::Args>),
 }
 
-/// Returns the exit code.
 pub async fn run(
     client: impl FnOnce() -> Result<Client, Failure>,
     command: Command,
@@ -58,31 +56,31 @@ pub async fn run(
         Command::List { repo } => list(&client()?, &repo, json).await.map(|()| 0),
         Command::Lint { files, format } => lint::run(&files, if json { Format::Json } else { format }),
         Command::Plan { file, event, var } => plan::run(&file, event.as_deref(), var, json),
-        Command::Run(args) => Box::pin(super::run::run(*args, json)).await,
+        Command::Run(args) => Box::pin(super::local_run::run(*args, json)).await,
     }
 }
 
 async fn list(client: &Client, repo: &RepoName, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("{}/workflows", repos::at(repo))).await?;
+    let answer = client.call(&ListWorkflows { repo: repo.to_string() }).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
-    let Page { items, .. }: Page<WorkflowView> = client.take(answer)?;
+    let items = answer.parse()?.items;
     if items.is_empty() {
-        table::say("no workflows; they are read at each push to the default branch");
+        output::notice("no workflows; they are read at each push to the default branch");
         return Ok(());
     }
-    table::table(&["path", "name", "events", "schedules"], items.iter().map(workflow_row))?;
+    table::print(&["path", "name", "events", "schedules"], items.iter().map(workflow_row))?;
     for workflow in items.iter().filter(|workflow| !workflow.inputs.is_empty()) {
-        table::print("")?;
-        table::print(&format!("inputs of {}, for `troupe dispatch --input NAME=VALUE`:", workflow.path))?;
-        table::table(
+        output::print("")?;
+        output::print(&format!("inputs of {}, for `troupe dispatch --input NAME=VALUE`:", workflow.path))?;
+        table::print(
             &["name", "type", "required", "default", "description"],
             workflow.inputs.iter().map(input_row),
         )?;
     }
     for workflow in items.iter().filter(|workflow| workflow.inputs_omitted) {
-        table::say(&table::plain(&format!(
+        output::notice(&table::sanitize(&format!(
             "the inputs of {} are too large to list; see the file",
             workflow.path
         )));
@@ -92,7 +90,7 @@ async fn list(client: &Client, repo: &RepoName, json: bool) -> Result<(), Failur
 
 fn workflow_row(workflow: &WorkflowView) -> Vec<String> {
     let schedule =
-        |one: &ScheduleView| format!("{} {} (next: {})", one.cron, one.zone, table::when(one.next_at));
+        |one: &ScheduleView| format!("{} {} (next: {})", one.cron, one.zone, times::relative(one.next_at));
     let schedules = workflow.schedules.iter().map(schedule).collect::<Vec<_>>().join("; ");
     [&workflow.path, &workflow.name, &workflow.events.join(","), &schedules]
         .map(|cell| table::or_dash(Some(cell)))

@@ -1,15 +1,13 @@
 //! Configuration of a node: one TOML file, overridden by `TROUPE_SECTION__KEY` variables, checked before
 //! anything starts.
-//!
-//! Must not depend on what the values are used for.
 
 mod mail;
+mod properties;
 mod reference;
 mod registry;
 mod sections;
 mod shared;
 mod storage;
-mod traits;
 
 use std::path::{Path, PathBuf};
 
@@ -19,15 +17,15 @@ use figment::providers::{Env, Format, Serialized};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use api::config::{Http, Queue};
 pub use mail::Mail;
+pub use properties::{Devices, Scalar};
 pub use reference::reference;
 pub use sections::{
-    Actions, Caches, Cluster, Executor, GithubApp, Http, Leases, Log, LogFormat, Metrics, Node, OnStop,
-    Queue, Raft, Runner, Secrets,
+    Actions, Caches, Cluster, Executor, GithubApp, Leases, Log, LogFormat, Metrics, Node, OnStop, Raft,
+    Runner, Secrets,
 };
-pub use shared::is_only_compared;
 pub use storage::{Artifacts, Storage};
-pub use traits::{Devices, Scalar};
 
 const MASK: &str = "***";
 
@@ -175,7 +173,7 @@ impl Config {
         if let Some(bad) = self.runner.reachable.iter().find(|text| text.parse::<Reachable>().is_err()) {
             return invalid("runner.reachable", bad, ":PORT, ADDRESS, ADDRESS:PORT or *");
         }
-        if let Some((bad, expected)) = registry::wrong(&self.runner.registries) {
+        if let Some((bad, expected)) = registry::find_invalid(&self.runner.registries) {
             return invalid("runner.registries", &bad, expected);
         }
         for (field, number, from, to) in self.ranges() {

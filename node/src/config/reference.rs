@@ -1,6 +1,4 @@
 //! Generates `config/reference.toml` from the types: their docs as comments, their defaults as values.
-//!
-//! Must not depend on any single key.
 
 use std::fmt::Write as _;
 
@@ -22,14 +20,14 @@ pub fn reference() -> String {
     );
     let sections = schema["properties"].as_object().into_iter().flatten();
     for (name, section) in sections {
-        let definition = definition(&schema, section);
+        let definition = resolve_ref(&schema, section);
         out.push('\n');
-        comment(&mut out, section);
+        write_comment(&mut out, section);
         let _ = writeln!(out, "[{name}]");
         for (key, field) in definition["properties"].as_object().into_iter().flatten() {
-            comment(&mut out, field);
+            write_comment(&mut out, field);
             if let Some(value) = defaults.get(name).and_then(|section| section.get(key)) {
-                let _ = writeln!(out, "{key} = {}", inline(value));
+                let _ = writeln!(out, "{key} = {}", inline_toml(value));
             }
         }
     }
@@ -37,22 +35,22 @@ pub fn reference() -> String {
 }
 
 /// The schema that a section refers to.
-fn definition<'a>(schema: &'a Value, section: &'a Value) -> &'a Value {
+fn resolve_ref<'a>(schema: &'a Value, section: &'a Value) -> &'a Value {
     let target = section["$ref"].as_str().and_then(|target| target.strip_prefix('#'));
     target.and_then(|pointer| schema.pointer(pointer)).unwrap_or(section)
 }
 
-fn comment(out: &mut String, schema: &Value) {
+fn write_comment(out: &mut String, schema: &Value) {
     for line in schema["description"].as_str().unwrap_or_default().lines() {
         let _ = writeln!(out, "# {line}");
     }
 }
 
-fn inline(value: &toml::Value) -> String {
+fn inline_toml(value: &toml::Value) -> String {
     match value {
         toml::Value::Table(table) => {
             let pairs: Vec<_> =
-                table.iter().map(|(key, value)| format!("{key} = {}", inline(value))).collect();
+                table.iter().map(|(key, value)| format!("{key} = {}", inline_toml(value))).collect();
             format!("{{ {} }}", pairs.join(", ")).replace("{  }", "{}")
         }
         other => other.to_string(),

@@ -19,7 +19,7 @@ pub struct Registry {
 }
 
 /// The first wrong value, and what is expected in its place.
-pub(super) fn wrong(registries: &BTreeMap<String, Registry>) -> Option<(&str, &'static str)> {
+pub(super) fn find_invalid(registries: &BTreeMap<String, Registry>) -> Option<(&str, &'static str)> {
     let is_plain =
         |text: &str| !text.contains("://") && !text.contains(|c: char| c.is_whitespace() || c == '@');
     let is_host = |host: &str| {

@@ -1,6 +1,4 @@
 //! The sections of the configuration. Their doc comments become `config/reference.toml`.
-//!
-//! Must not depend on how they are read.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -56,88 +54,6 @@ impl Default for Node {
             taints: Vec::new(),
             attributes: BTreeMap::new(),
             devices: BTreeMap::new(),
-        }
-    }
-}
-
-/// The HTTP API and its limits.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct Http {
-    /// Address to listen on, IP:PORT.
-    pub listen: String,
-    /// Address that other nodes and clients use, host:port; empty means `listen`.
-    pub advertise: String,
-    /// URL at which people reach the cluster, such as `https://ci.example.com`; links in commit statuses and
-    /// notifications begin with it. Use the same on all nodes. Empty means the advertised address.
-    pub public_url: String,
-    /// PEM file with the certificate for HTTPS, followed by those of its issuers (certbot's `fullchain.pem`);
-    /// empty for plain HTTP. Renewed files are used without a restart.
-    pub cert: PathBuf,
-    /// PEM file with the private key of that certificate, without a passphrase.
-    pub key: PathBuf,
-    /// Maximum size of a request body in bytes, 1 KiB to 64 MiB; larger ones are answered with 413.
-    pub max_body_bytes: u64,
-    /// Maximum size of a webhook's body in bytes, 1 KiB to 64 MiB. GitHub sends up to 25 MiB and does not
-    /// repeat a webhook that was refused. All bodies being read may take 256 MiB together; beyond that,
-    /// webhooks are answered with 503.
-    pub max_hook_bytes: u64,
-    /// Milliseconds to wait for a TLS handshake, for all headers of a request, and for the next request on a
-    /// connection, 10 to 60000.
-    pub header_timeout_ms: u64,
-    /// Milliseconds to wait for a whole request body, 10 to 600000.
-    pub body_timeout_ms: u64,
-    /// Maximum number of open connections, 1 to 1000000.
-    pub max_connections: usize,
-    /// Maximum number of open connections from one address, 1 to 1000000.
-    pub max_connections_per_address: usize,
-    /// Seconds for which a node without a leader still answers reads, 1 to 604800. It cannot learn of revoked tokens
-    /// meanwhile. After that it answers only about its health.
-    pub leaderless_reads_seconds: u64,
-}
-
-impl Http {
-    /// Whether this node serves HTTPS.
-    #[must_use]
-    pub fn is_tls(&self) -> bool {
-        !self.cert.as_os_str().is_empty()
-    }
-
-    /// The beginning of links, without a final `/`. Without `public_url`, they lead to `addr` (host:port).
-    #[must_use]
-    pub fn base_url(&self, addr: &str) -> String {
-        match self.public_url.trim_end_matches('/') {
-            "" => format!("{}://{addr}", if self.is_tls() { "https" } else { "http" }),
-            public => public.to_owned(),
-        }
-    }
-
-    #[must_use]
-    pub fn leaderless_reads(&self) -> std::time::Duration {
-        std::time::Duration::from_secs(self.leaderless_reads_seconds)
-    }
-
-    #[must_use]
-    pub fn body_timeout(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(self.body_timeout_ms)
-    }
-}
-
-impl Default for Http {
-    fn default() -> Self {
-        Self {
-            listen: "127.0.0.1:7070".to_owned(),
-            advertise: String::new(),
-            public_url: String::new(),
-            cert: PathBuf::new(),
-            key: PathBuf::new(),
-            max_body_bytes: 2 << 20,
-            max_hook_bytes: 25 << 20,
-            header_timeout_ms: 10_000,
-            body_timeout_ms: 10_000,
-            max_connections: 8192,
-            max_connections_per_address: 1024,
-            leaderless_reads_seconds: 300,
         }
     }
 }
@@ -424,22 +340,6 @@ impl Default for Caches {
     }
 }
 
-/// Limits of the queue.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct Queue {
-    /// Maximum number of unfinished jobs, 1 to 10000000; beyond that, submits are answered with 429.
-    pub max_open_jobs: u32,
-    /// Hours to keep finished runs, 1 to 876000.
-    pub retention_hours: u64,
-}
-
-impl Default for Queue {
-    fn default() -> Self {
-        Self { max_open_jobs: 100_000, retention_hours: 30 * 24 }
-    }
-}
-
 /// Metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -469,6 +369,8 @@ pub enum LogFormat {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
+    /// Whether to log each HTTP request, with method, path, status, duration, peer and request id.
+    pub access: bool,
     /// Format of the log: "text" or "json".
     pub format: LogFormat,
     /// Log levels, such as `info` or `info,raft_store=debug`. openraft and ractor log only warnings unless
@@ -478,7 +380,7 @@ pub struct Log {
 
 impl Default for Log {
     fn default() -> Self {
-        Self { format: LogFormat::Text, level: "info".to_owned() }
+        Self { access: false, format: LogFormat::Text, level: "info".to_owned() }
     }
 }
 

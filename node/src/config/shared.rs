@@ -46,14 +46,6 @@ impl Config {
     }
 }
 
-/// Whether each node uses its own value, because it needs it before it has the cluster's state, or together with its
-/// own credentials. Such a setting is only compared.
-#[must_use]
-pub fn is_only_compared(name: &str) -> bool {
-    name == settings::BUCKET.name
-        || ["leases.", "mail.", "raft."].iter().any(|section| name.starts_with(section))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

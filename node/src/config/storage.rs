@@ -19,7 +19,7 @@ pub struct Storage {
     /// Keep everything in an object store instead: `s3://BUCKET/FOLDER`, `gs://BUCKET/FOLDER` or
     /// `az://CONTAINER/FOLDER`. Empty to use the disks of the nodes.
     pub bucket: String,
-    /// Options for the object store, such as `region` or `endpoint` (docs/storage.md). They override the
+    /// Options for the object store, such as `region` or `endpoint` (docs/operations/storage.md). They override the
     /// provider's usual environment variables.
     pub bucket_options: BTreeMap<String, Value>,
 }

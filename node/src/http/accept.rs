@@ -1,7 +1,7 @@
 //! The accept loop of the HTTP listener: limits for connections in total and per address, timeouts for
 //! handshakes and headers, and an orderly shutdown.
 //!
-//! warp has none of these (architecture.md, section 9). Must not depend on any route.
+//! warp has none of these.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,11 +11,11 @@ use std::time::Duration;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
-use links::HttpsCertificate;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use transport::HttpsCertificate;
 
 use super::{Routes, tls};
 use crate::config;
@@ -26,24 +26,24 @@ struct ConnectionCounts {
     by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// One open connection in the count, until dropped.
+/// Counts as one open connection until it is dropped.
 struct ConnectionSlot {
     open: Arc<ConnectionCounts>,
     address: IpAddr,
 }
 
 impl ConnectionCounts {
-    fn enter(self: &Arc<Self>, address: IpAddr, limits: &config::Http) -> Option<ConnectionSlot> {
+    fn try_reserve(self: &Arc<Self>, address: IpAddr, limits: &config::Http) -> Option<ConnectionSlot> {
         let mut open = self.by_address.lock().unwrap_or_else(PoisonError::into_inner);
         let total: usize = open.values().sum();
-        let mine = open.entry(address).or_default();
-        if total >= limits.max_connections || *mine >= limits.max_connections_per_address {
-            if *mine == 0 {
+        let from_address = open.entry(address).or_default();
+        if total >= limits.max_connections || *from_address >= limits.max_connections_per_address {
+            if *from_address == 0 {
                 open.remove(&address);
             }
             return None;
         }
-        *mine += 1;
+        *from_address += 1;
         Some(ConnectionSlot { open: self.clone(), address })
     }
 }
@@ -79,7 +79,7 @@ pub async fn serve(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, remote)) => match open.enter(remote.ip(), &limits) {
+            Ok((stream, remote)) => match open.try_reserve(remote.ip(), &limits) {
                 Some(slot) => {
                     let connection = Connection {
                         remote,
@@ -125,8 +125,7 @@ impl Connection {
         certificate: Option<HttpsCertificate>,
         shutdown: CancellationToken,
     ) {
-        // Events and logs are small writes without a response. Without nodelay, each could wait until the one
-        // before is acknowledged. If the connection is already closed, serving it reports that.
+        // Events and logs are small writes, which Nagle's algorithm would delay. If the connection is already closed, serving it reports that.
         drop(stream.set_nodelay(true));
         let Some(certificate) = certificate else { return self.serve(stream).await };
         let handshake = tokio::time::timeout(self.timeout, tls::accept(stream, &certificate));
@@ -140,7 +139,7 @@ impl Connection {
     async fn serve(self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(self.timeout).max_buf_size(64 * 1024);
-        let service = TowerToHyperService::new(self.routes.service());
+        let service = TowerToHyperService::new(self.routes.service(self.remote));
         if let Err(error) = self.watcher.watch(builder.serve_connection(TokioIo::new(stream), service)).await
         {
             tracing::debug!(%error, remote = %self.remote, "an HTTP connection failed");

@@ -1,38 +1,44 @@
-//! The HTTP listener. Passes each request to the API or to the pages.
-//!
-//! Must not depend on any route.
+//! The HTTP listener. Passes each request to the API or to the pages, inside a span with the request's id.
 
 mod accept;
+mod access_log;
+mod request_id;
 pub(crate) mod tls;
 
 pub use accept::serve;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use tracing::Instrument as _;
 use warp::Filter;
-use warp::http::{HeaderMap, HeaderValue, Method, Request as HttpRequest, header};
+use warp::http::{HeaderMap, HeaderValue, Method, Request as HttpRequest, StatusCode, header};
 use warp::path::FullPath;
 use warp::reply::Response;
 
-use crate::api::request::{Request, boxed};
-use crate::api::{self, Api, Problem};
-use crate::web;
+use access_log::AccessEntry;
+use api::request::{Request, boxed};
+use api::{Api, Problem};
 
 /// The API and the pages, shared by all connections.
 #[derive(Clone)]
-pub struct Routes(Arc<Api>);
+pub struct Routes {
+    api: Arc<Api>,
+    has_access_log: bool,
+}
 
 impl Routes {
     #[must_use]
-    pub fn new(api: Api) -> Self {
-        Self(Arc::new(api))
+    pub fn new(api: Api, log: &crate::config::Log) -> Self {
+        Self { api: Arc::new(api), has_access_log: log.access }
     }
 
     /// A service for one connection.
     pub fn service(
         &self,
+        peer: SocketAddr,
     ) -> impl tower_service::Service<
         HttpRequest<hyper::body::Incoming>,
         Response = Response,
@@ -41,7 +47,7 @@ impl Routes {
     > + Clone
     + Send
     + 'static {
-        let api = self.0.clone();
+        let Self { api, has_access_log } = self.clone();
         let query = warp::query::raw().or(warp::any().map(String::new)).unify();
         let filter = warp::any()
             .and(warp::method())
@@ -50,28 +56,48 @@ impl Routes {
             .and(warp::header::headers_cloned())
             .and(warp::body::stream())
             .then(move |method: Method, path: FullPath, query: String, headers: HeaderMap, body| {
-                let request = Request::new(method, path.as_str(), &query, headers, boxed(body));
-                answer(api.clone(), request)
+                let (api, started) = (api.clone(), Instant::now());
+                let id = request_id::take_or_generate(&headers);
+                let request = Request::new(method.clone(), path.as_str(), &query, headers, boxed(body));
+                async move {
+                    // At a lower level, warnings would lose the id when `log.level` is "warn".
+                    let span = tracing::error_span!("request", request_id = %id);
+                    let mut response = route(&api, request).instrument(span).await;
+                    add_headers(&api, &id, response.headers_mut());
+                    let (status, duration) = (response.status(), started.elapsed());
+                    record_metrics(status, duration);
+                    if has_access_log {
+                        let (method, path) = (&method, path.as_str());
+                        AccessEntry { request_id: &id, peer, method, path, status, duration }.write();
+                    }
+                    response
+                }
             });
         warp::service(filter)
     }
 }
 
-async fn answer(api: Arc<Api>, request: Result<Request, Problem>) -> Response {
-    let begun = Instant::now();
-    let mut response = match request.map(|request| request.within(&api.body_room)) {
+async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
+    match request.map(|request| request.within(&api.body_memory)) {
         Ok(request) if web::serves(&request) => web::answer(api.clone(), request).boxed().await,
-        Ok(request) => api::route(&api, request).await.unwrap_or_else(Problem::into_response),
+        Ok(request) => api::route(api, request).await.unwrap_or_else(Problem::into_response),
         Err(problem) => problem.into_response(),
-    };
-    let headers = response.headers_mut();
+    }
+}
+
+fn add_headers(api: &Api, request_id: &str, headers: &mut HeaderMap) {
+    if let Ok(id) = HeaderValue::from_str(request_id) {
+        headers.insert(request_id::HEADER, id);
+    }
     headers.insert("x-troupe-index", HeaderValue::from(*api.store.applied().borrow()));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if api.http.is_tls() {
         headers.insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
     }
-    let class = format!("{}xx", response.status().as_u16() / 100);
+}
+
+fn record_metrics(status: StatusCode, duration: Duration) {
+    let class = format!("{}xx", status.as_u16() / 100);
     metrics::counter!(crate::telemetry::HTTP_REQUESTS, "class" => class).increment(1);
-    metrics::histogram!(crate::telemetry::HTTP_SECONDS).record(begun.elapsed().as_secs_f64());
-    response
+    metrics::histogram!(crate::telemetry::HTTP_SECONDS).record(duration.as_secs_f64());
 }

@@ -1,17 +1,16 @@
 //! HTTPS on the HTTP address: the handshake, the answer to clients that send plain HTTP, and the metric.
-//!
-//! Must not depend on any route.
 
 use std::io;
 use std::time::UNIX_EPOCH;
 
-use links::HttpsCertificate;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use transport::HttpsCertificate;
 
-use crate::api::{Code, Problem};
+use super::request_id;
+use api::{Code, Problem};
 
 const HTTPS_EXPIRY: &str = "troupe_http_certificate_expiry_timestamp_seconds";
 
@@ -35,7 +34,9 @@ async fn refuse_plain(stream: &mut TcpStream) -> io::Result<()> {
     let problem = Problem::new(Code::Invalid, "this address serves HTTPS; use https:// instead of http://");
     let body = serde_json::to_string(&problem)?;
     let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/problem+json\r\nconnection: close";
-    stream.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes()).await?;
+    let (id_header, id, length) = (request_id::HEADER, request_id::generate(), body.len());
+    let answer = format!("{head}\r\n{id_header}: {id}\r\ncontent-length: {length}\r\n\r\n{body}");
+    stream.write_all(answer.as_bytes()).await?;
     stream.shutdown().await?;
     // Closing with unread bytes resets the connection, and the client may then lose the answer.
     tokio::io::copy(stream, &mut tokio::io::sink()).await.map(drop)

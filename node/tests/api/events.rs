@@ -1,6 +1,6 @@
 //! The stream of changes, on one node. `tests/chaos` resumes it at other nodes.
 
-use node::api::dto::names::EVENT_TYPES;
+use api::dto::names::EVENT_TYPES;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 
@@ -114,6 +114,6 @@ async fn stream_continues_after_a_foreign_id_and_ends_with_its_token() {
 #[test]
 fn every_type_is_documented() {
     for kind in EVENT_TYPES {
-        assert!(include_str!("../../../docs/events.md").contains(&format!("`{kind}`")), "{kind}");
+        assert!(include_str!("../../../docs/reference/events.md").contains(&format!("`{kind}`")), "{kind}");
     }
 }

@@ -5,12 +5,12 @@ use std::path::Path;
 use crate::support::Alone;
 
 /// A certificate of a new CA, for the name `cluster.troupe`.
-fn issue(dir: &Path) -> links::Files {
-    links::ca::init(dir).unwrap();
-    links::ca::issue(dir, dir, &"ci".parse().unwrap(), 90).unwrap()
+fn issue(dir: &Path) -> transport::Files {
+    transport::ca::init(dir).unwrap();
+    transport::ca::issue(dir, dir, &"ci".parse().unwrap(), 90).unwrap()
 }
 
-async fn start(files: &links::Files, timeout_ms: u64) -> Alone {
+async fn start(files: &transport::Files, timeout_ms: u64) -> Alone {
     Alone::with(|config| {
         (config.http.cert, config.http.key) = (files.cert.clone(), files.key.clone());
         config.http.header_timeout_ms = timeout_ms;

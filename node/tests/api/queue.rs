@@ -106,5 +106,5 @@ fn pick(answer: &Value, paths: &str) -> Value {
 #[test]
 fn submit_without_requirements_has_the_bytes_of_the_first_release() {
     let body = r#"{"name":"","image":"","script":"","env":{},"labels":[],"cpu_millis":1000,"memory_mib":512,"priority":0,"timeout_seconds":3600,"artifacts":[]}"#;
-    assert_eq!(serde_json::to_string(&node::api::dto::Submit::default()).unwrap(), body);
+    assert_eq!(serde_json::to_string(&api::dto::Submit::default()).unwrap(), body);
 }

@@ -35,7 +35,7 @@ fn alerts_are_valid_tested_and_documented() {
     sh("promtool test rules config/monitoring/alerts.test.yml");
     for text in [
         include_str!("../../../config/monitoring/alerts.test.yml"),
-        include_str!("../../../docs/monitoring.md"),
+        include_str!("../../../docs/operations/monitoring.md"),
     ] {
         assert_eq!(find_all(r"Troupe\w+", text), find_all(r"Troupe\w+", ALERTS));
     }

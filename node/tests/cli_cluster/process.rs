@@ -17,8 +17,8 @@ impl Process {
     pub async fn start() -> Self {
         drop(rustls::crypto::ring::default_provider().install_default());
         let (dir, ip) = (tempfile::tempdir().unwrap(), *fixtures::own_address().unwrap().ip());
-        links::ca::init(dir.path()).unwrap();
-        links::ca::issue(dir.path(), dir.path(), &"one".parse().unwrap(), 1).unwrap();
+        transport::ca::init(dir.path()).unwrap();
+        transport::ca::issue(dir.path(), dir.path(), &"one".parse().unwrap(), 1).unwrap();
         let request = format!(
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout https-key.pem -out https.pem \
              -subj /CN=one -CA ca.pem -CAkey ca-key.pem -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"

@@ -1,6 +1,4 @@
 //! Where the baselines are: `released/COMMIT/`, one folder for each release, as its README says.
-//!
-//! Must not know what is in them.
 
 use std::fs;
 use std::path::{Path, PathBuf};

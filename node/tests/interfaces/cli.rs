@@ -2,9 +2,9 @@
 //!
 //! An option that has two names is there under both, so that one that keeps its old name as an alias has all that it had.
 
+use api::Code;
 use clap::{Arg, ArgAction, Command, CommandFactory};
 use domain::NodeId;
-use node::api::Code;
 use node::cli::{Cli, Failure};
 use node::server::Error;
 use serde_json::Value;

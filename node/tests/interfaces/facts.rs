@@ -2,8 +2,6 @@
 //!
 //! An offer may be added and never goes away. A demand may go away, and is added only to what is new: `SUBJECT ! DEMAND`,
 //! whose subject is an offer. Of whoever sends something it is demanded to send it so, of whoever reads something to expect it so.
-//!
-//! Must not know any interface.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};

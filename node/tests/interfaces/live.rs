@@ -68,8 +68,8 @@ impl Live {
         );
         std::fs::write(dir.path().join("node.toml"), config).unwrap();
         std::fs::write(dir.path().join("secrets.key"), "0123456789abcdef".repeat(4)).unwrap();
-        links::ca::init(dir.path()).unwrap();
-        links::ca::issue(dir.path(), dir.path(), &"one".parse().unwrap(), 1).unwrap();
+        transport::ca::init(dir.path()).unwrap();
+        transport::ca::issue(dir.path(), dir.path(), &"one".parse().unwrap(), 1).unwrap();
         let log = std::fs::File::create(dir.path().join("log")).unwrap();
         let node = tokio::process::Command::new(env!("CARGO_BIN_EXE_troupe"))
             .args(["node", "--config", &path("node.toml")])

@@ -29,7 +29,8 @@ fn container(one: &mut Container) {
 
 fn step(one: &mut StepSpec) {
     let StepSpec { name, action, env, timeout_minutes, continue_on_error, .. } = one;
-    let is_made_up = matches!(action, Action::Run { script, .. } if *name == workflow::title_of(script));
+    let is_made_up =
+        matches!(action, Action::Run { script, .. } if *name == workflow::default_script_title(script));
     [&mut *name, timeout_minutes, continue_on_error].into_iter().for_each(text);
     variables(env);
     match action {

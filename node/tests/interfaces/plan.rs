@@ -1,6 +1,4 @@
 //! What events make of a workflow file, as lines of text: one for each thing that is said of a run, a job or a step.
-//!
-//! Must not know which files these are.
 
 use std::fmt::Debug;
 
@@ -9,11 +7,11 @@ use domain::{
     SpecBytes, StepSpec, Verdict,
 };
 use serde_json::json;
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::expression::Value;
-use workflow::graph::{Before, Outcome};
+use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::model::Files;
-use workflow::{Asked, Mint, Occasion, Spec};
+use workflow::{DecisionInput, ExpansionInput, Mint, Spec};
 
 use super::old_texts;
 
@@ -38,7 +36,8 @@ pub fn plan(bytes: &[u8], files: &dyn Files) -> Result<String, String> {
         for branch in BRANCHES {
             let event = workflow::with_inputs(event(kind, branch), bytes);
             let facts = known();
-            let occasion = Occasion { event: &event, only_path: "", facts: &facts, files, changed: &|| None };
+            let occasion =
+                ExpansionInput { event: &event, only_path: "", facts: &facts, files, changed: &|| None };
             let runs = workflow::expand(&[("ci.yml".to_owned(), bytes.to_owned())], &occasion, &mut Essence);
             if let Some(run) = runs.first() {
                 of_run(&event, run, &mut text);
@@ -59,11 +58,11 @@ fn event(kind: EventKind, branch: &str) -> Event {
         }
         _ => ("", json!({})),
     };
-    Event { git_ref, base_ref, title: title.to_owned(), payload: payload.to_string(), ..Event::of(kind) }
+    Event { git_ref, base_ref, title: title.to_owned(), payload: payload.to_string(), ..Event::new(kind) }
 }
 
-fn known() -> Facts {
-    Facts { repository: "owner/name".to_owned(), run_number: 1, ..Facts::default() }
+fn known() -> RunFacts {
+    RunFacts { repository: "owner/name".to_owned(), run_number: 1, ..RunFacts::default() }
 }
 
 /// A line of what something is, unless it is nothing in particular: what comes to be known of jobs later has a default for those of now.
@@ -103,13 +102,16 @@ fn decided(event: &Event, run: &NewRun, job: &NewJob) -> Verdict {
     let needs = || job.needs.iter().map(|index| run.jobs[usize::from(*index)].key.as_str());
     let outputs = Value::object([("version", Value::text("1"))]);
     let need = Value::object([("result", Value::text("success")), ("outputs", outputs)]);
-    let asked = Asked {
+    let asked = DecisionInput {
         undecided: &serde_json::from_slice(&run.specs[usize::from(job.spec)].0).unwrap(),
         key: &job.key,
         contexts: &job.contexts,
         event,
         facts: &known(),
-        before: &Before { jobs: needs().map(|key| (key, Outcome::Success)).collect(), cancelled: false },
+        before: &UpstreamJobs {
+            jobs: needs().map(|key| (key, Outcome::Success)).collect(),
+            cancelled: false,
+        },
         needs: &Value::object(needs().map(|key| (key, need.clone()))),
     };
     workflow::decide(&asked, &Essence)

@@ -62,9 +62,9 @@ impl Alone {
     async fn launch(change: impl FnOnce(&mut Config)) -> Self {
         drop(rustls::crypto::ring::default_provider().install_default());
         let dir = tempfile::tempdir().unwrap();
-        links::ca::init(dir.path()).unwrap();
+        transport::ca::init(dir.path()).unwrap();
         let name = "alone".parse().unwrap();
-        let files = links::ca::issue(dir.path(), dir.path(), &name, 1).unwrap();
+        let files = transport::ca::issue(dir.path(), dir.path(), &name, 1).unwrap();
         let mut config = Config::default();
         config.node.name = "alone".to_owned();
         config.node.data_dir = dir.path().join("data");
@@ -96,7 +96,7 @@ impl Alone {
     /// Options with which a bench connects to the cluster port, with a certificate of its own.
     pub fn links(&self) -> Vec<String> {
         let out = self.dir.path();
-        let files = links::ca::issue(out, out, &"bench".parse().unwrap(), 1).unwrap();
+        let files = transport::ca::issue(out, out, &"bench".parse().unwrap(), 1).unwrap();
         let leader = self.server.store.leadership().borrow().leader.clone().unwrap();
         let text = |path: std::path::PathBuf| path.to_str().unwrap().to_owned();
         [

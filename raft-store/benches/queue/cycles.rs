@@ -44,7 +44,8 @@ async fn submit_until(client: Client, until: Instant) -> Result<usize> {
     let mut submitted = 0;
     while Instant::now() < until {
         let (key, sender, run) = (String::new(), "bench".to_owned(), jobs::new_run(1));
-        let submit = Command::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: u32::MAX };
+        let submit =
+            Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: u32::MAX });
         client.propose(submit).await?.accepted()?;
         submitted += 1;
     }

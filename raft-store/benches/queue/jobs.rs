@@ -1,9 +1,9 @@
 //! The jobs, the simulated runner that reports them, and the check that each one ran once.
 
 use domain::{
-    AttemptId, AttemptReport, Blob, BootId, Capacity, ClusterState, Command, Fence, FinishAttempt, Labels,
-    LogIndex, NewJob, NewRun, NodeFacts, NodeId, Outcome, Place, Progress, Resources, RunId, SealedLog,
-    SpecBytes, StepResult, Timestamp,
+    AttemptId, AttemptReport, Blob, BootId, Capacity, ClusterState, Command, CopyLocation, Fence,
+    FinishAttempt, Labels, LogIndex, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Progress, Resources,
+    RunId, SealedLog, SpecBytes, StepResult, Timestamp,
 };
 use raft_store::Store;
 use raft_store::clock::{Clock, SystemClock};
@@ -32,13 +32,13 @@ pub fn new_run(jobs: usize) -> NewRun {
     let mut spec = [0_u8; SPEC_BYTES];
     rand::fill(&mut spec[..]);
     let id = RunId::from_parts(now(), rand::random());
-    NewRun::of(id, "bench", (0..jobs).map(job).collect(), vec![SpecBytes(spec[..].into())])
+    NewRun::new(id, "bench", (0..jobs).map(job).collect(), vec![SpecBytes(spec[..].into())])
 }
 
 pub async fn register_node(store: &Store, node: NodeId, name: &str, slots: u16) -> Result {
     let jobs = u32::from(slots);
     let resources = Resources { cpu_millis: NEEDS.cpu_millis * jobs, memory_mib: NEEDS.memory_mib * jobs };
-    let facts = NodeFacts {
+    let facts = NodeRegistration {
         node,
         name: name.parse()?,
         boot: BootId(1),
@@ -73,7 +73,7 @@ pub async fn run_attempt(store: Store, node: NodeId, attempt: AttemptId, fence: 
     let finish = FinishAttempt {
         report: Box::new(report(end)),
         log: Some(SealedLog { blob, frame_bytes: blob.size }),
-        copies: second.map(|node| (blob.digest, Place::Node(node))).into_iter().collect(),
+        copies: second.map(|node| (blob.digest, CopyLocation::Node(node))).into_iter().collect(),
         warning: String::new(),
     };
     commit(&store, finish.into()).await.map(drop)

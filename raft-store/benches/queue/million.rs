@@ -4,9 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{
-    Access, Added, AttemptId, Command, DeliveryId, Event, EventKind, Fence, Labels, NodeId, RepoId, Sealed,
-};
+use domain::{AttemptId, Command, DeliveryId, Event, EventKind, Fence, NodeId, RepoId, Sealed};
 use futures::{StreamExt, TryStreamExt, stream};
 use raft_store::Store;
 use tokio::task::JoinSet;
@@ -144,22 +142,12 @@ fn repo_id(number: usize) -> RepoId {
 }
 
 async fn put_repo(store: &Store, number: usize) -> Result {
-    let command = Command::PutRepo {
-        id: repo_id(number),
-        name: format!("bench/repo-{number}").parse()?,
-        clone_url: format!("https://example.invalid/repo-{number}"),
-        webhook_secret: Sealed(Arc::new([1])),
-        labels: Labels::default(),
-        access: Access::default(),
-        approve_forks: false,
-        docker: Added::default(),
-        shares_actions: Added::default(),
-        public_badges: Added::default(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    };
+    let command = Command::from(domain::PutRepo::new(
+        repo_id(number),
+        format!("bench/repo-{number}").parse()?,
+        format!("https://example.invalid/repo-{number}"),
+        Sealed(Arc::new([1])),
+    ));
     commit(store, command).await.map(drop)
 }
 
@@ -167,18 +155,21 @@ async fn put_repo(store: &Store, number: usize) -> Result {
 async fn push(store: &Store, load: Load, number: usize) -> Result {
     let delivery = DeliveryId::from_parts(jobs::now(), rand::random());
     let (sha, git_ref) = (format!("{number:040x}"), "refs/heads/main".to_owned());
-    let accept = Command::AcceptDelivery {
+    let accept = Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: repo_id(number % REPOS),
         key: format!("github:{delivery}"),
         digest: rand::random(),
-        event: Event { commit: sha.clone(), git_ref: git_ref.clone(), ..Event::of(EventKind::Push) },
+        event: Event { commit: sha.clone(), git_ref: git_ref.clone(), ..Event::new(EventKind::Push) },
         only_path: String::new(),
-    };
+    });
     commit(store, accept).await?;
-    let assigned =
-        commit(store, Command::AssignExpansion { delivery, node: node_id(number % load.nodes) }).await?;
-    let expand = Command::ExpandDelivery {
+    let assigned = commit(
+        store,
+        Command::from(domain::AssignExpansion { delivery, node: node_id(number % load.nodes) }),
+    )
+    .await?;
+    let expand = Command::from(domain::ExpandDelivery {
         delivery,
         fence: Fence(assigned),
         commit: sha,
@@ -190,6 +181,6 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
-    };
+    });
     commit(store, expand).await.map(drop)
 }

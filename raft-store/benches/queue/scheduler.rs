@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{Command, Fence, NodeId, Placement, Planner, Reply};
+use domain::{Fence, NodeId, Placement, Planner, Reply};
 use raft_store::Store;
 
 use crate::{Result, jobs};
@@ -42,7 +42,8 @@ impl Scheduler {
                 tokio::time::sleep(DEBOUNCE).await;
                 continue;
             }
-            let committed = self.store.propose(Command::Place { placements: placements.clone() }).await?;
+            let committed =
+                self.store.propose(domain::Place { placements: placements.clone() }.into()).await?;
             return match committed.reply {
                 Reply::Placed { refused, .. } if refused.is_empty() => {
                     Ok((placements, Fence(committed.index)))

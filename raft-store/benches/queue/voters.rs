@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterState, NodeId, Release};
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{
@@ -23,6 +22,7 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::{Result, jobs};
 
@@ -142,7 +142,7 @@ impl Voter {
     pub async fn register(&self, slots: u16) -> Result {
         self.wait_for("a cluster", |state| state.cluster.is_some()).await?;
         jobs::register_node(&self.store, self.id, &name(self.number), slots).await?;
-        self.wait_for("the release", |state| state.release == Release::present()).await
+        self.wait_for("the release", |state| state.release == Release::current()).await
     }
 
     pub fn leads(&self) -> bool {

@@ -3,8 +3,6 @@
 //! `[magic 8][format u32]`, then frames `[kind u8][length u32][body]`, little endian. A part is a frame with
 //! its name, followed by frames with its bytes. The last frame is the SHA-256 of everything before it. The
 //! file can be written and checked as a stream.
-//!
-//! Must not depend on what the parts hold.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -22,24 +20,24 @@ const FRAME_HEAD: usize = 5;
 /// Limits the body of a frame, in bytes.
 const MAX_FRAME: usize = 1024 * 1024;
 /// Parts with this ending are short texts. They are kept in memory.
-const TEXT: &str = ".json";
+const TEXT_SUFFIX: &str = ".json";
 /// Limits such a text, in bytes.
 const MAX_TEXT: usize = 16 * 1024 * 1024;
 
-const PART: u8 = 1;
-const BYTES: u8 = 2;
-const END: u8 = 3;
+const PART_FRAME: u8 = 1;
+const DATA_FRAME: u8 = 2;
+const END_FRAME: u8 = 3;
 
 /// Writes a backup. Written bytes go to the part that was begun last.
 #[derive(Debug)]
 pub struct Writer<W> {
     out: W,
-    sum: Sha256,
+    checksum: Sha256,
 }
 
 impl<W: Write> Writer<W> {
     pub fn new(out: W) -> io::Result<Self> {
-        let mut writer = Self { out, sum: Sha256::new() };
+        let mut writer = Self { out, checksum: Sha256::new() };
         writer.put(MAGIC)?;
         writer.put(&FORMAT.to_le_bytes())?;
         Ok(writer)
@@ -47,13 +45,13 @@ impl<W: Write> Writer<W> {
 
     /// Begins a new part.
     pub fn part(&mut self, name: &str) -> io::Result<()> {
-        self.frame(PART, name.as_bytes())
+        self.frame(PART_FRAME, name.as_bytes())
     }
 
     /// Ends the backup. Readers reject a file without this end as damaged.
     pub fn end(mut self) -> io::Result<()> {
-        let sum = self.sum.clone().finalize();
-        self.frame(END, &sum)?;
+        let checksum = self.checksum.clone().finalize();
+        self.frame(END_FRAME, &checksum)?;
         self.out.flush()
     }
 
@@ -65,7 +63,7 @@ impl<W: Write> Writer<W> {
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.sum.update(bytes);
+        self.checksum.update(bytes);
         self.out.write_all(bytes)
     }
 }
@@ -74,7 +72,7 @@ impl<W: Write> Write for Writer<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = &bytes[..bytes.len().min(MAX_FRAME)];
         if !taken.is_empty() {
-            self.frame(BYTES, taken)?;
+            self.frame(DATA_FRAME, taken)?;
         }
         Ok(taken.len())
     }
@@ -98,52 +96,54 @@ pub struct Part {
 /// Reads a backup to its end and checks every byte. Returns its parts and its length. Only the list of parts
 /// and the texts are kept in memory.
 pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError> {
-    let (mut sum, mut at, mut parts) = (Sha256::new(), HEAD_BYTES, Vec::<Part>::new());
-    let mut take = |bytes: &mut [u8], sum: &mut Sha256| -> Result<(), BackupError> {
-        input.read_exact(bytes).map_err(unread)?;
-        sum.update(bytes);
+    let (mut checksum, mut at, mut parts) = (Sha256::new(), HEAD_BYTES, Vec::<Part>::new());
+    let mut take = |bytes: &mut [u8], checksum: &mut Sha256| -> Result<(), BackupError> {
+        input.read_exact(bytes).map_err(read_error)?;
+        checksum.update(bytes);
         Ok(())
     };
     let (mut magic, mut format) = ([0; 8], [0; 4]);
-    take(&mut magic, &mut sum).and_then(|()| take(&mut format, &mut sum)).map_err(|error| match error {
-        BackupError::Damaged { .. } => BackupError::Foreign,
-        error => error,
+    take(&mut magic, &mut checksum).and_then(|()| take(&mut format, &mut checksum)).map_err(|error| {
+        match error {
+            BackupError::Damaged { .. } => BackupError::NotABackup,
+            error => error,
+        }
     })?;
     let format = u32::from_le_bytes(format);
     match (magic == *MAGIC, format) {
         (true, 1..=FORMAT) => {}
-        (true, FORMAT..) => return Err(BackupError::Later { found: format, known: FORMAT }),
-        _ => return Err(BackupError::Foreign),
+        (true, FORMAT..) => return Err(BackupError::NewerFormat { found: format, known: FORMAT }),
+        _ => return Err(BackupError::NotABackup),
     }
     let mut body = Vec::new();
     loop {
-        let (before, mut head) = (sum.clone(), [0; FRAME_HEAD]);
-        take(&mut head, &mut sum)?;
+        let (before, mut head) = (checksum.clone(), [0; FRAME_HEAD]);
+        take(&mut head, &mut checksum)?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
         if length > MAX_FRAME {
             return Err(damaged("a frame is too long"));
         }
         body.resize(length, 0);
-        take(&mut body, &mut sum)?;
+        take(&mut body, &mut checksum)?;
         at += FRAME_HEAD as u64;
         match (head[0], parts.last_mut()) {
-            (PART, _) => {
+            (PART_FRAME, _) => {
                 let name =
                     std::str::from_utf8(&body).map_err(|_| damaged("the name of a part is not UTF-8"))?;
                 parts.push(Part { name: name.to_owned(), ..Part::default() });
             }
-            (BYTES, Some(part)) => {
+            (DATA_FRAME, Some(part)) => {
                 part.pieces.push((part.size, at));
                 part.size += length as u64;
-                if part.name.ends_with(TEXT) {
+                if part.name.ends_with(TEXT_SUFFIX) {
                     part.text.extend_from_slice(&body);
                 }
                 if part.text.len() > MAX_TEXT {
                     return Err(damaged("a text part is too long"));
                 }
             }
-            (END, _) if *body == *before.finalize() => break,
-            (END, _) => return Err(damaged("its checksum does not match")),
+            (END_FRAME, _) if *body == *before.finalize() => break,
+            (END_FRAME, _) => return Err(damaged("its checksum does not match")),
             _ => return Err(damaged("a frame has an unknown kind")),
         }
         at += length as u64;
@@ -158,7 +158,7 @@ pub(super) fn damaged(why: impl ToString) -> BackupError {
     BackupError::Damaged { why: why.to_string() }
 }
 
-fn unread(error: io::Error) -> BackupError {
+fn read_error(error: io::Error) -> BackupError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => damaged("unexpected end of file"),
         _ => BackupError::Read(error),
@@ -181,13 +181,13 @@ impl DiskFile for PartFile {
         while !bytes.is_empty() {
             let next = self.part.pieces.partition_point(|(first, _)| *first <= offset);
             let end = self.part.pieces.get(next).map_or(self.part.size, |(first, _)| *first);
-            let (first, place) = self.part.pieces[..next].last().ok_or(io::ErrorKind::UnexpectedEof)?;
+            let (first, file_offset) = self.part.pieces[..next].last().ok_or(io::ErrorKind::UnexpectedEof)?;
             let count = bytes.len().min(end.saturating_sub(offset) as usize);
             if count == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             let (now, rest) = bytes.split_at_mut(count);
-            std::os::unix::fs::FileExt::read_exact_at(&*self.backup, now, place + offset - first)?;
+            std::os::unix::fs::FileExt::read_exact_at(&*self.backup, now, file_offset + offset - first)?;
             (bytes, offset) = (rest, offset + count as u64);
         }
         Ok(())

@@ -14,8 +14,8 @@ use domain::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use file::{Part, Writer};
-pub use restore::{Backup, NODE_FILES, Restored};
-pub use state::Taken;
+pub use restore::{Backup, NODE_FILES, RestoreSummary};
+pub use state::CapturedState;
 
 /// The part that describes the backup.
 const ABOUT: &str = "about.json";
@@ -26,12 +26,12 @@ pub enum BackupError {
     #[error("{0}")]
     Read(#[source] io::Error),
     #[error("not a backup of Troupe")]
-    Foreign,
+    NotABackup,
     #[error(
         "unsupported format {found}: this release reads formats up to {known}; use the release that made the \
          backup, or a later one"
     )]
-    Later {
+    NewerFormat {
         found: u32,
         /// The newest format that this build reads.
         known: u32,
@@ -52,7 +52,7 @@ pub enum BackupError {
 
 /// Describes a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct About {
+pub struct BackupInfo {
     pub cluster: String,
     /// The index of the last log entry in the state.
     pub index: u64,
@@ -66,7 +66,7 @@ pub struct About {
 
 #[derive(Debug, Clone)]
 pub struct Contents {
-    pub about: About,
+    pub about: BackupInfo,
     /// All parts, in the order of the file.
     pub parts: Vec<Part>,
     /// The length of the file in bytes.

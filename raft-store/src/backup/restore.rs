@@ -5,17 +5,17 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, ClusterState, NodeId, NodeName, Place, Release, Timestamp};
+use domain::{ClusterId, ClusterState, CopyLocation, NodeId, NodeName, Release, Timestamp};
 use openraft::LogId;
 
 use super::file::PartFile;
 use super::{BackupError, Contents, Part, STATE, file};
-use crate::disk::whole::Cursor;
+use crate::disk::atomic_file::Cursor;
 use crate::disk::{DiskFile, LocalDisk, SharedDisk};
 use crate::recovery::{self, RecoverError};
 use crate::snapshot::{self, Content, SnapshotError};
 use crate::types::NodeAddress;
-use crate::{LogSizes, LogStore, StateMachine, birth, identity};
+use crate::{LogSizes, LogStore, StateMachine, identity, markers};
 
 /// Files in a data directory that only a node has that is a member, or is about to become one.
 pub const NODE_FILES: [&str; 7] = ["node-id", "member", "begins", "joined", "join", "log", "state"];
@@ -28,7 +28,7 @@ pub struct Backup {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     pub cluster: ClusterId,
     /// Jobs that were placed or running. They are queued again or lost.
     pub interrupted: usize,
@@ -49,10 +49,10 @@ impl Backup {
         let content = snapshot::read(&state, path).map_err(|error| match error {
             SnapshotError::Io { source, .. } => BackupError::Read(source),
             SnapshotError::Damaged { why, .. } => unreadable(&why),
-            SnapshotError::Later { .. } => unreadable("a later release wrote it"),
+            SnapshotError::NewerFormat { .. } => unreadable("a later release wrote it"),
         })?;
         let agreed = content.state.release;
-        if agreed > Release::present() {
+        if agreed > Release::current() {
             return Err(unreadable(&format!("its cluster uses release {agreed}")));
         }
         Ok(Self { file, contents, content })
@@ -92,7 +92,8 @@ impl Backup {
     pub fn claim(data_dir: &Path) -> Result<NodeId, RecoverError> {
         Self::check_empty(data_dir)?;
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
-        birth::has_log(&LocalDisk, data_dir).map_err(recovery::failed(data_dir, "cannot write the mark"))?;
+        markers::mark_as_member(&LocalDisk, data_dir)
+            .map_err(recovery::failed(data_dir, "cannot write the mark"))?;
         Ok(node)
     }
 
@@ -101,11 +102,12 @@ impl Backup {
     pub async fn restore(
         &self,
         data_dir: &Path,
-        (node, me): (NodeId, NodeAddress),
+        node: NodeId,
+        me: NodeAddress,
         at: Timestamp,
         has: impl Fn(&[u8; 32]) -> bool,
-    ) -> Result<Restored, RecoverError> {
-        let cluster = recovery::new_cluster(at);
+    ) -> Result<RestoreSummary, RecoverError> {
+        let cluster = recovery::new_cluster_id(at);
         let Content { meta, state: before } = &self.content;
         let others: Vec<(NodeId, NodeName)> = recovery::members(&meta.last_membership)
             .iter()
@@ -121,19 +123,19 @@ impl Backup {
         for (digest, _) in before.copies.iter().filter(|(digest, _)| has(digest)) {
             // The bucket does not count any more: it belongs to the old cluster, which deletes there.
             state.copies.update(digest, |copies| {
-                (copies.places, *copies.forgotten) = ([Place::Node(node)].into(), false)
+                (copies.places, *copies.forgotten) = ([CopyLocation::Node(node)].into(), false)
             });
         }
         // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.
         let notices = std::mem::take(&mut state.outbox);
         state.notifications = domain::Table::default();
-        state.recover((last.index, at), cluster, node, &others);
+        state.recover(last.index, at, cluster, node, &others);
         let disk: SharedDisk = Arc::new(LocalDisk);
         let log = LogStore::open(Arc::clone(&disk), &data_dir.join("log"), LogSizes::default())
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;
         let machine = StateMachine::open(disk, &data_dir.join("state"))
             .map_err(recovery::failed(data_dir, "cannot make the state"))?;
-        recovery::go_on_alone(data_dir, (log, machine), last, (node, me), &state).await?;
-        Ok(Restored { cluster, interrupted: before.held.len(), dropped: notices.len() })
+        recovery::become_sole_member(data_dir, log, machine, last, node, me, &state).await?;
+        Ok(RestoreSummary { cluster, interrupted: before.held.len(), dropped: notices.len() })
     }
 }

@@ -10,32 +10,32 @@ use openraft::LogId;
 use openraft::alias::{SnapshotMetaOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{ABOUT, About, STATE, Writer};
+use super::{ABOUT, BackupInfo, STATE, Writer};
 use crate::disk::DiskFile;
 use crate::types::TypeConfig;
-use crate::{Applied, Store, snapshot};
+use crate::{AppliedState, Store, snapshot};
 
 /// The state at one index. It stays the same while the cluster goes on.
 #[derive(Debug)]
-pub struct Taken {
-    about: About,
-    applied: Arc<Applied>,
+pub struct CapturedState {
+    about: BackupInfo,
+    applied: Arc<AppliedState>,
     meta: SnapshotMetaOf<TypeConfig>,
 }
 
-impl Taken {
+impl CapturedState {
     /// Takes the state as this node has it now. Cheap. Call [`Store::linearizable`] first to include
     /// everything that was acknowledged.
     #[must_use]
-    pub fn of(store: &Store, at: Timestamp) -> Self {
+    pub fn from_store(store: &Store, at: Timestamp) -> Self {
         let metrics = store.membership().raft.metrics();
         let members = (*metrics.borrow_watched().membership_config).clone();
         Self::new(store.view().current(), members, at)
     }
 
     #[must_use]
-    pub fn new(applied: Arc<Applied>, members: StoredMembershipOf<TypeConfig>, at: Timestamp) -> Self {
-        let about = About {
+    pub fn new(applied: Arc<AppliedState>, members: StoredMembershipOf<TypeConfig>, at: Timestamp) -> Self {
+        let about = BackupInfo {
             cluster: applied.state.cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
             index: applied.index,
             at,

@@ -57,7 +57,7 @@ impl Disk for LocalDisk {
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
-    fn later(&self, job: Job) {
+    fn spawn_blocking(&self, job: Job) {
         // Nobody waits for the task here: the job itself reports its result.
         drop(tokio::task::spawn_blocking(job));
     }

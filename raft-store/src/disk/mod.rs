@@ -1,11 +1,10 @@
 //! The file system as the log and the snapshots use it. It is a trait, so that a simulated disk can lose data
 //! that was not synced.
 //!
-//! Must not depend on what is in the files. Written data is durable only after [`DiskFile::sync`]. A change
-//! of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
+//! Written data is durable only after [`DiskFile::sync`]. A change of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
 
+pub(crate) mod atomic_file;
 mod local;
-pub(crate) mod whole;
 
 use std::fmt::Debug;
 use std::io;
@@ -19,7 +18,7 @@ pub type SharedDisk = Arc<dyn Disk>;
 /// A blocking operation.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// A file system. Every function except [`Disk::later`] blocks.
+/// A file system. Every function except [`Disk::spawn_blocking`] blocks.
 pub trait Disk: Debug + Send + Sync {
     /// Creates a directory and its missing parents.
     fn make_dir(&self, dir: &Path) -> io::Result<()>;
@@ -45,7 +44,7 @@ pub trait Disk: Debug + Send + Sync {
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
     /// Runs a blocking operation without holding up the caller: on a thread, or in simulated time.
-    fn later(&self, job: Job);
+    fn spawn_blocking(&self, job: Job);
 }
 
 /// An open file. It stays open when it is renamed or removed. Every function blocks.
@@ -86,6 +85,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> io::Result<T> {
     let (sender, done) = tokio::sync::oneshot::channel();
     // The caller may have gone. Then nobody needs the result.
-    disk.later(Box::new(move || drop(sender.send(work()))));
+    disk.spawn_blocking(Box::new(move || drop(sender.send(work()))));
     done.await.map_err(|_| io::Error::other("disk operation ended without a result"))?
 }

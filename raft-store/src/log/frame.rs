@@ -9,11 +9,11 @@
 /// The first bytes of each frame. The last of them is the version of the format.
 const MAGIC: [u8; 4] = *b"TRL1";
 /// Size of everything before the body.
-const HEAD: usize = 24;
+const HEADER_BYTES: usize = 24;
 /// The last byte of a frame. It is not zero, so that a partial write is recognised.
 const END: u8 = 0x7e;
 /// Size of a frame without its body.
-pub(super) const AROUND: usize = HEAD + 1;
+pub(super) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
 /// A disk writes at least this many bytes as a unit.
 const SECTOR: u64 = 512;
 
@@ -26,40 +26,40 @@ pub(super) fn put<E>(
     encode: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
 ) -> Result<u32, E> {
     let start = out.len();
-    out.extend_from_slice(&[0; HEAD]);
+    out.extend_from_slice(&[0; HEADER_BYTES]);
     if let Err(error) = encode(out) {
         out.truncate(start);
         return Err(error);
     }
-    let body = &out[start + HEAD..];
-    let head = Head { length: body.len() as u32, synced, body_crc: crc32fast::hash(body) };
-    out[start..start + HEAD].copy_from_slice(&head.bytes(at));
+    let body = &out[start + HEADER_BYTES..];
+    let head = FrameHeader { length: body.len() as u32, synced, body_crc: crc32fast::hash(body) };
+    out[start..start + HEADER_BYTES].copy_from_slice(&head.bytes(at));
     out.push(END);
     Ok((out.len() - start) as u32)
 }
 
-struct Head {
+struct FrameHeader {
     length: u32,
     synced: u64,
     body_crc: u32,
 }
 
-impl Head {
-    fn bytes(&self, at: u64) -> [u8; HEAD] {
-        let mut bytes = [0; HEAD];
+impl FrameHeader {
+    fn bytes(&self, at: u64) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[4..8].copy_from_slice(&self.length.to_le_bytes());
         bytes[8..16].copy_from_slice(&self.synced.to_le_bytes());
         bytes[16..20].copy_from_slice(&self.body_crc.to_le_bytes());
-        let crc = head_crc(&bytes[..20], at);
+        let crc = header_crc(&bytes[..20], at);
         bytes[20..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
     fn read(bytes: &[u8], at: u64) -> Option<Self> {
-        let bytes: &[u8; HEAD] = bytes.first_chunk()?;
+        let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let crc = u32::from_le_bytes(bytes[20..].try_into().ok()?);
-        (bytes[..4] == MAGIC && crc == head_crc(&bytes[..20], at)).then_some(Self {
+        (bytes[..4] == MAGIC && crc == header_crc(&bytes[..20], at)).then_some(Self {
             length: u32::from_le_bytes(bytes[4..8].try_into().ok()?),
             synced: u64::from_le_bytes(bytes[8..16].try_into().ok()?),
             body_crc: u32::from_le_bytes(bytes[16..20].try_into().ok()?),
@@ -68,14 +68,14 @@ impl Head {
 }
 
 /// True for the magic of a later version. False for a damaged frame of this version.
-fn is_later(head: &[u8], at: u64) -> bool {
-    let Some(mut bytes) = head.first_chunk::<HEAD>().copied() else { return false };
-    let names_a_later = bytes[..3] == MAGIC[..3] && (MAGIC[3] + 1..=b'9').contains(&bytes[3]);
+fn is_newer_version(head: &[u8], at: u64) -> bool {
+    let Some(mut bytes) = head.first_chunk::<HEADER_BYTES>().copied() else { return false };
+    let has_newer_magic = bytes[..3] == MAGIC[..3] && (MAGIC[3] + 1..=b'9').contains(&bytes[3]);
     bytes[3] = MAGIC[3];
-    names_a_later && Head::read(&bytes, at).is_none()
+    has_newer_magic && FrameHeader::read(&bytes, at).is_none()
 }
 
-fn head_crc(bytes: &[u8], at: u64) -> u32 {
+fn header_crc(bytes: &[u8], at: u64) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&at.to_le_bytes());
     crc.update(bytes);
@@ -84,7 +84,7 @@ fn head_crc(bytes: &[u8], at: u64) -> u32 {
 
 /// What is at a position.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found<'a> {
+pub(super) enum FrameScan<'a> {
     /// An intact frame.
     Frame {
         /// See the module documentation.
@@ -104,26 +104,30 @@ pub(super) enum Found<'a> {
 
 /// Examines the frame at `offset` in the file that begins at position `start`. `bytes` must hold the rest of
 /// the file from there on.
-pub(super) fn look(bytes: &[u8], start: u64, offset: u64) -> Found<'_> {
-    let (head, rest) = bytes.split_at(HEAD.min(bytes.len()));
+pub(super) fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
+    let (head, rest) = bytes.split_at(HEADER_BYTES.min(bytes.len()));
     if is_zeros(head) {
-        return Found::Nothing;
+        return FrameScan::Nothing;
     }
-    let Some(found) = Head::read(head, start + offset) else {
-        if is_later(head, start + offset) {
-            return Found::Later;
+    let Some(found) = FrameHeader::read(head, start + offset) else {
+        if is_newer_version(head, start + offset) {
+            return FrameScan::Later;
         }
         // A complete frame has at least its end byte after the head.
-        return if is_zeros(rest) || misses_a_sector(head, offset) { Found::Torn } else { Found::Damaged };
+        return if is_zeros(rest) || has_zeroed_sector(head, offset) {
+            FrameScan::Torn
+        } else {
+            FrameScan::Damaged
+        };
     };
     let length = found.length as usize;
-    let (Some(body), Some(end)) = (rest.get(..length), rest.get(length)) else { return Found::Torn };
+    let (Some(body), Some(end)) = (rest.get(..length), rest.get(length)) else { return FrameScan::Torn };
     if *end == END && crc32fast::hash(body) == found.body_crc {
-        Found::Frame { synced: found.synced, body }
-    } else if *end == 0 || misses_a_sector(&bytes[..AROUND + length], offset) {
-        Found::Torn
+        FrameScan::Frame { synced: found.synced, body }
+    } else if *end == 0 || has_zeroed_sector(&bytes[..OVERHEAD_BYTES + length], offset) {
+        FrameScan::Torn
     } else {
-        Found::Damaged
+        FrameScan::Damaged
     }
 }
 
@@ -135,7 +139,7 @@ pub(super) fn is_zeros(bytes: &[u8]) -> bool {
 
 /// Whether one sector of the frame is all zeros. New files are filled with zeros, so such a sector never
 /// reached the disk.
-fn misses_a_sector(frame: &[u8], offset: u64) -> bool {
+fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
     let first = (SECTOR - offset % SECTOR) as usize;
     let (head, rest) = frame.split_at(first.min(frame.len()));
     std::iter::once(head).chain(rest.chunks(SECTOR as usize)).any(is_zeros)
@@ -148,10 +152,10 @@ pub(super) fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
     let mut at = 0;
     while let Some(next) = bytes.get(at..).and_then(|rest| rest.windows(4).position(|four| four == MAGIC)) {
         at += next;
-        match look(&bytes[at..], start, offset + at as u64) {
-            Found::Frame { synced, body } => {
+        match scan(&bytes[at..], start, offset + at as u64) {
+            FrameScan::Frame { synced, body } => {
                 highest = highest.max(synced);
-                at += AROUND + body.len();
+                at += OVERHEAD_BYTES + body.len();
             }
             _ => at += 1,
         }
@@ -192,17 +196,17 @@ mod tests {
     #[test]
     fn frame_is_valid_only_in_its_own_place() {
         let bytes = frame(1000, b"body");
-        assert_eq!(look(&bytes, 900, 100), Found::Frame { synced: 77, body: b"body" });
-        assert_eq!(look(&bytes, 900, 101), Found::Damaged);
+        assert_eq!(scan(&bytes, 900, 100), FrameScan::Frame { synced: 77, body: b"body" });
+        assert_eq!(scan(&bytes, 900, 101), FrameScan::Damaged);
     }
 
     #[test]
     fn a_frame_of_a_later_version_is_no_damage() {
         let mut bytes = frame(100, &[7; 3000]);
         bytes[3] = b'2';
-        let crc = head_crc(&bytes[..20], 100);
-        bytes[20..HEAD].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(look(&bytes, 0, 100), Found::Later);
+        let crc = header_crc(&bytes[..20], 100);
+        bytes[20..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
+        assert_eq!(scan(&bytes, 0, 100), FrameScan::Later);
     }
 
     #[test]
@@ -211,7 +215,7 @@ mod tests {
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(look(&bad, 0, 100), Found::Damaged, "bit {bit}");
+            assert_eq!(scan(&bad, 0, 100), FrameScan::Damaged, "bit {bit}");
         }
     }
 
@@ -219,11 +223,11 @@ mod tests {
     fn every_sector_that_is_missing_and_every_cut_is_a_torn_write() {
         let (good, offset) = (frame(500, &[7; 3000]), 500_u64);
         for cut in 1..good.len() {
-            assert_eq!(look(&good[..cut], 0, offset), Found::Torn, "cut at {cut}");
+            assert_eq!(scan(&good[..cut], 0, offset), FrameScan::Torn, "cut at {cut}");
             // The same cut in a file that already has its full length.
             let mut short = good.clone();
             short[cut..].fill(0);
-            assert_eq!(look(&short, 0, offset), Found::Torn, "zeros from {cut}");
+            assert_eq!(scan(&short, 0, offset), FrameScan::Torn, "zeros from {cut}");
         }
         for sector in 0..7 {
             let mut holed = good.clone();
@@ -231,11 +235,11 @@ mod tests {
             let to = ((sector + 1) * 512_usize).saturating_sub(500).min(good.len());
             holed[from..to].fill(0);
             if from < to {
-                assert_ne!(look(&holed, 0, offset), Found::Damaged, "sector {sector}");
+                assert_ne!(scan(&holed, 0, offset), FrameScan::Damaged, "sector {sector}");
             }
         }
-        assert_eq!(look(&[], 0, 0), Found::Nothing);
-        assert_eq!(look(&[0; 4096], 0, 0), Found::Nothing);
+        assert_eq!(scan(&[], 0, 0), FrameScan::Nothing);
+        assert_eq!(scan(&[0; 4096], 0, 0), FrameScan::Nothing);
     }
 
     #[test]

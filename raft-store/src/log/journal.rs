@@ -1,7 +1,5 @@
 //! The journal: everything the log holds, in files that are only appended to. All functions are synchronous
 //! and write only to the system's cache; only the work from [`Journal::begin_sync`] waits for the disk.
-//!
-//! Must not depend on who waits for a write.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,11 +9,11 @@ use std::sync::Arc;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 
 use super::cache::Cache;
-use super::mark::{self, Doubt, MarkFile};
-use super::record::{Record, Standing, encode_entry};
+use super::mark::{self, LogDoubt, MarkFile};
+use super::record::{LogSummary, Record, encode_entry};
 use super::{frame, recover};
 use crate::disk::{DiskFile, SharedDisk};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
 
 #[derive(Debug, Clone)]
@@ -27,59 +25,59 @@ pub(super) struct Segment {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FramePosition {
     pub at: u64,
     pub bytes: u32,
 }
 
 /// Everything in the journal: read from the disk at the start, then kept up to date.
 #[derive(Debug, Default)]
-pub(super) struct Contents {
-    pub standing: Standing,
+pub(super) struct JournalIndex {
+    pub summary: LogSummary,
     /// The index of the entry at `places[0]`.
     pub first: u64,
-    pub places: VecDeque<Place>,
+    pub positions: VecDeque<FramePosition>,
 }
 
-impl Contents {
+impl JournalIndex {
     /// Adds the entry after the last one.
-    pub(super) fn push(&mut self, id: LogIdOf<TypeConfig>, place: Place) {
-        if self.places.is_empty() {
+    pub(super) fn push(&mut self, id: LogIdOf<TypeConfig>, position: FramePosition) {
+        if self.positions.is_empty() {
             self.first = id.index;
         }
-        self.places.push_back(place);
-        self.standing.last = Some(id);
+        self.positions.push_back(position);
+        self.summary.last = Some(id);
     }
 
     pub(super) fn follows(&self, index: u64) -> bool {
-        self.standing.last.is_none_or(|last| last.index + 1 == index)
+        self.summary.last.is_none_or(|last| last.index + 1 == index)
     }
 
     /// Drops the entries after `last`.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) {
         let kept = last.map_or(0, |last| last.index + 1).saturating_sub(self.first);
-        self.places.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
-        self.standing.last = last;
+        self.positions.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+        self.summary.last = last;
     }
 
     /// Drops the entries up to `id`, which may be beyond the last one.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) {
-        let gone = (id.index + 1).saturating_sub(self.first).min(self.places.len() as u64);
-        self.places.drain(..usize::try_from(gone).unwrap_or(usize::MAX));
+        let gone = (id.index + 1).saturating_sub(self.first).min(self.positions.len() as u64);
+        self.positions.drain(..usize::try_from(gone).unwrap_or(usize::MAX));
         self.first = self.first.max(id.index + 1);
-        self.standing.purged = Some(id);
-        if self.standing.last.is_none_or(|last| last.index < id.index) {
-            self.standing.last = Some(id);
+        self.summary.purged = Some(id);
+        if self.summary.last.is_none_or(|last| last.index < id.index) {
+            self.summary.last = Some(id);
         }
     }
 
-    pub(super) fn place(&self, index: u64) -> Option<Place> {
-        self.places.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
+    pub(super) fn position(&self, index: u64) -> Option<FramePosition> {
+        self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
     }
 
     /// The indexes of the stored entries.
     pub(super) fn range(&self) -> std::ops::Range<u64> {
-        self.first..self.first + self.places.len() as u64
+        self.first..self.first + self.positions.len() as u64
     }
 }
 
@@ -88,7 +86,7 @@ pub(super) struct Journal {
     disk: SharedDisk,
     dir: PathBuf,
     segment_bytes: u64,
-    contents: Contents,
+    contents: JournalIndex,
     /// Oldest first. New frames go to the last one.
     segments: VecDeque<Segment>,
     /// The next file, with its space already reserved.
@@ -99,11 +97,11 @@ pub(super) struct Journal {
     synced: u64,
     /// The position after the last purge or truncation. Files may be removed only once `synced` has reached
     /// it.
-    shrunk: u64,
+    last_shrink: u64,
     /// Files written since the last sync began. The last segment is not listed: it is always synced.
     unsynced: Vec<Arc<dyn DiskFile>>,
     /// Whether a file was created or renamed since the last sync began.
-    new_name: bool,
+    directory_changed: bool,
     mark: MarkFile,
     cache: Cache,
     /// Reused by the next append.
@@ -114,7 +112,7 @@ pub(super) struct Journal {
 
 /// The work of one sync. It runs without holding the journal.
 #[derive(Debug)]
-pub(super) struct Sync {
+pub(super) struct PendingSync {
     disk: SharedDisk,
     files: Vec<Arc<dyn DiskFile>>,
     dir: Option<PathBuf>,
@@ -122,7 +120,7 @@ pub(super) struct Sync {
     mark: MarkFile,
 }
 
-impl Sync {
+impl PendingSync {
     /// Blocks until everything is on the disk. Syncs the files in the order in which they were written.
     pub(super) fn run(&self) -> io::Result<()> {
         for file in &self.files {
@@ -141,13 +139,13 @@ impl Sync {
 
 /// Files that the log does not need any more.
 #[derive(Debug)]
-pub(super) struct Unneeded {
+pub(super) struct ObsoleteSegments {
     disk: SharedDisk,
     dir: PathBuf,
     files: VecDeque<Segment>,
 }
 
-impl Unneeded {
+impl ObsoleteSegments {
     /// Removes the files, oldest first and one after another, so that a crash never leaves a gap. After an
     /// error, the remaining files stay in this list. Blocking.
     pub(super) fn remove(&mut self) -> io::Result<()> {
@@ -162,9 +160,9 @@ impl Unneeded {
     }
 }
 
-pub(super) const SPARE: &str = "spare";
+pub(super) const SPARE_FILE: &str = "spare";
 /// An append keeps its buffer for the next one up to this size, in bytes.
-const KEPT_BUFFER: usize = 1024 * 1024;
+const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
 
 impl Journal {
     pub(super) fn open(
@@ -174,14 +172,14 @@ impl Journal {
         cache_bytes: u64,
     ) -> io::Result<Self> {
         let recovered = recover::recover(&disk, dir)?;
-        let (end, standing) = (recovered.end, &recovered.contents.standing);
-        let doubt = mark::check(&*disk, dir, end, standing)?;
+        let (end, summary) = (recovered.end, &recovered.contents.summary);
+        let doubt = mark::check(&*disk, dir, end, summary)?;
         // A process that was killed, or whose sync failed, may have left unsynced writes in the system's
         // cache. Nobody was told of them, but they are part of the log from now on, so sync them first.
         // `tests/simulation` found this.
         recovered.segments.iter().try_for_each(|segment| segment.file.sync())?;
         disk.sync_dir(dir)?;
-        let mark = MarkFile::renew(&*disk, dir, end, standing, doubt)?;
+        let mark = MarkFile::renew(&*disk, dir, end, summary, doubt)?;
         let mut journal = Self {
             disk,
             dir: dir.to_owned(),
@@ -191,9 +189,9 @@ impl Journal {
             spare: None,
             end: recovered.end,
             synced: recovered.end,
-            shrunk: recovered.end,
+            last_shrink: recovered.end,
             unsynced: Vec::new(),
-            new_name: false,
+            directory_changed: false,
             mark,
             cache: Cache::new(cache_bytes),
             buffer: Vec::new(),
@@ -207,7 +205,7 @@ impl Journal {
         Ok(journal)
     }
 
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<LogDoubt> {
         self.mark.doubt()
     }
 
@@ -217,8 +215,8 @@ impl Journal {
         self.mark.clone()
     }
 
-    pub(super) fn standing(&self) -> &Standing {
-        &self.contents.standing
+    pub(super) fn summary(&self) -> &LogSummary {
+        &self.contents.summary
     }
 
     /// The indexes of the stored entries.
@@ -234,7 +232,7 @@ impl Journal {
     ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let mut bytes = 0;
         let mut fits = |index: &u64| {
-            bytes += self.contents.place(*index).map_or(0, |place| u64::from(place.bytes));
+            bytes += self.contents.position(*index).map_or(0, |position| u64::from(position.bytes));
             *index == range.start || bytes <= limit
         };
         let count = range.clone().take_while(|index| fits(index)).count() as u64;
@@ -250,21 +248,23 @@ impl Journal {
 
     fn read_one(&self, index: u64) -> io::Result<EntryOf<TypeConfig>> {
         let damaged = |why: &str| {
-            let why =
-                format!("entry {index} of the log in {} is damaged: {why}. {REPAIR}", self.dir.display());
+            let why = format!(
+                "entry {index} of the log in {} is damaged: {why}. {REPAIR_HINT}",
+                self.dir.display()
+            );
             io::Error::new(io::ErrorKind::InvalidData, why)
         };
-        let place = self.contents.place(index).ok_or_else(|| damaged("its position is unknown"))?;
+        let position = self.contents.position(index).ok_or_else(|| damaged("its position is unknown"))?;
         let segment = self
             .segments
             .iter()
-            .rfind(|segment| segment.start <= place.at)
+            .rfind(|segment| segment.start <= position.at)
             .ok_or_else(|| damaged("its file is missing"))?;
-        let mut bytes = vec![0; place.bytes as usize];
-        let offset = place.at - segment.start;
+        let mut bytes = vec![0; position.bytes as usize];
+        let offset = position.at - segment.start;
         segment.file.read_exact_at(&mut bytes, offset)?;
-        match frame::look(&bytes, segment.start, offset) {
-            frame::Found::Frame { body, .. } => match Record::decode(body)? {
+        match frame::scan(&bytes, segment.start, offset) {
+            frame::FrameScan::Frame { body, .. } => match Record::decode(body)? {
                 Record::Entry(entry) if entry.log_id.index == index => Ok(entry),
                 _ => Err(damaged("found another record in its place")),
             },
@@ -280,7 +280,7 @@ impl Journal {
         self.check()?;
         let (mut buffer, mut added, mut count) = (std::mem::take(&mut self.buffer), Vec::new(), 0);
         buffer.clear();
-        let mut next = self.contents.standing.last.map(|last| last.index + 1);
+        let mut next = self.contents.summary.last.map(|last| last.index + 1);
         for entry in entries {
             let index = entry.log_id.index;
             if next.is_some_and(|next| next != index) {
@@ -290,60 +290,60 @@ impl Journal {
             }
             (next, count) = (Some(index + 1), count + 1);
             let before = buffer.len();
-            let mut place = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
+            let mut position = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
             if self.is_full(buffer.len()) {
                 // The file is full. Write the entries before this one to it and put this one into the next
                 // file.
                 self.write(&buffer[..before])?;
-                self.take_up(std::mem::take(&mut added));
+                self.index_entries(std::mem::take(&mut added));
                 buffer.clear();
                 self.begin_segment()?;
-                place = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
+                position = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
             }
-            added.push((entry, place));
+            added.push((entry, position));
         }
         self.write(&buffer)?;
-        self.take_up(added);
+        self.index_entries(added);
         // Keep the buffer for the next append, unless an unusually large batch made it grow.
-        if buffer.capacity() <= KEPT_BUFFER {
+        if buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES {
             self.buffer = buffer;
         }
         Ok(count)
     }
 
     /// Adds written entries to the contents and the cache.
-    fn take_up(&mut self, added: Vec<(EntryOf<TypeConfig>, Place)>) {
-        for (entry, place) in added {
-            self.contents.push(entry.log_id, place);
-            self.cache.push(entry, u64::from(place.bytes));
+    fn index_entries(&mut self, added: Vec<(EntryOf<TypeConfig>, FramePosition)>) {
+        for (entry, position) in added {
+            self.contents.push(entry.log_id, position);
+            self.cache.push(entry, u64::from(position.bytes));
         }
     }
 
     pub(super) fn save_vote(&mut self, vote: VoteOf<TypeConfig>) -> io::Result<()> {
         self.record(&Record::Vote(vote))?;
-        self.contents.standing.vote = Some(vote);
+        self.contents.summary.vote = Some(vote);
         Ok(())
     }
 
     pub(super) fn save_committed(&mut self, committed: LogIdOf<TypeConfig>) -> io::Result<()> {
         self.record(&Record::Committed(committed))?;
-        self.contents.standing.committed = Some(committed);
+        self.contents.summary.committed = Some(committed);
         Ok(())
     }
 
     /// Removes the entries after `last`. `last` itself stays.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         self.record(&Record::Truncate(last))?;
-        self.shrunk = self.end;
+        self.last_shrink = self.end;
         self.contents.truncate_after(last);
         self.cache.truncate_after(last);
         Ok(())
     }
 
-    /// Removes the entries up to `id`. Once this is synced, [`Journal::take_unneeded`] gives up their files.
+    /// Removes the entries up to `id`. Once this is synced, [`Journal::take_obsolete`] gives up their files.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) -> io::Result<()> {
         self.record(&Record::Purge(id))?;
-        self.shrunk = self.end;
+        self.last_shrink = self.end;
         self.contents.purge(id);
         self.cache.purge(id.index);
         Ok(())
@@ -351,23 +351,24 @@ impl Journal {
 
     /// Takes the files that are not needed any more out of the journal. Returns nothing until the removal of
     /// their entries is synced.
-    pub(super) fn take_unneeded(&mut self) -> Option<Unneeded> {
-        if self.synced < self.shrunk {
+    pub(super) fn take_obsolete(&mut self) -> Option<ObsoleteSegments> {
+        if self.synced < self.last_shrink {
             return None;
         }
-        let needed = self.contents.places.front().map_or(self.synced, |place| place.at.min(self.synced));
+        let needed =
+            self.contents.positions.front().map_or(self.synced, |position| position.at.min(self.synced));
         let mut files = VecDeque::new();
         while self.segments.get(1).is_some_and(|next| next.start < needed) {
             files.extend(self.segments.pop_front());
         }
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
-        (!files.is_empty()).then_some(Unneeded { disk, dir, files })
+        (!files.is_empty()).then_some(ObsoleteSegments { disk, dir, files })
     }
 
     /// Takes back files that could not be removed.
-    pub(super) fn take_back(&mut self, mut unneeded: Unneeded) {
-        unneeded.files.append(&mut self.segments);
-        self.segments = unneeded.files;
+    pub(super) fn restore_obsolete(&mut self, mut obsolete: ObsoleteSegments) {
+        obsolete.files.append(&mut self.segments);
+        self.segments = obsolete.files;
     }
 
     fn record(&mut self, record: &Record) -> io::Result<()> {
@@ -387,10 +388,10 @@ impl Journal {
         &self,
         buffer: &mut Vec<u8>,
         encode: impl FnOnce(&mut Vec<u8>) -> Result<(), codec::Error>,
-    ) -> io::Result<Place> {
+    ) -> io::Result<FramePosition> {
         let at = self.end + buffer.len() as u64;
         let bytes = frame::put(buffer, at, self.synced, encode)?;
-        Ok(Place { at, bytes })
+        Ok(FramePosition { at, bytes })
     }
 
     /// Whether `more` bytes belong in a new file. If the next file is not ready yet, the last one may grow to
@@ -414,35 +415,35 @@ impl Journal {
         Ok(())
     }
 
-    /// Begins the next file with a record of the journal's current standing.
+    /// Begins the next file with the journal's current summary.
     fn begin_segment(&mut self) -> io::Result<()> {
         let path = self.dir.join(file_name(self.end));
-        let made = match self.spare.take() {
-            Some(file) => self.disk.rename(&self.dir.join(SPARE), &path).map(|()| file),
+        let created = match self.spare.take() {
+            Some(file) => self.disk.rename(&self.dir.join(SPARE_FILE), &path).map(|()| file),
             None => self.disk.create(&path),
         };
-        let file = made.inspect_err(|error| self.fail(error))?;
+        let file = created.inspect_err(|error| self.fail(error))?;
         self.unsynced.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
-        self.new_name = true;
+        self.directory_changed = true;
         self.segments.push_back(Segment { start: self.end, path, file });
-        let standing = Record::Standing(self.contents.standing.clone());
+        let summary = Record::LogSummary(self.contents.summary.clone());
         let mut buffer = Vec::new();
-        self.frame(&mut buffer, |out| standing.encode(out))?;
+        self.frame(&mut buffer, |out| summary.encode(out))?;
         self.write(&buffer)
     }
 
     /// Returns the work that makes everything written so far durable.
-    pub(super) fn begin_sync(&mut self) -> Sync {
+    pub(super) fn begin_sync(&mut self) -> PendingSync {
         let mut files = std::mem::take(&mut self.unsynced);
         files.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
-        let dir = std::mem::take(&mut self.new_name).then(|| self.dir.clone());
-        let mark = self.mark.at(self.end, &self.contents.standing);
-        Sync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end, mark }
+        let dir = std::mem::take(&mut self.directory_changed).then(|| self.dir.clone());
+        let mark = self.mark.at(self.end, &self.contents.summary);
+        PendingSync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end, mark }
     }
 
     /// Records the result of a sync. After a failed sync the contents of the disk are unknown, so nothing may
     /// be written any more.
-    pub(super) fn end_sync(&mut self, sync: &Sync, result: &io::Result<()>) {
+    pub(super) fn end_sync(&mut self, sync: &PendingSync, result: &io::Result<()>) {
         match result {
             Ok(()) => self.synced = self.synced.max(sync.up_to),
             Err(error) => self.fail(error),
@@ -456,11 +457,11 @@ impl Journal {
 
     /// Returns the work that creates the next file. It blocks and runs without holding the journal.
     pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + Send + 'static {
-        let (disk, path, bytes) = (Arc::clone(&self.disk), self.dir.join(SPARE), self.segment_bytes);
+        let (disk, path, bytes) = (Arc::clone(&self.disk), self.dir.join(SPARE_FILE), self.segment_bytes);
         move || {
             let file = disk.create(&path)?;
-            let made = file.reserve(bytes).and_then(|()| file.sync());
-            match made {
+            let created = file.reserve(bytes).and_then(|()| file.sync());
+            match created {
                 Ok(()) => Ok(file),
                 Err(error) => {
                     disk.remove(&path)?;

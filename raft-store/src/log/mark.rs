@@ -12,22 +12,22 @@ use std::sync::Arc;
 use openraft::alias::LogIdOf;
 use serde::{Deserialize, Serialize};
 
-use super::frame::{self, Found};
-use super::record::Standing;
-use crate::disk::{Disk, DiskFile, whole};
+use super::frame::{self, FrameScan};
+use super::record::LogSummary;
+use crate::disk::{Disk, DiskFile, atomic_file};
 use crate::types::TypeConfig;
 
-const FILE: &str = "mark";
+const MARK_FILE: &str = "mark";
 /// Every mark has this size. It is less than a sector, so a mark is never written in part.
-const BYTES: usize = 256;
+const MARK_BYTES: usize = 256;
 
 /// Why a log may lack entries or a vote that its node has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Doubt {
+pub enum LogDoubt {
     /// The log ends before a position that was synced.
     Shortened {
         /// The last entry that it once had.
-        #[serde(with = "crate::forms")]
+        #[serde(with = "crate::encoding")]
         had: Option<LogIdOf<TypeConfig>>,
     },
     /// The files are not the ones that the node wrote.
@@ -36,7 +36,7 @@ pub enum Doubt {
     BadMark,
 }
 
-impl Doubt {
+impl LogDoubt {
     /// The last entry that the log is known to have had.
     pub(crate) fn had(self) -> Option<LogIdOf<TypeConfig>> {
         match self {
@@ -46,7 +46,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for LogDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Shortened { had } => {
@@ -63,36 +63,41 @@ impl fmt::Display for Doubt {
 struct Mark {
     /// [`DiskFile::identity`] of the file that this was written to.
     file: u64,
-    /// The log was synced up to this position, where it had this standing.
+    /// The log was synced up to this position. `summary` describes it at that point.
     synced: u64,
-    standing: Standing,
+    summary: LogSummary,
     /// Stays through restarts, until the node has caught up.
-    doubt: Option<Doubt>,
+    doubt: Option<LogDoubt>,
 }
 
 impl Mark {
     /// Compares the mark with the log that was found.
-    fn judge(&self, file: u64, end: u64, found: &Standing) -> Option<Doubt> {
-        // Records of what is committed or purged were promised to nobody.
-        let differs = (found.vote, found.last) != (self.standing.vote, self.standing.last);
+    fn compare(&self, file: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
+        // Only votes and entries are acknowledged, so losing a commit or purge record is harmless.
+        let differs = (found.vote, found.last) != (self.summary.vote, self.summary.last);
         if end < self.synced && differs {
-            let had = self.standing.last.max(self.doubt.and_then(Doubt::had));
-            return Some(Doubt::Shortened { had });
+            let had = self.summary.last.max(self.doubt.and_then(LogDoubt::had));
+            return Some(LogDoubt::Shortened { had });
         }
-        self.doubt.or((file != self.file).then_some(Doubt::Copied))
+        self.doubt.or((file != self.file).then_some(LogDoubt::Copied))
     }
 }
 
 /// Checks the log in `dir`, which ends at `end`, against its mark. Logs of earlier releases have none. Blocking.
-pub(super) fn check(disk: &dyn Disk, dir: &Path, end: u64, found: &Standing) -> io::Result<Option<Doubt>> {
-    let path = dir.join(FILE);
-    let bytes = match whole::read(disk, &path) {
+pub(super) fn check(
+    disk: &dyn Disk,
+    dir: &Path,
+    end: u64,
+    found: &LogSummary,
+) -> io::Result<Option<LogDoubt>> {
+    let path = dir.join(MARK_FILE);
+    let bytes = match atomic_file::read(disk, &path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
-    let Found::Frame { body, .. } = frame::look(&bytes, 0, 0) else { return Ok(Some(Doubt::BadMark)) };
-    let Ok(mark) = codec::decode::<Mark>(body, BYTES) else { return Ok(Some(Doubt::BadMark)) };
-    Ok(mark.judge(disk.open(&path)?.identity()?, end, found))
+    let FrameScan::Frame { body, .. } = frame::scan(&bytes, 0, 0) else { return Ok(Some(LogDoubt::BadMark)) };
+    let Ok(mark) = codec::decode::<Mark>(body, MARK_BYTES) else { return Ok(Some(LogDoubt::BadMark)) };
+    Ok(mark.compare(disk.open(&path)?.identity()?, end, found))
 }
 
 /// What the next sync of the log writes into the mark.
@@ -109,16 +114,16 @@ impl MarkFile {
         disk: &dyn Disk,
         dir: &Path,
         synced: u64,
-        standing: &Standing,
-        doubt: Option<Doubt>,
+        summary: &LogSummary,
+        doubt: Option<LogDoubt>,
     ) -> io::Result<Self> {
         let fill = |file: &Arc<dyn DiskFile>| {
-            let mark = Mark { file: file.identity()?, synced, standing: standing.clone(), doubt };
+            let mark = Mark { file: file.identity()?, synced, summary: summary.clone(), doubt };
             let filled = Self { file: Arc::clone(file), mark };
             filled.write().map(|()| filled)
         };
-        let path = dir.join(FILE);
-        match whole::replace(disk, &path, fill) {
+        let path = dir.join(MARK_FILE);
+        match atomic_file::replace(disk, &path, fill) {
             // A node must start on a full disk, too.
             Err(full) if full.kind() == io::ErrorKind::StorageFull => {
                 let filled = fill(&disk.open(&path).map_err(|_| full)?)?;
@@ -128,7 +133,7 @@ impl MarkFile {
         }
     }
 
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<LogDoubt> {
         self.mark.doubt
     }
 
@@ -137,16 +142,16 @@ impl MarkFile {
     }
 
     /// The mark for a log that is about to be synced up to `synced`.
-    pub(super) fn at(&self, synced: u64, standing: &Standing) -> Self {
-        let mark = Mark { synced, standing: standing.clone(), ..self.mark };
+    pub(super) fn at(&self, synced: u64, summary: &LogSummary) -> Self {
+        let mark = Mark { synced, summary: summary.clone(), ..self.mark };
         Self { file: Arc::clone(&self.file), mark }
     }
 
     /// Blocking.
     pub(super) fn write(&self) -> io::Result<()> {
-        let mut bytes = Vec::with_capacity(BYTES);
+        let mut bytes = Vec::with_capacity(MARK_BYTES);
         frame::put(&mut bytes, 0, 0, |out| codec::encode_into(&self.mark, out))?;
-        bytes.resize(BYTES, 0);
+        bytes.resize(MARK_BYTES, 0);
         self.file.write_all_at(&bytes, 0)
     }
 
@@ -167,11 +172,11 @@ mod tests {
     fn largest_mark_fits() -> Result<(), codec::Error> {
         let id = Some(LogId::new_term_index(u64::MAX, u64::MAX));
         let vote = Some(VoteOf::<TypeConfig>::new(u64::MAX, u64::MAX));
-        let standing = Standing { vote, committed: id, purged: id, last: id };
+        let summary = LogSummary { vote, committed: id, purged: id, last: id };
         let mark =
-            Mark { file: u64::MAX, synced: u64::MAX, standing, doubt: Some(Doubt::Shortened { had: id }) };
+            Mark { file: u64::MAX, synced: u64::MAX, summary, doubt: Some(LogDoubt::Shortened { had: id }) };
         let bytes = frame::put(&mut Vec::new(), 0, 0, |out| codec::encode_into(&mark, out))?;
-        assert!(bytes as usize <= BYTES, "{bytes}");
+        assert!(bytes as usize <= MARK_BYTES, "{bytes}");
         Ok(())
     }
 }

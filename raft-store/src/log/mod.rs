@@ -30,7 +30,7 @@ use crate::metrics::{APPEND_SECONDS, SYNC_ENTRIES};
 use crate::planted::{self, Bug};
 use crate::types::TypeConfig;
 use journal::Journal;
-pub use mark::Doubt;
+pub use mark::LogDoubt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSizes {
@@ -47,22 +47,22 @@ impl Default for LogSizes {
 }
 
 /// Slower syncs are logged, because they come close to the timeouts of elections and leases.
-const SLOW_SYNC: Duration = Duration::from_secs(1);
+const SLOW_SYNC_THRESHOLD: Duration = Duration::from_secs(1);
 /// Limits the entries that replication reads and sends in one append, in bytes. A single larger entry is
 /// still sent.
-const READ_BYTES: u64 = 4 * 1024 * 1024;
+const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
 pub struct LogStore {
-    shared: Arc<Mutex<Shared>>,
-    open: Open,
+    shared: Arc<Mutex<LogInner>>,
+    open: OpenGuard,
 }
 
 /// Held by everything that may access the files. The log is closed when the last sender is dropped.
-type Open = watch::Sender<()>;
+type OpenGuard = watch::Sender<()>;
 
 #[derive(Debug)]
-struct Shared {
+struct LogInner {
     disk: SharedDisk,
     journal: Journal,
     /// A sync is running. Writes that arrive now wait for the next one.
@@ -74,7 +74,7 @@ struct Shared {
     removing: bool,
 }
 
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+fn lock(shared: &Mutex<LogInner>) -> MutexGuard<'_, LogInner> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -87,10 +87,16 @@ impl LogStore {
     /// from its peers.
     pub fn open(disk: SharedDisk, dir: &Path, sizes: LogSizes) -> io::Result<Self> {
         let journal = Journal::open(Arc::clone(&disk), dir, sizes.segment, sizes.cache)?;
-        let shared =
-            Shared { disk, journal, syncing: false, waiting: Vec::new(), preparing: false, removing: false };
+        let shared = LogInner {
+            disk,
+            journal,
+            syncing: false,
+            waiting: Vec::new(),
+            preparing: false,
+            removing: false,
+        };
         let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0 };
-        store.prepare(&mut store.lock());
+        store.prepare_spare(&mut store.lock());
         Ok(store)
     }
 
@@ -104,7 +110,7 @@ impl LogStore {
 
     /// Why this log may lack what its node has acknowledged, if there is a reason.
     #[must_use]
-    pub fn doubt(&self) -> Option<Doubt> {
+    pub fn doubt(&self) -> Option<LogDoubt> {
         self.lock().journal.doubt()
     }
 
@@ -114,21 +120,21 @@ impl LogStore {
             let mut shared = self.lock();
             (shared.journal.clear_doubt(), Arc::clone(&shared.disk))
         };
-        self.durably(|_| Ok(())).await?;
+        self.change_and_sync(|_| Ok(())).await?;
         blocking(&*disk, move || mark.sync()).await
     }
 
     /// The last entry, whether or not it is synced.
     pub(crate) fn last(&self) -> Option<LogIdOf<TypeConfig>> {
-        self.lock().journal.standing().last
+        self.lock().journal.summary().last
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, LogInner> {
         lock(&self.shared)
     }
 
     /// Makes a change and waits until it is synced.
-    async fn durably(&self, change: impl FnOnce(&mut Journal) -> io::Result<()>) -> io::Result<()> {
+    async fn change_and_sync(&self, change: impl FnOnce(&mut Journal) -> io::Result<()>) -> io::Result<()> {
         let (sender, synced) = oneshot::channel();
         {
             let mut shared = self.lock();
@@ -140,17 +146,17 @@ impl LogStore {
     }
 
     /// Starts a sync for all waiting writes. If one is running, its end starts the next.
-    fn sync(&self, shared: &mut Shared) {
+    fn sync(&self, shared: &mut LogInner) {
         if shared.syncing || shared.waiting.is_empty() {
             return;
         }
         shared.syncing = true;
         let (waiting, sync) = (std::mem::take(&mut shared.waiting), shared.journal.begin_sync());
         let store = self.clone();
-        shared.disk.later(Box::new(move || {
+        shared.disk.spawn_blocking(Box::new(move || {
             let since = Instant::now();
             let result = if planted::is(Bug::SkipFsync) { Ok(()) } else { sync.run() };
-            if since.elapsed() >= SLOW_SYNC {
+            if since.elapsed() >= SLOW_SYNC_THRESHOLD {
                 tracing::warn!(took = ?since.elapsed(), "slow disk: a sync of the log took too long");
             }
             {
@@ -160,22 +166,22 @@ impl LogStore {
                 // Start the next sync first, so that the disk does not wait while the callers are told.
                 store.sync(&mut shared);
             }
-            tell(waiting, &result);
+            notify_waiters(waiting, &result);
         }));
     }
 
     /// Creates the next file in advance, so that its space is reserved before it is needed.
-    fn prepare(&self, shared: &mut Shared) {
+    fn prepare_spare(&self, shared: &mut LogInner) {
         if shared.preparing || !shared.journal.wants_spare() {
             return;
         }
         shared.preparing = true;
         let (make, store) = (shared.journal.make_spare(), self.clone());
-        shared.disk.later(Box::new(move || {
-            let made = make();
+        shared.disk.spawn_blocking(Box::new(move || {
+            let created = make();
             let mut shared = store.lock();
             shared.preparing = false;
-            match made {
+            match created {
                 Ok(file) => shared.journal.put_spare(file),
                 Err(error) => tracing::warn!(%error, "failed to reserve space for the log"),
             }
@@ -184,28 +190,28 @@ impl LogStore {
 
     /// Retries to reserve space after a failure.
     pub(crate) fn reserve(&self) {
-        self.prepare(&mut self.lock());
+        self.prepare_spare(&mut self.lock());
     }
 
     /// Removes the files that are not needed any more. If a removal is running, its end starts the next. Two
     /// removals at once could delete a newer file before an older one, and a log with a gap cannot be opened.
-    fn remove_unneeded(&self, shared: &mut Shared) {
+    fn remove_obsolete(&self, shared: &mut LogInner) {
         if shared.removing {
             return;
         }
-        let Some(mut unneeded) = shared.journal.take_unneeded() else { return };
+        let Some(mut obsolete) = shared.journal.take_obsolete() else { return };
         shared.removing = true;
         let store = self.clone();
-        shared.disk.later(Box::new(move || {
-            let removed = unneeded.remove();
+        shared.disk.spawn_blocking(Box::new(move || {
+            let removed = obsolete.remove();
             let mut shared = store.lock();
             shared.removing = false;
             match removed {
-                Ok(()) => store.remove_unneeded(&mut shared),
+                Ok(()) => store.remove_obsolete(&mut shared),
                 // The next purge retries.
                 Err(error) => {
                     tracing::warn!(%error, "failed to remove an unneeded file of the log");
-                    shared.journal.take_back(unneeded);
+                    shared.journal.restore_obsolete(obsolete);
                 }
             }
         }));
@@ -235,11 +241,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-        self.lock().journal.read_within(start..end, READ_BYTES)
+        self.lock().journal.read_within(start..end, MAX_READ_BYTES)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
-        Ok(self.lock().journal.standing().vote)
+        Ok(self.lock().journal.summary().vote)
     }
 }
 
@@ -248,8 +254,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let shared = self.lock();
-        let standing = shared.journal.standing();
-        Ok(LogState { last_purged_log_id: standing.purged, last_log_id: standing.last })
+        let summary = shared.journal.summary();
+        Ok(LogState { last_purged_log_id: summary.purged, last_log_id: summary.last })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -260,7 +266,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if planted::is(Bug::LoseVote) {
             return Ok(());
         }
-        self.durably(|journal| journal.save_vote(*vote)).await
+        self.change_and_sync(|journal| journal.save_vote(*vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
@@ -268,7 +274,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // again.
         let mut shared = self.lock();
         match committed {
-            Some(committed) if shared.journal.standing().last.is_some_and(|last| committed <= last) => {
+            Some(committed) if shared.journal.summary().last.is_some_and(|last| committed <= last) => {
                 shared.journal.save_committed(committed)
             }
             _ => Ok(()),
@@ -276,7 +282,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<TypeConfig>>> {
-        Ok(self.lock().journal.standing().committed)
+        Ok(self.lock().journal.summary().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -289,12 +295,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries = shared.journal.append(entries)?;
         let waiter = Waiter::Append { callback, since, entries };
         if planted::is(Bug::AnswerBeforeSync) {
-            tell(vec![waiter], &Ok(()));
+            notify_waiters(vec![waiter], &Ok(()));
         } else {
             shared.waiting.push(waiter);
         }
         self.sync(&mut shared);
-        self.prepare(&mut shared);
+        self.prepare_spare(&mut shared);
         Ok(())
     }
 
@@ -303,12 +309,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if self.lock().journal.range().end <= from {
             return Ok(());
         }
-        self.durably(|journal| journal.truncate_after(last)).await
+        self.change_and_sync(|journal| journal.truncate_after(last)).await
     }
 
     async fn purge(&mut self, up_to: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.durably(|journal| journal.purge(up_to)).await?;
-        self.remove_unneeded(&mut self.lock());
+        self.change_and_sync(|journal| journal.purge(up_to)).await?;
+        self.remove_obsolete(&mut self.lock());
         Ok(())
     }
 }
@@ -336,7 +342,7 @@ impl Debug for Waiter {
 }
 
 /// Tells the callers in the order in which they arrived.
-fn tell(waiting: Vec<Waiter>, result: &io::Result<()>) {
+fn notify_waiters(waiting: Vec<Waiter>, result: &io::Result<()>) {
     let copy = || match result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),

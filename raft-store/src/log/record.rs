@@ -4,29 +4,29 @@
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use serde::{Deserialize, Serialize};
 
-use crate::forms::{self, Form};
+use crate::encoding::{self, Encodable};
 use crate::types::TypeConfig;
 use codec::{self, Error};
 
-/// Everything besides the entries.
+/// The vote, the commit index and the bounds of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Standing {
-    #[serde(with = "forms")]
+pub(super) struct LogSummary {
+    #[serde(with = "encoding")]
     pub vote: Option<VoteOf<TypeConfig>>,
-    #[serde(with = "forms")]
+    #[serde(with = "encoding")]
     pub committed: Option<LogIdOf<TypeConfig>>,
     /// The last entry that was removed because a snapshot covers it.
-    #[serde(with = "forms")]
+    #[serde(with = "encoding")]
     pub purged: Option<LogIdOf<TypeConfig>>,
     /// The last entry, or the same as `purged` when the log has no entries.
-    #[serde(with = "forms")]
+    #[serde(with = "encoding")]
     pub last: Option<LogIdOf<TypeConfig>>,
 }
 
 #[derive(Debug)]
 pub(super) enum Record {
     /// The first record of each file: the result of all files before it.
-    Standing(Standing),
+    LogSummary(LogSummary),
     Entry(EntryOf<TypeConfig>),
     Vote(VoteOf<TypeConfig>),
     Committed(LogIdOf<TypeConfig>),
@@ -36,7 +36,7 @@ pub(super) enum Record {
     Purge(LogIdOf<TypeConfig>),
 }
 
-const STANDING: u8 = 1;
+const SUMMARY: u8 = 1;
 const ENTRY: u8 = 2;
 const VOTE: u8 = 3;
 const COMMITTED: u8 = 4;
@@ -47,25 +47,25 @@ pub(super) fn encode_entry(entry: &EntryOf<TypeConfig>, out: &mut Vec<u8>) -> Re
     encode(ENTRY, entry, out)
 }
 
-fn encode<T: Form>(kind: u8, value: &T, out: &mut Vec<u8>) -> Result<(), Error> {
+fn encode<T: Encodable>(kind: u8, value: &T, out: &mut Vec<u8>) -> Result<(), Error> {
     out.push(kind);
-    codec::encode_into(&value.written(), out)
+    codec::encode_into(&value.to_encoded(), out)
 }
 
-fn decode<T: Form>(bytes: &[u8]) -> Result<T, Error> {
-    let form = codec::decode(bytes, codec::MAX_BYTES)?;
-    T::of(form).map_err(|why| Error::Malformed { what: WHAT, why })
+fn decode<T: Encodable>(bytes: &[u8]) -> Result<T, Error> {
+    let encoded = codec::decode(bytes, codec::MAX_BYTES)?;
+    T::from_encoded(encoded).map_err(|why| Error::Malformed { what: RECORD_DESCRIPTION, why })
 }
 
-const WHAT: &str = "a record of the log";
+const RECORD_DESCRIPTION: &str = "a record of the log";
 
 impl Record {
     /// Appends the encoded record to `out`.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> Result<(), Error> {
         match self {
-            Self::Standing(standing) => {
-                out.push(STANDING);
-                codec::encode_into(standing, out)
+            Self::LogSummary(summary) => {
+                out.push(SUMMARY);
+                codec::encode_into(summary, out)
             }
             Self::Entry(entry) => encode_entry(entry, out),
             Self::Vote(vote) => encode(VOTE, vote, out),
@@ -76,15 +76,20 @@ impl Record {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let (kind, value) = bytes.split_first().ok_or(Error::Empty { what: WHAT })?;
+        let (kind, value) = bytes.split_first().ok_or(Error::Empty { what: RECORD_DESCRIPTION })?;
         Ok(match *kind {
-            STANDING => Self::Standing(codec::decode(value, codec::MAX_BYTES)?),
+            SUMMARY => Self::LogSummary(codec::decode(value, codec::MAX_BYTES)?),
             ENTRY => Self::Entry(decode(value)?),
             VOTE => Self::Vote(decode(value)?),
             COMMITTED => Self::Committed(decode(value)?),
             TRUNCATE => Self::Truncate(decode(value)?),
             PURGE => Self::Purge(decode(value)?),
-            other => return Err(Error::Malformed { what: WHAT, why: format!("unknown kind {other}") }),
+            other => {
+                return Err(Error::Malformed {
+                    what: RECORD_DESCRIPTION,
+                    why: format!("unknown kind {other}"),
+                });
+            }
         })
     }
 }

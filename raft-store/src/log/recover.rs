@@ -4,23 +4,23 @@
 use std::io;
 use std::path::Path;
 
-use super::frame::{self, AROUND, Found, is_zeros};
-use super::journal::{Contents, Place, SPARE, Segment};
+use super::frame::{self, FrameScan, OVERHEAD_BYTES, is_zeros};
+use super::journal::{FramePosition, JournalIndex, SPARE_FILE, Segment};
 use super::record::Record;
 use crate::disk::SharedDisk;
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 
 #[derive(Debug, Default)]
-pub(super) struct Recovered {
-    pub contents: Contents,
+pub(super) struct RecoveredJournal {
+    pub contents: JournalIndex,
     pub segments: std::collections::VecDeque<Segment>,
     /// The position of the next frame.
     pub end: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Refused {
-    #[error("the log in {dir} is damaged: {file}, byte {offset}: {why}. Nothing was changed. {REPAIR}")]
+enum RecoveryError {
+    #[error("the log in {dir} is damaged: {file}, byte {offset}: {why}. Nothing was changed. {REPAIR_HINT}")]
     Damaged { dir: String, file: String, offset: u64, why: String },
     #[error(
         "the log in {dir} was written by a development build before 0.1.0 ({file}), which this build does not read; finish \
@@ -34,75 +34,78 @@ enum Refused {
     Later { dir: String, file: String, offset: u64 },
 }
 
-impl From<Refused> for io::Error {
-    fn from(refused: Refused) -> Self {
+impl From<RecoveryError> for io::Error {
+    fn from(refused: RecoveryError) -> Self {
         io::Error::new(io::ErrorKind::InvalidData, refused)
     }
 }
 
 /// A position without a valid frame.
-struct Bad {
+struct BadFrame {
     segment: usize,
     offset: u64,
     why: String,
     /// True when an interrupted write cannot have caused this.
-    certain: bool,
+    is_damage: bool,
 }
 
 /// Reads the journal in `dir` and creates the directory if needed. Blocking.
-pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<Recovered> {
+pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<RecoveredJournal> {
     disk.make_dir(dir)?;
-    let segments = files(disk, dir)?;
-    let mut found =
-        Recovered { end: segments.first().map_or(0, |first| first.start), ..Recovered::default() };
+    let segments = open_segments(disk, dir)?;
+    let mut found = RecoveredJournal {
+        end: segments.first().map_or(0, |first| first.start),
+        ..RecoveredJournal::default()
+    };
     let mut bad = None;
     for (number, segment) in segments.iter().enumerate() {
         let bytes = read_all(segment)?;
         match replay(&mut found, segment, &bytes, number == 0) {
             // This file is complete: the next one begins where it ends.
-            (offset, Found::Nothing)
+            (offset, FrameScan::Nothing)
                 if segments.get(number + 1).is_some_and(|next| next.start == segment.start + offset) => {}
             // The normal end of the log.
-            (offset, Found::Nothing)
+            (offset, FrameScan::Nothing)
                 if number + 1 == segments.len() && offset > 0 && is_zeros(&bytes[offset as usize..]) => {}
             (offset, at) => {
-                let (why, certain) = match at {
-                    Found::Later => return Err(later(dir, segment, offset)),
+                let (why, is_damage) = match at {
+                    FrameScan::Later => return Err(newer_format_error(dir, segment, offset)),
                     // The checksum is right, so a later release wrote this record.
-                    Found::Frame { body, .. } if Record::decode(body).is_err() => {
-                        return Err(later(dir, segment, offset));
+                    FrameScan::Frame { body, .. } if Record::decode(body).is_err() => {
+                        return Err(newer_format_error(dir, segment, offset));
                     }
-                    Found::Nothing => ("data is missing".to_owned(), false),
-                    Found::Torn => ("a frame is incomplete".to_owned(), false),
-                    Found::Damaged => ("the checksum does not match".to_owned(), true),
-                    Found::Frame { body, .. } => (misfit(&found.contents, body), true),
+                    FrameScan::Nothing => ("data is missing".to_owned(), false),
+                    FrameScan::Torn => ("a frame is incomplete".to_owned(), false),
+                    FrameScan::Damaged => ("the checksum does not match".to_owned(), true),
+                    FrameScan::Frame { body, .. } => (describe_mismatch(&found.contents, body), true),
                 };
-                bad = Some(Bad { segment: number, offset, why, certain });
+                bad = Some(BadFrame { segment: number, offset, why, is_damage });
                 break;
             }
         }
     }
     if let Some(bad) = bad {
-        judge(&segments, dir, bad).and_then(|bad| cut(disk, dir, &segments, &bad, &mut found))?;
+        check_torn_write(&segments, dir, bad)
+            .and_then(|bad| truncate_torn_end(disk, dir, &segments, &bad, &mut found))?;
     } else {
         found.segments = segments.into();
     }
-    complete(&found.contents).map_err(|why| {
+    check_complete(&found.contents).map_err(|why| {
         let dir = dir.display().to_string();
-        Refused::Damaged { dir, file: "all files".to_owned(), offset: 0, why }
+        RecoveryError::Damaged { dir, file: "all files".to_owned(), offset: 0, why }
     })?;
     Ok(found)
 }
 
 /// The files of the journal in order. Removes a file that was prepared but never used.
-fn files(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<Segment>> {
+fn open_segments(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<Segment>> {
     let mut segments = Vec::new();
     for path in disk.list(dir)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if name == SPARE {
+        if name == SPARE_FILE {
             disk.remove(&path)?;
         } else if name.ends_with(".wal") {
-            return Err(Refused::OldFormat { dir: dir.display().to_string(), file: name }.into());
+            return Err(RecoveryError::OldFormat { dir: dir.display().to_string(), file: name }.into());
         } else if let Some(start) =
             name.strip_suffix(".log").and_then(|start| u64::from_str_radix(start, 16).ok())
         {
@@ -120,52 +123,58 @@ fn read_all(segment: &Segment) -> io::Result<Vec<u8>> {
 }
 
 /// Replays the frames of a file. Returns the position where it stopped, and what is there.
-fn replay<'a>(found: &mut Recovered, segment: &Segment, bytes: &'a [u8], first: bool) -> (u64, Found<'a>) {
+fn replay<'a>(
+    found: &mut RecoveredJournal,
+    segment: &Segment,
+    bytes: &'a [u8],
+    first: bool,
+) -> (u64, FrameScan<'a>) {
     let mut offset = 0;
     loop {
-        let at = frame::look(&bytes[offset as usize..], segment.start, offset);
-        let Found::Frame { body, .. } = &at else { return (offset, at) };
-        let place = Place { at: segment.start + offset, bytes: (AROUND + body.len()) as u32 };
-        let taken = match Record::decode(body) {
-            Ok(record) => take(&mut found.contents, record, place, first && offset == 0),
+        let at = frame::scan(&bytes[offset as usize..], segment.start, offset);
+        let FrameScan::Frame { body, .. } = &at else { return (offset, at) };
+        let position =
+            FramePosition { at: segment.start + offset, bytes: (OVERHEAD_BYTES + body.len()) as u32 };
+        let applied = match Record::decode(body) {
+            Ok(record) => apply_record(&mut found.contents, record, position, first && offset == 0),
             Err(_) => false,
         };
-        if !taken {
+        if !applied {
             return (offset, at);
         }
-        offset += u64::from(place.bytes);
+        offset += u64::from(position.bytes);
         found.end = segment.start + offset;
     }
 }
 
 /// Applies a record. Returns false when it does not fit the records before it.
-fn take(contents: &mut Contents, record: Record, place: Place, first: bool) -> bool {
+fn apply_record(contents: &mut JournalIndex, record: Record, position: FramePosition, first: bool) -> bool {
     match record {
-        Record::Standing(standing) if first => {
-            contents.first = standing.last.map_or(0, |last| last.index + 1);
-            contents.standing = standing;
+        Record::LogSummary(summary) if first => {
+            contents.first = summary.last.map_or(0, |last| last.index + 1);
+            contents.summary = summary;
         }
-        Record::Standing(standing) => return standing == contents.standing,
+        Record::LogSummary(summary) => return summary == contents.summary,
         _ if first => return false,
-        Record::Entry(entry) if contents.follows(entry.log_id.index) => contents.push(entry.log_id, place),
+        Record::Entry(entry) if contents.follows(entry.log_id.index) => contents.push(entry.log_id, position),
         Record::Entry(_) => return false,
-        Record::Vote(vote) => contents.standing.vote = Some(vote),
-        Record::Committed(id) => contents.standing.committed = Some(id),
+        Record::Vote(vote) => contents.summary.vote = Some(vote),
+        Record::Committed(id) => contents.summary.committed = Some(id),
         Record::Truncate(last) => contents.truncate_after(last),
         Record::Purge(id) => contents.purge(id),
     }
     true
 }
 
-fn later(dir: &Path, segment: &Segment, offset: u64) -> io::Error {
+fn newer_format_error(dir: &Path, segment: &Segment, offset: u64) -> io::Error {
     let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Refused::Later { dir: dir.display().to_string(), file, offset }.into()
+    RecoveryError::Later { dir: dir.display().to_string(), file, offset }.into()
 }
 
-fn misfit(contents: &Contents, body: &[u8]) -> String {
+fn describe_mismatch(contents: &JournalIndex, body: &[u8]) -> String {
     match Record::decode(body) {
         Ok(Record::Entry(entry)) => {
-            let last = contents.standing.last.map(|last| last.index);
+            let last = contents.summary.last.map(|last| last.index);
             format!("entry {} does not follow the previous entry, {last:?}", entry.log_id.index)
         }
         Ok(_) => "a record does not fit those before it".to_owned(),
@@ -174,33 +183,33 @@ fn misfit(contents: &Contents, body: &[u8]) -> String {
 }
 
 /// Returns the bad position if it is a write that was never acknowledged. Anything else is damage.
-fn judge(segments: &[Segment], dir: &Path, bad: Bad) -> io::Result<Bad> {
+fn check_torn_write(segments: &[Segment], dir: &Path, bad: BadFrame) -> io::Result<BadFrame> {
     let segment = &segments[bad.segment];
     let mut synced = 0;
-    for later in &segments[bad.segment..] {
-        let bytes = read_all(later)?;
-        let from = if later.start == segment.start { bad.offset } else { 0 };
-        synced = synced.max(frame::highest_synced(&bytes[from as usize..], later.start, from));
+    for newer_format_error in &segments[bad.segment..] {
+        let bytes = read_all(newer_format_error)?;
+        let from = if newer_format_error.start == segment.start { bad.offset } else { 0 };
+        synced = synced.max(frame::highest_synced(&bytes[from as usize..], newer_format_error.start, from));
     }
     // The first file of a journal is synced before anything else is written to it.
     let first = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
-    if bad.certain || first || synced > segment.start + bad.offset {
+    if bad.is_damage || first || synced > segment.start + bad.offset {
         let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let (dir, offset, why) = (dir.display().to_string(), bad.offset, bad.why);
-        return Err(Refused::Damaged { dir, file, offset, why }.into());
+        return Err(RecoveryError::Damaged { dir, file, offset, why }.into());
     }
     Ok(bad)
 }
 
 /// Cuts off a torn end. Removes the newest file first, so that an interruption leaves no gap.
-fn cut(
+fn truncate_torn_end(
     disk: &SharedDisk,
     dir: &Path,
     segments: &[Segment],
-    bad: &Bad,
-    found: &mut Recovered,
+    bad: &BadFrame,
+    found: &mut RecoveredJournal,
 ) -> io::Result<()> {
-    // Remove a file without a valid frame as well, because each file must begin with a standing record.
+    // Remove a file without a valid frame as well, because each file must begin with a summary record.
     let kept = if bad.offset == 0 { bad.segment } else { bad.segment + 1 };
     for segment in segments[kept..].iter().rev() {
         disk.remove(&segment.path)?;
@@ -227,10 +236,10 @@ fn cut(
 }
 
 /// Checks that no entry is missing.
-fn complete(contents: &Contents) -> Result<(), String> {
-    let (standing, range) = (&contents.standing, contents.range());
-    let first = standing.purged.map(|purged| purged.index + 1);
-    match (first, standing.last) {
+fn check_complete(contents: &JournalIndex) -> Result<(), String> {
+    let (summary, range) = (&contents.summary, contents.range());
+    let first = summary.purged.map(|purged| purged.index + 1);
+    match (first, summary.last) {
         (Some(first), Some(last)) if last.index + 1 > first && range.start > first => {
             Err(format!("entries {first} to {} are missing", range.start - 1))
         }

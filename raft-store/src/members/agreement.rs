@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use domain::{AdoptSettings, Command, Entry, NodeId, RaiseRelease, Reply};
 
 use super::Members;
-use super::rules::Seen;
+use super::rules::LeaderView;
 use crate::types::Proposal;
 
 impl Members {
@@ -26,10 +26,10 @@ impl Members {
     }
 
     /// Adopts the values of settings that all voters have announced.
-    pub(super) async fn adopt_settings(&self, seen: &Seen) {
-        let voters: BTreeSet<u64> = seen.configs.iter().flatten().copied().collect();
-        // The word of a single voter is not enough while there are other members.
-        let deciding = seen.peers.keys().filter(|id| voters.len() == 1 || voters.contains(id));
+    pub(super) async fn adopt_settings(&self, observed: &LeaderView) {
+        let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
+        // A sole voter does not decide alone: the learners must agree, too.
+        let deciding = observed.peers.keys().filter(|id| voters.len() == 1 || voters.contains(id));
         let nodes: Vec<_> = deciding.copied().map(NodeId).collect();
         let state = self.view.current().state.clone();
         let due = state.settings_to_adopt(&nodes);

@@ -5,13 +5,14 @@ use domain::limits::KEY_WINDOW_MILLIS;
 use domain::{ClusterState, NodeId, Timestamp};
 
 use super::Members;
-use super::rules::{Rules, Seen};
+use super::rules::{LeaderView, VotingRules};
 
 impl Members {
     /// Removes the first such member, so that its name is free again.
-    pub(super) async fn remove_who_never_came(&self, seen: &Seen) {
+    pub(super) async fn remove_absent_joiner(&self, observed: &LeaderView) {
         let state = self.view.current().state.clone();
-        let Some(node) = never_came(seen, &self.rules_in_force(), &state, self.clock.now().max(state.now))
+        let Some(node) =
+            find_absent_joiner(observed, &self.effective_rules(), &state, self.clock.now().max(state.now))
         else {
             return;
         };
@@ -24,18 +25,22 @@ impl Members {
     }
 }
 
-/// Finds a member that does not vote, is not heard, and never registered. While its token is valid, the
-/// machine may still repeat the join. One more day is for a node that joined but could not register, for
-/// example without Docker.
-fn never_came(seen: &Seen, rules: &Rules, state: &ClusterState, now: Timestamp) -> Option<NodeId> {
-    let votes = |id: &u64| seen.configs.iter().any(|voters| voters.contains(id));
-    let silent = seen.peers.iter().filter(|(id, peer)| !votes(id) && peer.silent >= rules.dead_after);
+/// Finds a member that does not vote, is unreachable, and never registered. While its token is valid, the machine may
+/// still repeat the join. One more day is for a node that joined but could not register, for example without Docker.
+fn find_absent_joiner(
+    observed: &LeaderView,
+    rules: &VotingRules,
+    state: &ClusterState,
+    now: Timestamp,
+) -> Option<NodeId> {
+    let votes = |id: &u64| observed.configs.iter().any(|voters| voters.contains(id));
+    let silent = observed.peers.iter().filter(|(id, peer)| !votes(id) && peer.silent >= rules.dead_after);
     let mut silent = silent.map(|(id, _)| NodeId(*id));
-    let may_come = |node: NodeId| {
+    let may_still_join = |node: NodeId| {
         let mut used = state.join_tokens.iter().filter_map(|(_, token)| Some((token, token.used.as_ref()?)));
         used.any(|(token, used)| used.node == node && token.expires_at.plus_millis(KEY_WINDOW_MILLIS) > now)
     };
-    silent.find(|node| state.admitted.contains(node) && !state.nodes.contains(node) && !may_come(*node))
+    silent.find(|node| state.admitted.contains(node) && !state.nodes.contains(node) && !may_still_join(*node))
 }
 
 #[cfg(test)]
@@ -52,13 +57,18 @@ mod tests {
     #[test]
     fn absent_node_is_removed_once_its_token_has_expired() {
         let (me, late, hash, rules) =
-            (1, 2, [7; 32], Rules::new(Voting::default(), Duration::from_millis(100)));
+            (1, 2, [7; 32], VotingRules::new(Voting::default(), Duration::from_millis(100)));
         let mut state = ClusterState::default();
         let name: domain::NodeName = "late".parse().expect("a good name");
         let (id, expires_at, cluster_addr) = (TokenId(1), Timestamp(60_000), "h:1".to_owned());
-        let made = Command::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at };
-        let join =
-            Command::Join { token_hash: hash, node: NodeId(late), name, cluster_addr, request: [0; 32] };
+        let made = Command::from(domain::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at });
+        let join = Command::from(domain::Join {
+            token_hash: hash,
+            node: NodeId(late),
+            name,
+            cluster_addr,
+            request: [0; 32],
+        });
         for (index, command) in [made, join].into_iter().enumerate() {
             state.apply(index as u64 + 1, &Entry::new(Timestamp(1), command));
         }
@@ -66,22 +76,26 @@ mod tests {
             address: Default::default(),
             silent,
             behind: 0,
-            steady: Duration::ZERO,
-            told: false,
+            caught_up_for: Duration::ZERO,
+            knows_removal: false,
         };
-        let mut seen = Seen {
+        let mut observed = LeaderView {
             me,
             configs: vec![BTreeSet::from([me])],
             peers: BTreeMap::from([(me, peer(Duration::ZERO)), (late, peer(rules.dead_after))]),
             settled: true,
             admitted: BTreeMap::new(),
-            moved: BTreeMap::new(),
+            announced_addresses: BTreeMap::new(),
             removed: BTreeSet::new(),
         };
         let over = Timestamp(60_000 + KEY_WINDOW_MILLIS);
-        assert_eq!(never_came(&seen, &rules, &state, over), Some(NodeId(late)));
-        assert_eq!(never_came(&seen, &rules, &state, Timestamp(over.0 - 1)), None, "it may still come");
-        seen.peers.insert(late, peer(Duration::ZERO));
-        assert_eq!(never_came(&seen, &rules, &state, over), None, "it is heard");
+        assert_eq!(find_absent_joiner(&observed, &rules, &state, over), Some(NodeId(late)));
+        assert_eq!(
+            find_absent_joiner(&observed, &rules, &state, Timestamp(over.0 - 1)),
+            None,
+            "it may still come"
+        );
+        observed.peers.insert(late, peer(Duration::ZERO));
+        assert_eq!(find_absent_joiner(&observed, &rules, &state, over), None, "it is heard");
     }
 }

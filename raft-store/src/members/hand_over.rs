@@ -1,13 +1,17 @@
 //! Hands leadership over to another voter: before the leader stops, before it is removed, or on request.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeId;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::rules::successor;
 use super::{Members, MembersError};
+use crate::disk_space::Space;
+use crate::status::Leadership;
 
 impl Members {
     /// Hands over to `to`, or to the voter with the most complete log. Returns the new leader. This node
@@ -15,35 +19,38 @@ impl Members {
     pub(crate) async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         let refused =
             |why: String| MembersError::Refused { what: "cannot hand over leadership".to_owned(), why };
-        let Some((seen, _)) = self.look() else { return Err(MembersError::Unavailable) };
-        let voters: BTreeSet<u64> = seen.configs.iter().flatten().copied().collect();
+        let Some((observed, _)) = self.leader_view() else { return Err(MembersError::Unavailable) };
+        let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
         let target = match to {
-            Some(NodeId(id)) if id == seen.me => return Ok(NodeId(id)),
+            Some(NodeId(id)) if id == observed.me => return Ok(NodeId(id)),
             Some(NodeId(id)) => {
-                let peer = seen.peers.get(&id).ok_or(MembersError::NotFound { node: NodeId(id) })?;
+                let peer = observed.peers.get(&id).ok_or(MembersError::NotFound { node: NodeId(id) })?;
                 if !voters.contains(&id) {
                     return Err(refused(format!("{} does not vote; only voters lead", peer.address.name)));
                 }
-                if peer.silent > self.rules.heard_within {
+                if peer.silent > self.rules.reachable_within {
                     let name = &peer.address.name;
-                    return Err(refused(format!("{name} was not heard for {} ms", peer.silent.as_millis())));
+                    return Err(refused(format!(
+                        "{name} was not heard for {}",
+                        common::duration::format(peer.silent.as_millis() as u64)
+                    )));
                 }
                 id
             }
-            None => successor(&seen, &self.rules)
+            None => successor(&observed, &self.rules)
                 .ok_or_else(|| refused("no other voter can be reached".to_owned()))?,
         };
         let since = Instant::now();
         let mut leadership = self.leadership.clone();
         let stopped = |error: &dyn std::fmt::Display| refused(error.to_string());
         self.raft.trigger().transfer_leader(target).await.map_err(|e| stopped(&e))?;
-        let other = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != seen.me));
-        let leader = match tokio::time::timeout(self.patience(), other).await {
+        let other = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != observed.me));
+        let leader = match tokio::time::timeout(self.hand_over_timeout(), other).await {
             Ok(Ok(now)) => now.leader.as_ref().map_or(target, |(id, _)| *id),
             Ok(Err(error)) => return Err(stopped(&error)),
             Err(_) => {
-                let millis = self.patience().as_millis();
-                return Err(refused(format!("nobody took over within {millis} ms; an election follows")));
+                let timeout = common::duration::format(self.hand_over_timeout().as_millis() as u64);
+                return Err(refused(format!("nobody took over within {timeout}; an election follows")));
             }
         };
         let millis = since.elapsed().as_millis() as u64;
@@ -52,7 +59,39 @@ impl Members {
     }
 
     /// Long enough for the election that follows a failed hand-over.
-    fn patience(&self) -> Duration {
+    fn hand_over_timeout(&self) -> Duration {
         self.timings.election * 4
+    }
+}
+
+/// Pause between two attempts to hand over leadership. The other nodes may be short of space, too.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// Hands over leadership when this node leads and its disk is short of space. Otherwise it would refuse new
+/// work for the whole cluster. This node does not know whether the next leader has enough space; that node
+/// checks for itself.
+pub(crate) async fn hand_over_on_low_disk(
+    mut space: watch::Receiver<Space>,
+    mut leadership: watch::Receiver<Leadership>,
+    members: Arc<Members>,
+) {
+    loop {
+        if *space.borrow_and_update() != Space::Enough && leadership.borrow_and_update().is_me {
+            match members.hand_over(None).await {
+                Ok(leader) => tracing::warn!(%leader, "the disk is nearly full: handed over leadership"),
+                Err(error) => {
+                    tracing::warn!(%error, "the disk is nearly full, but this node still leads")
+                }
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        let changed = tokio::select! {
+            biased;
+            changed = space.changed() => changed,
+            changed = leadership.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
     }
 }

@@ -6,29 +6,30 @@
 use std::time::Duration;
 
 use domain::{ClusterId, Command, NodeId, NodeName, Refusal, Reply};
-use links::ca::Signer;
-use links::join::Conversation;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
+use transport::ca::Signer;
+use transport::join::JoinConnection;
 
-use super::ticket::{Ticket, hash};
-use super::{Ask, Members, MembersError, Told};
-use crate::asked::Bearer;
+use super::join_token::{JoinTicket, hash};
+use super::{Members, MembersError, MembersReply, MembersRequest};
+use crate::authorization::Bearer;
 use crate::connection::Connection;
-use crate::store::{ProposeError, Store};
+use crate::outcome::ProposeError;
+use crate::store::Store;
 use crate::wire::{Request, Response};
 
 /// How long a certificate is valid, in days.
-const DAYS: i64 = 825;
+const CERTIFICATE_DAYS: i64 = 825;
 /// How long a signing member waits for the entry that admits the node.
-const SEEN: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the whole exchange with a member.
-const CONVERSATION: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The request of a machine that wants to join.
 #[derive(Serialize, Deserialize)]
-struct Knock {
+struct JoinRequest {
     secret: String,
     node: NodeId,
     name: String,
@@ -36,19 +37,19 @@ struct Knock {
     csr_pem: String,
 }
 
-/// The reply to it.
+/// A member's reply to a [`JoinRequest`].
 #[derive(Debug, Serialize, Deserialize)]
-enum Heard {
-    In(Papers),
+enum JoinReply {
+    Admitted(JoinCredentials),
     /// Refused with this token, or for this node.
     Refused(String),
     /// May succeed later, or at another member.
-    Later(String),
+    TryAgain(String),
 }
 
 /// What an admitted node receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Papers {
+pub struct JoinCredentials {
     pub cluster: ClusterId,
     /// In PEM.
     pub certificate: String,
@@ -57,7 +58,7 @@ pub struct Papers {
 }
 
 #[derive(Debug, Clone)]
-pub struct Newcomer {
+pub struct JoiningNode {
     /// From the node's own data directory.
     pub node: NodeId,
     pub name: NodeName,
@@ -76,56 +77,57 @@ pub enum JoinError {
     Unavailable(String),
 }
 
-impl Ticket {
+impl JoinTicket {
     /// Asks the members in the token, one after the other. The same request gets the same answer, so an
     /// interrupted join can be repeated.
-    pub async fn join(&self, newcomer: &Newcomer) -> Result<Papers, JoinError> {
-        let mut tried = Vec::new();
+    pub async fn join(&self, newcomer: &JoiningNode) -> Result<JoinCredentials, JoinError> {
+        let mut failures = Vec::new();
         for addr in &self.addrs {
             match self.ask(addr, newcomer).await {
-                Ok(Heard::In(papers)) => return Ok(papers),
-                Ok(Heard::Refused(why)) => return Err(JoinError::Refused(why)),
-                Ok(Heard::Later(why)) => tried.push(format!("{addr}: {why}")),
-                Err(why) => tried.push(why),
+                Ok(JoinReply::Admitted(papers)) => return Ok(papers),
+                Ok(JoinReply::Refused(why)) => return Err(JoinError::Refused(why)),
+                Ok(JoinReply::TryAgain(why)) => failures.push(format!("{addr}: {why}")),
+                Err(why) => failures.push(why),
             }
         }
-        Err(JoinError::Unavailable(tried.join("; ")))
+        Err(JoinError::Unavailable(failures.join("; ")))
     }
 
-    async fn ask(&self, addr: &str, newcomer: &Newcomer) -> Result<Heard, String> {
-        let words = |error: links::Error| error.to_string();
-        let mut talk = links::join::dial(addr, self.fingerprint, CONVERSATION).await.map_err(words)?;
-        let knock = Knock {
+    async fn ask(&self, addr: &str, newcomer: &JoiningNode) -> Result<JoinReply, String> {
+        let to_text = |error: transport::Error| error.to_string();
+        let mut connection =
+            transport::join::dial(addr, self.fingerprint, JOIN_TIMEOUT).await.map_err(to_text)?;
+        let join_request = JoinRequest {
             secret: self.secret().to_owned(),
             node: newcomer.node,
             name: newcomer.name.to_string(),
             cluster_addr: newcomer.cluster_addr.clone(),
             csr_pem: newcomer.csr_pem.clone(),
         };
-        let frame = codec::encode(&knock).map_err(|e| e.to_string())?;
-        talk.send(&frame).await.map_err(words)?;
-        let answer = talk.receive().await.map_err(words)?;
-        codec::decode(&answer, links::join::MAX_FRAME).map_err(|e| format!("{addr}: {e}"))
+        let frame = codec::encode(&join_request).map_err(|e| e.to_string())?;
+        connection.send(&frame).await.map_err(to_text)?;
+        let answer = connection.receive().await.map_err(to_text)?;
+        codec::decode(&answer, transport::join::MAX_FRAME).map_err(|e| format!("{addr}: {e}"))
     }
 }
 
 impl Store {
     /// Admits nodes from now on. Signs their certificates here if `signer` is given; otherwise a member that
     /// has the CA's key does.
-    pub fn let_in(&self, mut strangers: mpsc::Receiver<Conversation>, signer: Option<Signer>) {
+    pub fn accept_joins(&self, mut strangers: mpsc::Receiver<JoinConnection>, signer: Option<Signer>) {
         if let Some(signer) = signer {
             // Ignore a second call: a node has the same key for its whole life.
             let _ = self.membership().signer.set(signer);
         }
         let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
         self.tasks().spawn(async move {
-            while let Some(Some(talk)) = shutdown.run_until_cancelled(strangers.recv()).await {
+            while let Some(Some(connection)) = shutdown.run_until_cancelled(strangers.recv()).await {
                 let (store, shutdown) = (store.clone(), shutdown.clone());
                 tasks.spawn(async move {
                     let Some(store) = crate::store::upgrade(&store) else { return };
-                    let remote = talk.remote();
-                    let heard = shutdown.run_until_cancelled(receive(&store, talk)).await;
-                    if let Some(Err(error)) = heard {
+                    let remote = connection.remote();
+                    let reply = shutdown.run_until_cancelled(receive(&store, connection)).await;
+                    if let Some(Err(error)) = reply {
                         tracing::debug!(%remote, %error, "join request failed");
                     }
                 });
@@ -134,78 +136,88 @@ impl Store {
     }
 }
 
-async fn receive(store: &Store, mut talk: Conversation) -> Result<(), links::Error> {
-    let frame = talk.receive().await?;
-    let remote = talk.remote();
-    let heard = match codec::decode::<Knock>(&frame, links::join::MAX_FRAME) {
-        Ok(knock) => answer(store, &knock).await,
-        Err(error) => Heard::Refused(error.to_string()),
+async fn receive(store: &Store, mut connection: JoinConnection) -> Result<(), transport::Error> {
+    let frame = connection.receive().await?;
+    let remote = connection.remote();
+    let reply = match codec::decode::<JoinRequest>(&frame, transport::join::MAX_FRAME) {
+        Ok(join_request) => answer(store, &join_request).await,
+        Err(error) => JoinReply::Refused(error.to_string()),
     };
-    match &heard {
-        Heard::In(_) => tracing::info!(%remote, "admitted a node"),
-        Heard::Refused(why) | Heard::Later(why) => tracing::warn!(%remote, %why, "refused to admit a node"),
+    match &reply {
+        JoinReply::Admitted(_) => tracing::info!(%remote, "admitted a node"),
+        JoinReply::Refused(why) | JoinReply::TryAgain(why) => {
+            tracing::warn!(%remote, %why, "refused to admit a node")
+        }
     }
-    if let Ok(frame) = codec::encode(&heard) {
-        talk.send(&frame).await?;
-        talk.close().await;
+    if let Ok(frame) = codec::encode(&reply) {
+        connection.send(&frame).await?;
+        connection.close().await;
     }
     Ok(())
 }
 
-async fn answer(store: &Store, knock: &Knock) -> Heard {
-    let name: NodeName = match knock.name.parse() {
+async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
+    let name: NodeName = match join_request.name.parse() {
         Ok(name) => name,
-        Err(error) => return Heard::Refused(format!("node.name: {error}")),
+        Err(error) => return JoinReply::Refused(format!("node.name: {error}")),
     };
-    let token_hash = hash(&knock.secret);
+    let token_hash = hash(&join_request.secret);
     // Check first, so that an unknown token adds nothing to the log.
-    if !knows(store, &token_hash) && (store.linearizable().await.is_err() || !knows(store, &token_hash)) {
+    if !is_known_token(store, &token_hash)
+        && (store.linearizable().await.is_err() || !is_known_token(store, &token_hash))
+    {
         return match store.leadership().borrow().leader {
-            Some(_) => Heard::Refused(
+            Some(_) => JoinReply::Refused(
                 "unknown token: it was revoked, expired more than a day ago, or belongs to another \
                  cluster; `troupe token create NAME --right join` creates one"
                     .to_owned(),
             ),
-            None => Heard::Later("this member has no leader at the moment".to_owned()),
+            None => JoinReply::TryAgain("this member has no leader at the moment".to_owned()),
         };
     }
     // Check before the node is admitted: a request that nobody can sign would leave behind a member that
     // never comes.
-    if let Err(error) = links::ca::check_request(&knock.csr_pem) {
-        return Heard::Refused(error.to_string());
+    if let Err(error) = transport::ca::check_request(&join_request.csr_pem) {
+        return JoinReply::Refused(error.to_string());
     }
-    let request = Sha256::digest(&knock.csr_pem).into();
-    let cluster_addr = knock.cluster_addr.clone();
-    let join = Command::Join { token_hash, node: knock.node, name: name.clone(), cluster_addr, request };
-    let index = match store.propose_as(Some(Bearer::new(&knock.secret)), join).await {
+    let request = Sha256::digest(&join_request.csr_pem).into();
+    let cluster_addr = join_request.cluster_addr.clone();
+    let join = Command::from(domain::Join {
+        token_hash,
+        node: join_request.node,
+        name: name.clone(),
+        cluster_addr,
+        request,
+    });
+    let index = match store.propose_as(Some(Bearer::new(&join_request.secret)), join).await {
         Ok(committed) => match committed.reply {
-            Reply::Refused(refusal) => return Heard::Refused(words(&refusal, &name)),
+            Reply::Refused(refusal) => return JoinReply::Refused(describe_refusal(&refusal, &name)),
             _ => committed.index,
         },
         Err(ProposeError::TooLarge { size, limit }) => {
-            return Heard::Refused(format!("request too large: {size} bytes, the limit is {limit}"));
+            return JoinReply::Refused(format!("request too large: {size} bytes, the limit is {limit}"));
         }
-        Err(error) => return Heard::Later(error.to_string()),
+        Err(error) => return JoinReply::TryAgain(error.to_string()),
     };
     let mut applied = store.applied();
-    if tokio::time::timeout(SEEN, applied.wait_for(|now| *now >= index)).await.is_err() {
-        return Heard::Later("this member is behind; run the same command again".to_owned());
+    if tokio::time::timeout(APPLY_TIMEOUT, applied.wait_for(|now| *now >= index)).await.is_err() {
+        return JoinReply::TryAgain("this member is behind; run the same command again".to_owned());
     }
     let Some(cluster) = store.state().cluster else {
-        return Heard::Later("the cluster is still being formed".to_owned());
+        return JoinReply::TryAgain("the cluster is still being formed".to_owned());
     };
-    match store.membership().have_signed(knock.node, &knock.csr_pem).await {
-        Ok((certificate, ca)) => Heard::In(Papers { cluster, certificate, ca }),
-        Err(why) => Heard::Later(why),
+    match store.membership().obtain_certificate(join_request.node, &join_request.csr_pem).await {
+        Ok((certificate, ca)) => JoinReply::Admitted(JoinCredentials { cluster, certificate, ca }),
+        Err(why) => JoinReply::TryAgain(why),
     }
 }
 
-fn knows(store: &Store, hash: &[u8; 32]) -> bool {
+fn is_known_token(store: &Store, hash: &[u8; 32]) -> bool {
     store.state().join_tokens.iter().any(|(_, token)| token.hash == *hash)
 }
 
-/// Adds to a refusal what the person can do.
-fn words(refusal: &Refusal, name: &NodeName) -> String {
+/// Appends advice to a refusal.
+fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
     let what = match refusal {
         Refusal::NameTaken { .. } => format!("`troupe cluster remove {name}` does that"),
         Refusal::WrongState { what, .. } if what.starts_with("join token") => {
@@ -220,28 +232,30 @@ fn words(refusal: &Refusal, name: &NodeName) -> String {
 impl Members {
     /// Returns the certificate of an admitted node and the CA's certificates. Signs here if possible;
     /// otherwise asks the other members in turn.
-    async fn have_signed(&self, node: NodeId, csr_pem: &str) -> Result<(String, String), String> {
+    async fn obtain_certificate(&self, node: NodeId, csr_pem: &str) -> Result<(String, String), String> {
         if self.signer.get().is_some() {
             return self.sign(node, csr_pem).await.map_err(|e| e.to_string());
         }
         let metrics = self.metrics();
         let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id());
-        let mut tried = Vec::new();
+        let mut failures = Vec::new();
         for (id, address) in others {
             let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
-            let ask = Request::Members(Ask::Sign { node, csr_pem: csr_pem.to_owned() });
-            match connection.call(&ask, SEEN * 2).await {
-                Ok(Response::Members(Told::Signed { certificate, ca })) => return Ok((certificate, ca)),
-                Ok(Response::Members(Told::Failed(error))) => {
-                    tried.push(format!("{}: {error}", address.name))
+            let ask = Request::Members(MembersRequest::Sign { node, csr_pem: csr_pem.to_owned() });
+            match connection.call(&ask, APPLY_TIMEOUT * 2).await {
+                Ok(Response::Members(MembersReply::Signed { certificate, ca })) => {
+                    return Ok((certificate, ca));
                 }
-                Ok(_) | Err(_) => tried.push(format!("{}: no answer", address.name)),
+                Ok(Response::Members(MembersReply::Failed(error))) => {
+                    failures.push(format!("{}: {error}", address.name))
+                }
+                Ok(_) | Err(_) => failures.push(format!("{}: no answer", address.name)),
             }
         }
         Err(format!(
             "cannot reach a member that has the CA's key: set cluster.ca_key on one and restart it; the \
              token stays good for this node ({})",
-            tried.join(", ")
+            failures.join(", ")
         ))
     }
 
@@ -253,14 +267,18 @@ impl Members {
         let request: [u8; 32] = Sha256::digest(csr_pem).into();
         let (mut applied, view) = (self.view.index(), &self.view);
         let admitted = || view.current().state.admitted.get(&node).cloned();
-        let seen = applied.wait_for(|_| admitted().is_some_and(|admission| admission.request == request));
-        if tokio::time::timeout(SEEN, seen).await.is_err() {
+        let observed = applied.wait_for(|_| admitted().is_some_and(|admission| admission.request == request));
+        if tokio::time::timeout(APPLY_TIMEOUT, observed).await.is_err() {
             return Err(refused(format!("node {node} was not admitted with this request")));
         }
         let admission = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
-        let name =
-            admission.name.as_str().parse().map_err(|e: links::InvalidPeerName| refused(e.to_string()))?;
-        let certificate = signer.sign(csr_pem, &name, DAYS).map_err(|e| refused(e.to_string()))?;
+        let name = admission
+            .name
+            .as_str()
+            .parse()
+            .map_err(|e: transport::InvalidPeerName| refused(e.to_string()))?;
+        let certificate =
+            signer.sign(csr_pem, &name, CERTIFICATE_DAYS).map_err(|e| refused(e.to_string()))?;
         Ok((certificate, signer.bundle().to_owned()))
     }
 }

@@ -5,24 +5,24 @@ use std::path::{Path, PathBuf};
 
 use domain::ClusterId;
 
-use crate::disk::{Disk, LocalDisk, whole};
-use crate::quarantine::REPAIR;
+use crate::disk::{Disk, LocalDisk, atomic_file};
+use crate::quarantine::REPAIR_HINT;
 
 const FILE: &str = "joined";
 
 /// The cluster that a node joined with a token, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Joined(pub Option<ClusterId>);
+pub(crate) struct JoinedCluster(pub Option<ClusterId>);
 
-impl Joined {
+impl JoinedCluster {
     /// Blocking.
     pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Self> {
         let path = file(data_dir);
-        match whole::read(disk, &path) {
+        match atomic_file::read(disk, &path) {
             Ok(bytes) => {
                 String::from_utf8_lossy(&bytes).trim().parse().map(|cluster| Self(Some(cluster))).map_err(
                     |_| {
-                        let why = format!("invalid cluster id in {}. {REPAIR}", path.display());
+                        let why = format!("invalid cluster id in {}. {REPAIR_HINT}", path.display());
                         io::Error::new(io::ErrorKind::InvalidData, why)
                     },
                 )
@@ -36,12 +36,12 @@ impl Joined {
 /// Marks the data directory of a new node as that of a member of `cluster`, durably. The node never forms
 /// another cluster. Blocking.
 pub fn mark_joined(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
-    whole::write(&LocalDisk, &file(data_dir), format!("{cluster}\n").as_bytes())
+    atomic_file::write(&LocalDisk, &file(data_dir), format!("{cluster}\n").as_bytes())
 }
 
 /// The cluster in the mark of a data directory, if there is one. Blocking.
-pub fn marked_joined(data_dir: &Path) -> io::Result<Option<ClusterId>> {
-    Joined::read(&LocalDisk, data_dir).map(|joined| joined.0)
+pub fn joined_cluster(data_dir: &Path) -> io::Result<Option<ClusterId>> {
+    JoinedCluster::read(&LocalDisk, data_dir).map(|joined| joined.0)
 }
 
 fn file(data_dir: &Path) -> PathBuf {

@@ -1,6 +1,4 @@
-//! Carries out what the rules ask for while this node leads: one change at a time, then a new decision.
-//!
-//! Must not depend on why a change is due: `rules` decides that.
+//! Applies the membership changes that the rules decide on, one at a time, while this node leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +9,7 @@ use openraft::alias::LogIdOf;
 use openraft::raft::Precondition;
 
 use super::Members;
-use super::rules::{Change, Seen, decide};
+use super::rules::{Change, LeaderView, decide};
 use crate::types::{NodeAddress, TypeConfig};
 
 pub(crate) async fn run(members: Arc<Members>) {
@@ -20,29 +18,29 @@ pub(crate) async fn run(members: Arc<Members>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        members.caller.book.learn(members.metrics().membership_config.nodes());
+        members.caller.addresses.learn(members.metrics().membership_config.nodes());
         // A cluster without an id is still being formed by its first nodes.
         if members.view.current().state.cluster.is_none() {
             continue;
         }
-        let Some((seen, based_on)) = members.look() else { continue };
-        tell(&mut silent, &seen, members.rules.heard_within);
-        match decide(&seen, &members.rules_in_force()) {
-            Some(change) => members.carry_out(change, based_on).await,
+        let Some((observed, based_on)) = members.leader_view() else { continue };
+        log_reachability(&mut silent, &observed, members.rules.reachable_within);
+        match decide(&observed, &members.effective_rules()) {
+            Some(change) => members.apply_change(change, based_on).await,
             None => {
-                members.remove_who_never_came(&seen).await;
+                members.remove_absent_joiner(&observed).await;
                 members.raise_release().await;
-                members.adopt_settings(&seen).await;
+                members.adopt_settings(&observed).await;
             }
         }
     }
 }
 
-/// Logs once when a member is not heard any more, and once when it is heard again.
-fn tell(silent: &mut BTreeSet<u64>, seen: &Seen, heard_within: Duration) {
-    for (id, peer) in &seen.peers {
+/// Logs when a member becomes unreachable, and when it is back.
+fn log_reachability(silent: &mut BTreeSet<u64>, observed: &LeaderView, reachable_within: Duration) {
+    for (id, peer) in &observed.peers {
         let node = &peer.address;
-        if peer.silent <= heard_within {
+        if peer.silent <= reachable_within {
             if silent.remove(id) {
                 tracing::info!(%node, "member is reachable again");
             }
@@ -53,9 +51,9 @@ fn tell(silent: &mut BTreeSet<u64>, seen: &Seen, heard_within: Duration) {
 }
 
 impl Members {
-    async fn carry_out(&self, change: Change, based_on: Option<LogIdOf<TypeConfig>>) {
+    async fn apply_change(&self, change: Change, based_on: Option<LogIdOf<TypeConfig>>) {
         tracing::info!(?change, "changing the members");
-        let wanted: ChangeMembers<u64, NodeAddress> = match change {
+        let update: ChangeMembers<u64, NodeAddress> = match change {
             Change::HandOver => {
                 if let Err(error) = self.hand_over(None).await {
                     tracing::warn!(%error, "this node was removed but still leads");
@@ -74,7 +72,7 @@ impl Members {
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
-            changed = self.raft.change_membership_if(wanted, true, [unchanged]) => match changed {
+            changed = self.raft.change_membership_if(update, true, [unchanged]) => match changed {
                 Ok(done) => tracing::info!(index = done.log_id.index, "changed the members"),
                 Err(error) => tracing::warn!(%error, "failed to change the members; retrying"),
             },

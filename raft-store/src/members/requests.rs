@@ -1,73 +1,49 @@
-//! The requests about members that nodes send each other, and the replies. Most of them only the leader can
-//! answer.
+//! Answers requests about members, or forwards them to the leader, which alone can answer most of them.
 
 use std::sync::Arc;
 
 use domain::{Command, Denial, NodeId, NodeName, Reply, Right};
-use serde::{Deserialize, Serialize};
+
 use tokio::time::Instant;
 
-use super::rules::{Peer, Seen, why_not_remove};
-use super::standing::Standing;
-use super::{Member, Members, MembersError, Role};
-use crate::asked::{Bearer, Source};
+use super::rules::{LeaderView, Peer, removal_objection};
+
+use super::{Member, Members, MembersError, MembersReply, MembersRequest, Role};
+use crate::authorization::{Bearer, CommandOrigin};
 use crate::connection::Connection;
+use crate::disk_space::Space;
 use crate::proposer;
-use crate::space::Space;
-use crate::store::Leadership;
-use crate::wire::{Proposed, Request, Response};
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Ask {
-    List,
-    /// Remove a member forever.
-    Remove(NodeId),
-    /// Hand over leadership to this node, or to the voter with the most complete log.
-    TransferLeader(Option<NodeId>),
-    /// Ask whether the sender is a member, and report its current address.
-    Standing {
-        cluster_addr: String,
-    },
-    /// Sign a certificate for an admitted node, if possible.
-    Sign {
-        node: NodeId,
-        csr_pem: String,
-    },
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Told {
-    Members(Vec<Member>),
-    Done,
-    /// The new leader.
-    Leader(NodeId),
-    Standing(Standing),
-    Failed(MembersError),
-    /// The node's certificate and those of the CA, in PEM.
-    Signed {
-        certificate: String,
-        ca: String,
-    },
-}
+use crate::status::Leadership;
+use crate::wire::{ProposalResult, Request, Response};
 
 impl Members {
     /// Answers a request of another node, which may act for a person.
-    pub(crate) async fn answer(&self, ask: Ask, from: u64, bearer: Option<&Bearer>) -> Told {
+    pub(crate) async fn answer(
+        &self,
+        ask: MembersRequest,
+        from: u64,
+        bearer: Option<&Bearer>,
+    ) -> MembersReply {
         let is_member = self.metrics().membership_config.membership().get_node(&from).is_some();
-        let refused =
-            |what: &str, why: String| Told::Failed(MembersError::Refused { what: what.to_owned(), why });
+        let refused = |what: &str, why: String| {
+            MembersReply::Failed(MembersError::Refused { what: what.to_owned(), why })
+        };
         match ask {
-            Ask::Standing { cluster_addr } => Told::Standing(self.standing_of(from, &cluster_addr)),
+            MembersRequest::Standing { cluster_addr } => {
+                MembersReply::Standing(self.membership_status(from, &cluster_addr))
+            }
             _ if !is_member => refused("cannot answer", "only members may ask about members".to_owned()),
-            Ask::Sign { node, csr_pem } => match self.sign(node, &csr_pem).await {
-                Ok((certificate, ca)) => Told::Signed { certificate, ca },
-                Err(error) => Told::Failed(error),
+            MembersRequest::Sign { node, csr_pem } => match self.sign(node, &csr_pem).await {
+                Ok((certificate, ca)) => MembersReply::Signed { certificate, ca },
+                Err(error) => MembersReply::Failed(error),
             },
-            Ask::List => self.lead(ask, bearer).await.unwrap_or_else(Told::Failed),
-            Ask::Remove(_) | Ask::TransferLeader(_) => match self.may_change(bearer) {
-                Ok(()) => self.lead(ask, bearer).await.unwrap_or_else(Told::Failed),
+            MembersRequest::List => {
+                self.answer_as_leader(ask, bearer).await.unwrap_or_else(MembersReply::Failed)
+            }
+            MembersRequest::Remove(_) | MembersRequest::TransferLeader(_) => match self.may_change(bearer) {
+                Ok(()) => self.answer_as_leader(ask, bearer).await.unwrap_or_else(MembersReply::Failed),
                 // The asking node does not know yet that it has to send the token.
-                Err(Denial::NoToken(_)) => Told::Failed(MembersError::Unavailable),
+                Err(Denial::NoToken(_)) => MembersReply::Failed(MembersError::Unavailable),
                 Err(denial) => refused("cannot change the members", denial.to_string()),
             },
         }
@@ -77,7 +53,7 @@ impl Members {
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
         let state = &self.view.current().state;
         match bearer {
-            None if !state.names_persons() => Ok(()),
+            None if !state.forwards_tokens() => Ok(()),
             None => Err(Denial::NoToken(Right::Admin)),
             Some(bearer) => {
                 let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
@@ -89,11 +65,11 @@ impl Members {
     /// Asks the leader for a change, on behalf of the holder of a token or of this node itself. While nothing
     /// was changed, asks again: another node may lead soon, or this node may not know yet that the leader
     /// wants a token.
-    pub(crate) async fn ask_for_change(
+    pub(crate) async fn request_change(
         &self,
-        ask: Ask,
+        ask: MembersRequest,
         bearer: Option<&Bearer>,
-    ) -> Result<Told, MembersError> {
+    ) -> Result<MembersReply, MembersError> {
         let deadline = Instant::now() + self.timings.propose;
         let mut leadership = self.leadership.clone();
         loop {
@@ -111,23 +87,23 @@ impl Members {
     pub(super) async fn ask_leader(
         &self,
         leadership: Leadership,
-        ask: Ask,
+        ask: MembersRequest,
         bearer: Option<&Bearer>,
-    ) -> Result<Told, MembersError> {
+    ) -> Result<MembersReply, MembersError> {
         let (leader, address) = match (leadership.leader, leadership.is_me) {
-            (_, true) => return self.lead(ask, bearer).await,
+            (_, true) => return self.answer_as_leader(ask, bearer).await,
             (Some(leader), false) => leader,
             (None, false) => return Err(MembersError::Unavailable),
         };
-        let changes = !matches!(ask, Ask::List);
+        let changes = !matches!(ask, MembersRequest::List);
         let mut connection = Connection::new(self.caller.clone(), leader, address);
-        let request = match bearer.filter(|_| self.view.current().state.names_persons()) {
+        let request = match bearer.filter(|_| self.view.current().state.forwards_tokens()) {
             Some(bearer) => Request::MembersFor(bearer.clone(), ask),
             None => Request::Members(ask),
         };
         match connection.call(&request, self.timings.propose).await {
-            Ok(Response::Members(Told::Failed(error))) => Err(error),
-            Ok(Response::Members(told)) => Ok(told),
+            Ok(Response::Members(MembersReply::Failed(error))) => Err(error),
+            Ok(Response::Members(knows_removal)) => Ok(knows_removal),
             Ok(other) => {
                 tracing::warn!(?other, "unexpected response of the leader to a request about members");
                 Err(MembersError::Unavailable)
@@ -137,19 +113,23 @@ impl Members {
         }
     }
 
-    async fn lead(&self, ask: Ask, bearer: Option<&Bearer>) -> Result<Told, MembersError> {
+    async fn answer_as_leader(
+        &self,
+        ask: MembersRequest,
+        bearer: Option<&Bearer>,
+    ) -> Result<MembersReply, MembersError> {
         match ask {
-            Ask::List => Ok(Told::Members(self.list(true))),
-            Ask::Remove(node) => self.remove(node, bearer).await.map(|()| Told::Done),
-            Ask::TransferLeader(to) => self.hand_over(to).await.map(Told::Leader),
-            Ask::Standing { .. } | Ask::Sign { .. } => Err(MembersError::Unavailable),
+            MembersRequest::List => Ok(MembersReply::Members(self.list(true))),
+            MembersRequest::Remove(node) => self.remove(node, bearer).await.map(|()| MembersReply::Done),
+            MembersRequest::TransferLeader(to) => self.hand_over(to).await.map(MembersReply::Leader),
+            MembersRequest::Standing { .. } | MembersRequest::Sign { .. } => Err(MembersError::Unavailable),
         }
     }
 
     /// All members as this node knows them. With `as_leader`, a leader adds what only it knows.
     pub(crate) fn list(&self, as_leader: bool) -> Vec<Member> {
         let (metrics, state) = (self.metrics(), self.view.current().state.clone());
-        let seen = if as_leader { self.look().map(|(seen, _)| seen) } else { None };
+        let observed = if as_leader { self.leader_view().map(|(observed, _)| observed) } else { None };
         let membership = &metrics.membership_config;
         let voters: Vec<u64> = membership.voter_ids().collect();
         let mut members: Vec<Member> = Vec::new();
@@ -159,11 +139,11 @@ impl Members {
                 (false, true) => Role::Voter,
                 (false, false) => Role::Learner,
             };
-            let peer = seen.as_ref().and_then(|seen| seen.peers.get(id));
+            let peer = observed.as_ref().and_then(|observed| observed.peers.get(id));
             members.push(Member {
                 id: NodeId(*id),
                 name: address.name.clone(),
-                cluster_addr: self.caller.book.find(*id).unwrap_or_else(|| address.cluster_addr.clone()),
+                cluster_addr: self.caller.addresses.find(*id).unwrap_or_else(|| address.cluster_addr.clone()),
                 role,
                 leaving: state.removed.contains(&NodeId(*id)),
                 behind: peer.map(|peer| peer.behind),
@@ -186,14 +166,14 @@ impl Members {
 
     /// Waits until each other member has answered again, or counts as unreachable. One that has stopped a moment ago
     /// still looks reachable.
-    async fn roll_call(&self, except: NodeId) -> Option<Seen> {
+    async fn await_fresh_view(&self, except: NodeId) -> Option<LeaderView> {
         let began = Instant::now();
         loop {
-            let (seen, _) = self.look()?;
+            let (observed, _) = self.leader_view()?;
             let is_open =
-                |peer: &Peer| peer.silent > began.elapsed() && peer.silent <= self.rules.heard_within;
-            if !seen.peers.iter().any(|(id, peer)| *id != except.0 && is_open(peer)) {
-                return Some(seen);
+                |peer: &Peer| peer.silent > began.elapsed() && peer.silent <= self.rules.reachable_within;
+            if !observed.peers.iter().any(|(id, peer)| *id != except.0 && is_open(peer)) {
+                return Some(observed);
             }
             tokio::time::sleep(self.timings.heartbeat / 2).await;
         }
@@ -202,34 +182,37 @@ impl Members {
     /// Removes a member if the others are a safe majority without it. This only records the removal in the
     /// log; the manager of the current leader carries it out.
     pub(super) async fn remove(&self, node: NodeId, bearer: Option<&Bearer>) -> Result<(), MembersError> {
-        let seen = self.roll_call(node).await.ok_or(MembersError::Unavailable)?;
+        let observed = self.await_fresh_view(node).await.ok_or(MembersError::Unavailable)?;
         let state = self.view.current().state.clone();
         if state.removed.contains(&node) {
             return Ok(());
         }
         let refused = |why| MembersError::Refused { what: format!("cannot remove node {node}"), why };
-        let of_raft = || seen.peers.get(&node.0).and_then(|peer| peer.address.name.parse::<NodeName>().ok());
+        let raft_name =
+            || observed.peers.get(&node.0).and_then(|peer| peer.address.name.parse::<NodeName>().ok());
         let name =
-            state.member_name(node).cloned().or_else(of_raft).ok_or(MembersError::NotFound { node })?;
-        if let Some(why) = why_not_remove(&seen, &self.rules_in_force(), node.0) {
+            state.member_name(node).cloned().or_else(raft_name).ok_or(MembersError::NotFound { node })?;
+        if let Some(why) = removal_objection(&observed, &self.effective_rules(), node.0) {
             return Err(refused(why));
         }
-        let command = Command::RemoveMember { node, name };
+        let command = Command::from(domain::RemoveMember { node, name });
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
         let (view, clock) = (&self.view, &*self.clock);
-        let asked = (Source::Here, vec![(bearer.cloned(), vec![Arc::new(command)])]);
-        let answers = proposer::write(&self.raft, view, clock, Space::Enough, asked, deadline).await;
+        let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];
+        let answers =
+            proposer::write(&self.raft, view, clock, Space::Enough, CommandOrigin::Here, groups, deadline)
+                .await;
         match answers.into_iter().next() {
-            Some(Proposed::Committed { reply: Reply::Refused(refusal), .. }) => {
+            Some(ProposalResult::Committed { reply: Reply::Refused(refusal), .. }) => {
                 Err(refused(refusal.to_string()))
             }
-            Some(Proposed::Committed { .. }) => Ok(()),
-            Some(Proposed::NotLeader | Proposed::NoSpace) => Err(MembersError::Unavailable),
-            Some(Proposed::NotYet { needed, release }) => {
+            Some(ProposalResult::Committed { .. }) => Ok(()),
+            Some(ProposalResult::NotLeader | ProposalResult::NoSpace) => Err(MembersError::Unavailable),
+            Some(ProposalResult::NotYet { needed, release }) => {
                 Err(refused(format!("this needs release {needed} on every node, but one has {release}")))
             }
-            Some(Proposed::Denied(why)) => Err(refused(why)),
-            Some(Proposed::Unknown) | None => Err(MembersError::Unknown),
+            Some(ProposalResult::Denied(why)) => Err(refused(why)),
+            Some(ProposalResult::Unknown) | None => Err(MembersError::Unknown),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use domain::NodeId;
 
-use super::{Ask, Member, MembersError, Removed, Role, Told};
+use super::{Member, MembersError, MembersReply, MembersRequest, RemovalNotice, Role};
 use crate::store::Store;
 
 impl Store {
@@ -14,7 +14,9 @@ impl Store {
         let leader = {
             let leadership = members.leadership.borrow();
             let leader = leadership.leader.as_ref().map(|(id, _)| NodeId(*id));
-            leader.filter(|_| leadership.is_me || members.memory().powerless_term != Some(leadership.term))
+            leader.filter(|_| {
+                leadership.is_me || members.observations().powerless_term != Some(leadership.term)
+            })
         };
         // The only voter needs nobody's answer.
         leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
@@ -22,16 +24,16 @@ impl Store {
 
     /// Names the term whose leader says that it has no majority, or None. Such a leader still sends heartbeats, so the
     /// followers that it reaches cannot tell by themselves.
-    pub fn set_powerless_term(&self, term: Option<u64>) {
-        self.membership().memory().powerless_term = term;
+    pub fn set_quorumless_term(&self, term: Option<u64>) {
+        self.membership().observations().powerless_term = term;
     }
 
     /// All members as the leader knows them. Without a leader, as this node knows them.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();
         if self.live_leader().is_some()
-            && let Ok(Told::Members(members)) =
-                self.membership().ask_leader(leadership, Ask::List, None).await
+            && let Ok(MembersReply::Members(members)) =
+                self.membership().ask_leader(leadership, MembersRequest::List, None).await
         {
             return members;
         }
@@ -44,13 +46,13 @@ impl Store {
     /// All members as this node knows them, without asking anybody. Only a leader knows who is silent or behind.
     #[must_use]
     pub fn known_members(&self) -> Vec<Member> {
-        self.membership().list(self.leads())
+        self.membership().list(self.is_leader())
     }
 
     /// Why a member runs, but refuses the links of this node.
     #[must_use]
     pub fn refusal_by(&self, node: NodeId) -> Option<String> {
-        self.membership().caller.book.refusal(node.0)
+        self.membership().caller.addresses.refusal(node.0)
     }
 
     /// After this long without contact, a node counts as cut off.
@@ -61,8 +63,13 @@ impl Store {
 
     /// Whether this node leads and a majority follows it.
     #[must_use]
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.live_leader() == Some(NodeId(self.membership().id()))
+    }
+
+    /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
+    pub fn record_leadership(&self) {
+        metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.is_leader())));
     }
 
     /// Removes a member forever, if the others are a safe majority without it. The removal is committed when
@@ -71,13 +78,13 @@ impl Store {
     /// # Errors
     /// [`MembersError::Refused`] says what to do first.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.membership().ask_for_change(Ask::Remove(node), None).await.map(drop)
+        self.membership().request_change(MembersRequest::Remove(node), None).await.map(drop)
     }
 
     /// Hands leadership over to this voter, or to the one with the most complete log. Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self.membership().ask_for_change(Ask::TransferLeader(to), None).await? {
-            Told::Leader(leader) => Ok(leader),
+        match self.membership().request_change(MembersRequest::TransferLeader(to), None).await? {
+            MembersReply::Leader(leader) => Ok(leader),
             _ => Err(MembersError::Unknown),
         }
     }
@@ -96,7 +103,7 @@ impl Store {
 
     /// Resolves when this node knows that it was removed from its cluster. The process must stop then, and
     /// starting it again does not help.
-    pub async fn removed(&self) -> Removed {
+    pub async fn removed(&self) -> RemovalNotice {
         let mut removed = self.membership().removed.subscribe();
         match removed.wait_for(Option::is_some).await.map(|removed| removed.clone()) {
             Ok(Some(removed)) => removed,

@@ -7,28 +7,29 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{Ask, Members, Told};
+use super::{Members, MembersReply, MembersRequest};
 use crate::connection::Connection;
 use crate::wire::{Request, Response};
 
 impl Members {
     /// Asks the members that this node knows. True when one of them knows the caller by this id and name.
-    pub(crate) async fn is_vouched_for(&self, node: u64, name: &str) -> bool {
+    pub(crate) async fn is_confirmed_member(&self, node: u64, name: &str) -> bool {
         let recent = self.timings.election;
-        let is_led = self.heard.borrow().elapsed() < recent || self.is_followed(recent);
+        let has_leader = self.leader_contact.borrow().elapsed() < recent || self.has_quorum_ack(recent);
         // Do not wait: the member that is asked may not know this node either, and ask back.
-        let Ok(mut known) = self.vouching.try_lock() else { return false };
+        let Ok(mut known) = self.confirmed_callers.try_lock() else { return false };
         let caller = (node, name.to_owned());
         // A leader opens several links, and counts as a leader once the first of them is open.
-        if known.contains(&caller) || is_led {
+        if known.contains(&caller) || has_leader {
             return known.contains(&caller);
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
         let others = metrics.membership_config.nodes().filter(|(id, _)| ![self.id(), node].contains(id));
         let asks = others.map(|(id, address)| async {
             let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
-            match connection.call(&Request::Members(Ask::List), self.caller.connect_timeout).await {
-                Ok(Response::Members(Told::Members(members))) => {
+            match connection.call(&Request::Members(MembersRequest::List), self.caller.connect_timeout).await
+            {
+                Ok(Response::Members(MembersReply::Members(members))) => {
                     members.iter().any(|member| member.id.0 == node && member.name == name && !member.leaving)
                 }
                 _ => false,

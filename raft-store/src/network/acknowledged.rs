@@ -9,42 +9,42 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use crate::types::{NodeAddress, TypeConfig};
 
 /// An entry, and the leader that it was acknowledged to.
-type Last = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
+type LastAck = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
 
 /// The last entry that one member has acknowledged. All its connections share this.
 #[derive(Debug)]
-pub(super) struct Acknowledged {
+pub(super) struct AcknowledgedEntry {
     member: NodeAddress,
-    last: Mutex<Last>,
+    last: Mutex<LastAck>,
     /// Counts the losses of all members.
     losses: Arc<AtomicU64>,
 }
 
 /// What is known of a request when it is sent. A later acknowledgement says nothing about its response.
-pub(super) struct Sent {
+pub(super) struct SentAppend {
     vote: VoteOf<TypeConfig>,
     last: Option<LogIdOf<TypeConfig>>,
     /// The member's last acknowledged entry, if the request builds on no later one.
     promised: Option<LogIdOf<TypeConfig>>,
 }
 
-impl Acknowledged {
+impl AcknowledgedEntry {
     pub(super) fn new(member: NodeAddress, losses: Arc<AtomicU64>) -> Self {
         Self { member, last: Mutex::default(), losses }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Last> {
+    fn lock(&self) -> MutexGuard<'_, LastAck> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn sending(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
+    pub(super) fn on_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SentAppend {
         let before =
             self.lock().filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        Sent { vote: request.vote, last, promised: before.map(|(_, last)| last) }
+        SentAppend { vote: request.vote, last, promised: before.map(|(_, last)| last) }
     }
 
-    pub(super) fn answered(&self, sent: &Sent, response: &AppendEntriesResponse<TypeConfig>) {
+    pub(super) fn on_response(&self, sent: &SentAppend, response: &AppendEntriesResponse<TypeConfig>) {
         let mut known = self.lock();
         match (response, sent.last, sent.promised) {
             (AppendEntriesResponse::Success, Some(last), _)

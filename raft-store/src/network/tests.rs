@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::disk::LocalDisk;
-use crate::members::{Book, Joined};
+use crate::members::{AddressBook, JoinedCluster};
 use crate::state_machine::StateMachine;
 use crate::transport::{Channel, Transport};
 use crate::wire::{self, Hello, Welcome};
@@ -75,13 +75,13 @@ enum Call {
 /// Like openraft, it drops a call that takes too long, and makes a new client for each vote.
 async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
     let (dir, far) = (tempfile::tempdir()?, Arc::new(far));
-    let caller = Caller {
+    let caller = Connector {
         transport: Arc::clone(&far) as Arc<dyn Transport>,
         disk: Arc::new(LocalDisk),
         from: 1,
         view: StateMachine::open(Arc::new(LocalDisk), dir.path()).map_err(io::Error::other)?.view(),
-        book: Book::default(),
-        joined: Joined::default(),
+        addresses: AddressBook::default(),
+        joined: JoinedCluster::default(),
         connect_timeout: CONNECT_TIMEOUT,
         guest: false,
     };

@@ -8,38 +8,38 @@ use openraft::alias::VoteOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use super::rules::{Answer, Bound, bound, needed_learners};
+use super::rules::{RecoveryTarget, VoterStatus, bound, needed_learners};
 use super::{Quarantine, Stage};
 use crate::LogStore;
 use crate::connection::Connection;
-use crate::log::Doubt;
-use crate::members::{Ask, Members, Role, Told};
+use crate::log::LogDoubt;
+use crate::members::{Members, MembersReply, MembersRequest, Role};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Request, Response};
 
 /// No node has this id: ids have 63 bits.
-const NOBODY: u64 = u64::MAX;
+const NO_NODE: u64 = u64::MAX;
 /// A quarantine that lasts is logged again after this many election timeouts.
-const REMIND_AFTER: u32 = 50;
+const REMINDER_ELECTIONS: u32 = 50;
 
 /// A pre-vote that no candidate sends. It changes nothing, and every release answers it with its vote and its
 /// last entry.
-pub(crate) fn question() -> VoteRequest<TypeConfig> {
-    VoteRequest::new(VoteOf::<TypeConfig>::new(0, NOBODY), None)
+pub(crate) fn status_query() -> VoteRequest<TypeConfig> {
+    VoteRequest::new(VoteOf::<TypeConfig>::new(0, NO_NODE), None)
 }
 
-pub(crate) fn is_question(request: &VoteRequest<TypeConfig>) -> bool {
-    request.vote == question().vote
+pub(crate) fn is_status_query(request: &VoteRequest<TypeConfig>) -> bool {
+    request.vote == status_query().vote
 }
 
 /// Runs until the quarantine has ended.
-pub(crate) async fn run(quarantine: Quarantine, doubt: Doubt, members: Arc<Members>, log: LogStore) {
+pub(crate) async fn run(quarantine: Quarantine, doubt: LogDoubt, members: Arc<Members>, log: LogStore) {
     let remind = async {
         loop {
             if let Some(why) = quarantine.explain() {
                 tracing::error!("{why}");
             }
-            tokio::time::sleep(members.timings.election * REMIND_AFTER).await;
+            tokio::time::sleep(members.timings.election * REMINDER_ELECTIONS).await;
         }
     };
     let inquiry = Inquiry { quarantine: &quarantine, members: &members, log: &log };
@@ -60,11 +60,11 @@ struct Inquiry<'a> {
 }
 
 impl Inquiry<'_> {
-    async fn run(&self, doubt: Doubt) -> io::Result<()> {
+    async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
         let (raft, timings) = (&self.members.raft, self.members.timings);
         // By then, an election in which this node cast a vote that it has lost is won or over.
         tokio::time::sleep(timings.election).await;
-        let bound = self.ask_until_known().await;
+        let bound = self.find_target().await;
         self.adopt(bound.term).await?;
         let needed = bound.last.max(doubt.had());
         self.quarantine.enter(Stage::CatchingUp(needed));
@@ -77,7 +77,7 @@ impl Inquiry<'_> {
         Ok(())
     }
 
-    async fn ask_until_known(&self) -> Bound {
+    async fn find_target(&self) -> RecoveryTarget {
         let me = self.members.caller.from;
         let own = Arc::clone(&self.members.raft.metrics().borrow_watched().membership_config);
         let mut nodes: BTreeMap<_, _> = own.nodes().map(|(id, node)| (*id, node.clone())).collect();
@@ -113,13 +113,13 @@ impl Inquiry<'_> {
         Connection::new(caller.clone(), id, node.clone()).call(request, caller.connect_timeout).await.ok()
     }
 
-    async fn ask(&self, id: u64, node: &NodeAddress) -> Option<Answer> {
-        let (response, is_sound) = match self.call(id, node, &Request::PreVote(question())).await? {
+    async fn ask(&self, id: u64, node: &NodeAddress) -> Option<VoterStatus> {
+        let (response, is_healthy) = match self.call(id, node, &Request::PreVote(status_query())).await? {
             Response::Vote(response) => (response, true),
             Response::InQuarantine(response) => (response, false),
             _ => return None,
         };
-        Some(Answer { vote: response.vote, last: response.last_log_id, is_sound })
+        Some(VoterStatus { vote: response.vote, last: response.last_log_id, is_healthy })
     }
 
     /// Asks a node for the voters, and adds them to `nodes`.
@@ -128,8 +128,8 @@ impl Inquiry<'_> {
         id: u64,
         nodes: &mut BTreeMap<u64, NodeAddress>,
     ) -> Option<BTreeSet<u64>> {
-        let response = self.call(id, nodes.get(&id)?, &Request::Members(Ask::List)).await?;
-        let Response::Members(Told::Members(members)) = response else { return None };
+        let response = self.call(id, nodes.get(&id)?, &Request::Members(MembersRequest::List)).await?;
+        let Response::Members(MembersReply::Members(members)) = response else { return None };
         let mut voters = BTreeSet::new();
         for member in members.into_iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter)) {
             voters.insert(member.id.0);
@@ -138,11 +138,11 @@ impl Inquiry<'_> {
         Some(voters)
     }
 
-    /// Spends this node's vote of that term, unless it remembers one. From then on Raft itself refuses leaders of
+    /// Uses up this node's vote in that term, unless one is stored. From then on Raft itself refuses leaders of
     /// earlier terms, and candidates of this one.
     async fn adopt(&self, term: u64) -> io::Result<()> {
         loop {
-            let request = VoteRequest::new(VoteOf::<TypeConfig>::new(term, NOBODY), self.log.last());
+            let request = VoteRequest::new(VoteOf::<TypeConfig>::new(term, NO_NODE), self.log.last());
             let response = self.members.raft.vote(request).await.map_err(io::Error::other)?;
             if response.vote.leader_id.term >= term {
                 return Ok(());

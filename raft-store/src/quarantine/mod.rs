@@ -11,18 +11,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::alias::LogIdOf;
 
-pub(crate) use inquiry::{is_question, question, run};
+pub(crate) use inquiry::{is_status_query, run, status_query};
 
-use crate::log::Doubt;
+use crate::log::LogDoubt;
 use crate::types::TypeConfig;
 
 type LastEntry = Option<LogIdOf<TypeConfig>>;
 
 /// What every message about damaged data of a node ends with.
-pub(crate) const REPAIR: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine, with \
+pub(crate) const REPAIR_HINT: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine, with \
      another node's address and an admin token: it gets its data from the other nodes. If they have no leader, run \
      `troupe cluster recover --config FILE` on one of them first. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
-     (docs/operations.md, \"A node whose data is damaged\")";
+     (docs/operations/recovery.md, \"A node whose data is damaged\")";
 
 /// Decides which of Raft's requests this node may send and accept. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -30,9 +30,9 @@ pub(crate) struct Quarantine(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    stage: Option<(Doubt, Stage)>,
-    /// The last entry that a leader has called committed. No rightful leader lacks it, so insisting on it costs
-    /// nothing, and it protects a node that cannot know of its loss.
+    stage: Option<(LogDoubt, Stage)>,
+    /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it is
+    /// safe, and it protects a node that has not noticed its own data loss.
     committed: LastEntry,
 }
 
@@ -45,7 +45,7 @@ enum Stage {
 }
 
 impl Quarantine {
-    pub(crate) fn new(doubt: Option<Doubt>) -> Self {
+    pub(crate) fn new(doubt: Option<LogDoubt>) -> Self {
         let stage = doubt.map(|doubt| (doubt, Stage::Asking(Vec::new())));
         Self(Arc::new(Mutex::new(Inner { stage, committed: None })))
     }
@@ -59,7 +59,7 @@ impl Quarantine {
     }
 
     /// False while this node may have forgotten a later term than the caller's.
-    pub(crate) fn may_follow(&self) -> bool {
+    pub(crate) fn may_accept_leader(&self) -> bool {
         !matches!(self.lock().stage, Some((_, Stage::Asking(_))))
     }
 

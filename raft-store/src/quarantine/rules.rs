@@ -7,18 +7,18 @@ use openraft::alias::VoteOf;
 use super::LastEntry;
 use crate::types::TypeConfig;
 
-/// What another node has.
+/// The vote and the last log entry of another node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Answer {
+pub(super) struct VoterStatus {
     pub vote: VoteOf<TypeConfig>,
     pub last: LastEntry,
     /// False if that node is in quarantine, too.
-    pub is_sound: bool,
+    pub is_healthy: bool,
 }
 
 /// This node has voted in no later term, and has helped to commit no later entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Bound {
+pub(super) struct RecoveryTarget {
     pub term: u64,
     pub last: LastEntry,
 }
@@ -35,17 +35,21 @@ pub(super) fn needed_learners(
 }
 
 /// None while more answers are needed.
-pub(super) fn bound(me: u64, voters: &BTreeSet<u64>, answers: &BTreeMap<u64, Answer>) -> Option<Bound> {
-    // Nobody knows more than all of them together.
+pub(super) fn bound(
+    me: u64,
+    voters: &BTreeSet<u64>,
+    answers: &BTreeMap<u64, VoterStatus>,
+) -> Option<RecoveryTarget> {
+    // If every voter has answered, no information is missing.
     let all_answered = voters.iter().all(|id| *id == me || answers.contains_key(id));
     // Such a majority has a member of every quorum that this node was part of.
-    let sound = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_sound));
+    let sound = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_healthy));
     let has_majority = sound.count() > voters.len() / 2;
     // The leader may still count this node for entries that nobody else has yet.
     let elected = answers.values().filter(|answer| answer.vote.committed).map(|answer| answer.vote.leader_id);
     let leader = elected.max_by_key(|leader| leader.term).map(|leader| leader.voted_for);
     let has_leader = leader.is_none_or(|leader| leader == me || answers.contains_key(&leader));
-    (all_answered || has_majority && has_leader).then(|| Bound {
+    (all_answered || has_majority && has_leader).then(|| RecoveryTarget {
         term: answers.values().map(|answer| answer.vote.leader_id.term).max().unwrap_or(0),
         last: answers.values().map(|answer| answer.last).max().flatten(),
     })
@@ -63,7 +67,14 @@ mod tests {
     fn bound_of(voters: u64, leader: u64, sound: &[u64], unsound: &[u64]) -> Option<u64> {
         let answer = |id: &u64| {
             let vote = VoteOf::<TypeConfig>::new_committed(4, leader);
-            (*id, Answer { vote, last: Some(LogId::new_term_index(4, *id)), is_sound: sound.contains(id) })
+            (
+                *id,
+                VoterStatus {
+                    vote,
+                    last: Some(LogId::new_term_index(4, *id)),
+                    is_healthy: sound.contains(id),
+                },
+            )
         };
         let found = bound(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
         assert_eq!(found.term, 4);

@@ -5,15 +5,15 @@
 use std::sync::Arc;
 
 use domain::{ClusterState, Command, NodeId, Right, RunId, TokenId};
-use links::{Dialer, Identity, Protocol, ca};
 use tokio::io::AsyncReadExt;
+use transport::{Dialer, Identity, Protocol, ca};
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
 use super::*;
-use crate::asked::Bearer;
-use crate::connection::Caller;
-use crate::members::{Ask, Told, hash};
-use crate::wire::Proposed;
+use crate::authorization::Bearer;
+use crate::connection::Connector;
+use crate::members::{MembersReply, MembersRequest, hash};
+use crate::wire::ProposalResult;
 
 const PEER: u64 = ME + 1;
 const ADMIN: &str = "troupe_admin";
@@ -31,7 +31,7 @@ use Became::{Denied, Written};
 
 async fn ask(link: &mut Channel, request: &Request) -> Result<Response> {
     wire::send(&mut link.stream, request).await?;
-    Ok(tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await??)
+    Ok(tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??)
 }
 
 /// Proposes a command with this token, or without one, and checks the result.
@@ -39,10 +39,10 @@ async fn check(link: &mut Channel, secret: Option<&str>, command: Command, expec
     let what = format!("{command:?} with {secret:?}");
     let group = (secret.map(Bearer::new), vec![Arc::new(command)]);
     let answer = ask(link, &Request::ProposeFor(vec![group])).await?;
-    let Response::Proposed(answers) = &answer else { return Err(format!("{what}: {answer:?}").into()) };
+    let Response::ProposalResult(answers) = &answer else { return Err(format!("{what}: {answer:?}").into()) };
     let as_expected = match (&answers[..], &expected) {
-        ([Proposed::Committed { .. }], Written) => true,
-        ([Proposed::Denied(why)], Denied(words)) => why.contains(words),
+        ([ProposalResult::Committed { .. }], Written) => true,
+        ([ProposalResult::Denied(why)], Denied(words)) => why.contains(words),
         _ => false,
     };
     assert!(as_expected, "{what}: {answers:?}, expected {expected:?}");
@@ -51,15 +51,21 @@ async fn check(link: &mut Channel, secret: Option<&str>, command: Command, expec
 
 fn new_token(name: &str, secret: &str, right: Right) -> Command {
     let id = TokenId(secret.len() as u128);
-    Command::CreateToken { id, name: name.to_owned(), hash: hash(secret), right, expires_at: None }
+    Command::from(domain::CreateToken {
+        id,
+        name: name.to_owned(),
+        hash: hash(secret),
+        right,
+        expires_at: None,
+    })
 }
 
 fn cancel() -> Command {
-    Command::CancelRun { run: RunId(1), force: false }
+    Command::from(domain::CancelRun { run: RunId(1), force: false })
 }
 
 /// A cluster with a build node, an admin token and a submit token.
-async fn cluster(dir: &std::path::Path) -> Result<(Alone, Caller)> {
+async fn cluster(dir: &std::path::Path) -> Result<(Alone, Connector)> {
     let node = Alone::begun(dir).await?;
     node.admit(PEER, "peer").await?;
     for command in [
@@ -71,8 +77,8 @@ async fn cluster(dir: &std::path::Path) -> Result<(Alone, Caller)> {
         node.store.propose(command).await?.accepted()?;
     }
     let mut applied = node.store.applied();
-    let agreed = applied.wait_for(|_| node.store.state().names_persons());
-    tokio::time::timeout(PATIENCE, agreed).await??;
+    let agreed = applied.wait_for(|_| node.store.state().forwards_tokens());
+    tokio::time::timeout(PEER_TIMEOUT, agreed).await??;
     let peer = caller(dir, identity(dir, "peer")?, PEER)?;
     Ok((node, peer))
 }
@@ -89,7 +95,7 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     for (secret, command, expected) in [
         (None, report(PEER), Written),
         (None, register(PEER, "peer", "0.2.0"), Written),
-        (None, Command::Place { placements: Vec::new() }, Denied("only the leader")),
+        (None, Command::from(domain::Place { placements: Vec::new() }), Denied("only the leader")),
         (None, new_token("evil", "troupe_evil", Right::Admin), Denied("needs a token with the right admin")),
         (Some("troupe_guess"), new_token("evil", "troupe_evil", Right::Admin), Denied("is unknown")),
         (Some(SUBMIT), new_token("evil", "troupe_evil", Right::Admin), Denied("has the right submit")),
@@ -103,18 +109,20 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     let evil = vec![Arc::new(new_token("evil", "troupe_evil", Right::Admin))];
     let answer = ask(&mut link, &Request::Propose(evil)).await?;
     assert!(
-        matches!(&answer, Response::Proposed(all) if matches!(all[..], [Proposed::NotLeader])),
+        matches!(&answer, Response::ProposalResult(all) if matches!(all[..], [ProposalResult::NotLeader])),
         "{answer:?}"
     );
     assert!(!has_evil(&node.store.state()));
-    let remove = || Ask::Remove(NodeId(ME));
+    let remove = || MembersRequest::Remove(NodeId(ME));
     for (request, words) in [
         (Request::Members(remove()), "nothing was changed, try again"),
         (Request::MembersFor(Bearer::new(SUBMIT), remove()), "has the right submit"),
         (Request::MembersFor(Bearer::new(ADMIN), remove()), "the only voter"),
     ] {
         match ask(&mut link, &request).await? {
-            Response::Members(Told::Failed(error)) => assert!(error.to_string().contains(words), "{error}"),
+            Response::Members(MembersReply::Failed(error)) => {
+                assert!(error.to_string().contains(words), "{error}")
+            }
             other => return Err(format!("{request:?}: {other:?}").into()),
         }
     }
@@ -137,8 +145,8 @@ async fn a_stranger_with_a_certificate_has_what_its_token_allows_and_nothing_els
     assert!(matches!(ask(&mut link, &Request::Probe).await?, Response::Probe(_)));
     for request in [
         Request::Propose(vec![Arc::new(new_token("evil", "troupe_evil", Right::Admin))]),
-        Request::Members(Ask::List),
-        Request::MembersFor(Bearer::new(ADMIN), Ask::Remove(NodeId(PEER))),
+        Request::Members(MembersRequest::List),
+        Request::MembersFor(Bearer::new(ADMIN), MembersRequest::Remove(NodeId(PEER))),
         Request::ReadIndex,
     ] {
         let answer = ask(&mut link, &request).await?;
@@ -171,18 +179,21 @@ async fn a_removed_node_is_told_so_and_nothing_else() -> Result {
         loop {
             let group = vec![(None, vec![Arc::new(report(PEER))])];
             match ask(&mut link, &Request::ProposeFor(group)).await? {
-                Response::Proposed(answers) => {
-                    assert!(matches!(&answers[..], [Proposed::Denied(why)] if why == words), "{answers:?}");
+                Response::ProposalResult(answers) => {
+                    assert!(
+                        matches!(&answers[..], [ProposalResult::Denied(why)] if why == words),
+                        "{answers:?}"
+                    );
                 }
                 Response::Failed(why) => return Ok::<_, Box<dyn std::error::Error>>(why),
                 other => return Err(format!("{other:?}").into()),
             }
         }
     };
-    assert_eq!(tokio::time::timeout(PATIENCE, left).await??, words);
+    assert_eq!(tokio::time::timeout(PEER_TIMEOUT, left).await??, words);
     let refused = peer.open(&node.addr, Some((ME, "me"))).await.err().ok_or("a link was made")?;
     assert!(refused.to_string().contains(words), "{refused}");
-    let standing = Request::Members(Ask::Standing { cluster_addr: String::new() });
+    let standing = Request::Members(MembersRequest::Standing { cluster_addr: String::new() });
     let answer = ask(&mut peer.open(&node.addr, None).await?, &standing).await?;
     assert!(format!("{answer:?}").contains("Removed(\"peer\")"), "{answer:?}");
     node.store.shutdown().await;
@@ -193,21 +204,22 @@ async fn a_removed_node_is_told_so_and_nothing_else() -> Result {
 async fn actors_receive_links_of_present_members_only() -> Result {
     let dir = tempfile::tempdir()?;
     let (mut node, _) = cluster(dir.path()).await?;
-    let dial = async |name: &str| -> Result<links::Link> {
+    let dial = async |name: &str| -> Result<transport::Link> {
         let (ca, out) = (dir.path().join("ca"), dir.path().join(format!("{name}-of-actors")));
         let dialer = Dialer::new(Identity::load(ca::issue(&ca, &out, &name.parse()?, 1)?)?);
-        Ok(dialer.dial(&node.addr, Protocol::Actors, None, PATIENCE).await?)
+        Ok(dialer.dial(&node.addr, Protocol::Actors, None, PEER_TIMEOUT).await?)
     };
     // The stranger's link is closed and never reaches the actors: the member's link is the first one they
     // receive.
     let mut stranger = dial("bench").await?;
-    let end = tokio::time::timeout(PATIENCE, stranger.stream.read(&mut [0])).await?;
+    let end = tokio::time::timeout(PEER_TIMEOUT, stranger.stream.read(&mut [0])).await?;
     assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     let _member = dial("peer").await?;
-    let mut heard = tokio::time::timeout(PATIENCE, node.actors.recv()).await?.ok_or("no link")?;
-    assert_eq!(heard.peer.as_str(), "peer");
+    let mut leader_contact =
+        tokio::time::timeout(PEER_TIMEOUT, node.actors.recv()).await?.ok_or("no link")?;
+    assert_eq!(leader_contact.peer.as_str(), "peer");
     node.store.remove_member(NodeId(PEER)).await?;
-    let end = tokio::time::timeout(PATIENCE, heard.stream.read(&mut [0])).await?;
+    let end = tokio::time::timeout(PEER_TIMEOUT, leader_contact.stream.read(&mut [0])).await?;
     assert!(end.is_err_and(|error| error.to_string().contains("was removed from the cluster")));
     node.store.shutdown().await;
     Ok(())

@@ -4,19 +4,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeFacts, NodeId, Progress,
+    AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeId, NodeRegistration, Progress,
     Resources, RunId, Timestamp, TokenId,
 };
-use links::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
 
-use super::PATIENCE;
+use super::PEER_TIMEOUT;
 use crate::clock::SystemClock;
-use crate::connection::Caller;
+use crate::connection::Connector;
 use crate::disk::LocalDisk;
-use crate::members::{Book, Joined};
+use crate::members::{AddressBook, JoinedCluster};
 use crate::state_machine::StateMachine;
 use crate::{Compaction, LogSizes, Options, Store, Timings, Voting};
 
@@ -43,7 +43,7 @@ impl Alone {
         let port = Port::bind("127.0.0.1:0", mine.clone(), Limits::default()).await?;
         let addr = port.local_addr()?.to_string();
         let incoming = port.incoming(Protocol::Raft)?;
-        let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.strangers()?);
+        let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.join_connections()?);
         let signer = ca::Signer::load(&dir.join("ca/ca.pem"), &dir.join("ca/ca-key.pem"))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(port.run(CancellationToken::new()));
@@ -65,7 +65,7 @@ impl Alone {
             compaction: Compaction::default(),
         })
         .await?;
-        store.let_in(strangers, Some(signer));
+        store.accept_joins(strangers, Some(signer));
         let actors = store.members_only(of_actors);
         Ok(Self { store, addr, mine, actors, _port: tasks })
     }
@@ -75,7 +75,7 @@ impl Alone {
         let alone = Self::start(dir, 1).await?;
         let mut applied = alone.store.applied();
         let begun = applied.wait_for(|_| alone.store.state().cluster.is_some());
-        tokio::time::timeout(PATIENCE, begun).await??;
+        tokio::time::timeout(PEER_TIMEOUT, begun).await??;
         Ok(alone)
     }
 
@@ -83,9 +83,20 @@ impl Alone {
     pub(crate) async fn admit(&self, node: u64, name: &str) -> Result {
         let (token_hash, state) = ([node as u8; 32], self.store.state());
         let (id, expires_at) = (TokenId(node.into()), state.now.plus_millis(60_000));
-        let made = Command::CreateJoinToken { id, name: name.to_owned(), hash: token_hash, expires_at };
+        let made = Command::from(domain::CreateJoinToken {
+            id,
+            name: name.to_owned(),
+            hash: token_hash,
+            expires_at,
+        });
         let (node, cluster_addr) = (NodeId(node), "127.0.0.1:1".to_owned());
-        let join = Command::Join { token_hash, node, name: name.parse()?, cluster_addr, request: [0; 32] };
+        let join = Command::from(domain::Join {
+            token_hash,
+            node,
+            name: name.parse()?,
+            cluster_addr,
+            request: [0; 32],
+        });
         for command in [made, join] {
             self.store.propose(command).await?.accepted()?;
         }
@@ -95,7 +106,7 @@ impl Alone {
 
 /// The command with which a node of this release registers.
 pub(crate) fn register(node: u64, name: &str, version: &str) -> Command {
-    Command::RegisterNode(NodeFacts {
+    Command::RegisterNode(NodeRegistration {
         node: NodeId(node),
         name: name.parse().expect("a good name"),
         boot: BootId(1),
@@ -120,15 +131,15 @@ pub(crate) fn report(node: u64) -> Command {
 }
 
 /// A caller with this certificate that claims to be the node `from`.
-pub(crate) fn caller(dir: &Path, identity: Identity, from: u64) -> Result<Caller> {
-    Ok(Caller {
+pub(crate) fn caller(dir: &Path, identity: Identity, from: u64) -> Result<Connector> {
+    Ok(Connector {
         transport: Arc::new(Dialer::new(identity)),
         disk: Arc::new(LocalDisk),
         from,
         view: StateMachine::open(Arc::new(LocalDisk), &dir.join("nothing"))?.view(),
-        book: Book::default(),
-        joined: Joined::default(),
-        connect_timeout: PATIENCE,
+        addresses: AddressBook::default(),
+        joined: JoinedCluster::default(),
+        connect_timeout: PEER_TIMEOUT,
         guest: false,
     })
 }

@@ -1,4 +1,4 @@
-//! Tests that a certificate is valid only for its own node (row 44 of docs/bad-input.md). A caller with a
+//! Tests that a certificate is valid only for its own node (row 44 of docs/internals/bad-input.md). A caller with a
 //! certificate of the cluster that claims to be another member is refused before any request is read.
 
 use super::alone::{Alone, ME, Result, caller, identity};

@@ -1,5 +1,5 @@
-//! Tests peers with a valid certificate that send bad data (rows 45 and 46 of docs/bad-input.md, and the
-//! traps in section 9 of docs/architecture.md). Each one gets an answer or loses its link, and the node keeps
+//! Tests peers with a valid certificate that send bad data (rows 45 and 46 of docs/internals/bad-input.md, and the
+//! traps in docs/internals/libraries.md). Each one gets an answer or loses its link, and the node keeps
 //! running.
 
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use tokio::io::AsyncReadExt;
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
 use super::*;
-use crate::connection::Caller;
-use crate::wire::{MAX_FRAME, Proposed};
+use crate::connection::Connector;
+use crate::wire::{MAX_FRAME, ProposalResult};
 
 /// A node that leads its own cluster, and another member that calls it.
 struct Rig {
     node: Alone,
-    peer: Caller,
+    peer: Connector,
 }
 
 impl Rig {
@@ -34,7 +34,7 @@ impl Rig {
     async fn lives(&self) -> Result {
         let mut link = self.link().await?;
         wire::send(&mut link.stream, &Request::Probe).await?;
-        let answer = tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await??;
+        let answer = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??;
         assert!(matches!(answer, Response::Probe(_)), "{answer:?}");
         assert_eq!(self.node.store.status().fatal, None);
         Ok(())
@@ -43,7 +43,7 @@ impl Rig {
 
 /// Whether the other side closes the link without sending anything.
 async fn is_closed(mut link: Channel) -> bool {
-    let read = tokio::time::timeout(PATIENCE, link.stream.read(&mut [0])).await;
+    let read = tokio::time::timeout(PEER_TIMEOUT, link.stream.read(&mut [0])).await;
     matches!(read, Ok(Ok(0) | Err(_)))
 }
 
@@ -103,11 +103,11 @@ async fn idle_and_stalled_links_are_closed() -> Result {
     let mut busy = rig.link().await?;
     tokio::time::pause();
     for part in 0..4 {
-        tokio::time::advance(IDLE / 3).await;
+        tokio::time::advance(IDLE_TIMEOUT / 3).await;
         tokio::time::resume();
         // A link with a request now and then stays open.
         wire::send(&mut busy.stream, &Request::ReadIndex).await?;
-        let answer: Response = tokio::time::timeout(PATIENCE, wire::receive(&mut busy.stream)).await??;
+        let answer: Response = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut busy.stream)).await??;
         assert!(matches!(answer, Response::ReadIndex(_)), "{part}: {answer:?}");
         tokio::time::pause();
     }
@@ -128,18 +128,17 @@ async fn node_reports_and_registers_only_in_its_own_name() -> Result {
     let commands = of_another.into_iter().chain(own).map(Arc::new).collect();
     let mut link = rig.link().await?;
     wire::send(&mut link.stream, &Request::ProposeFor(vec![(None, commands)])).await?;
-    let answer = tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await??;
-    let Response::Proposed(answers) = answer else { return Err(format!("{answer:?}").into()) };
-    let denied =
-        |answer: &Proposed| matches!(answer, Proposed::Denied(why) if why.contains("in its own name alone"));
+    let answer = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??;
+    let Response::ProposalResult(answers) = answer else { return Err(format!("{answer:?}").into()) };
+    let denied = |answer: &ProposalResult| matches!(answer, ProposalResult::Denied(why) if why.contains("in its own name alone"));
     assert!(answers[..2].iter().all(denied), "{answers:?}");
     // Its own commands enter the log. The state refuses the report, because nobody holds that attempt.
     assert!(
         matches!(
             &answers[2..],
             [
-                Proposed::Committed { reply: Reply::Done, .. },
-                Proposed::Committed { reply: Reply::Refused(_), .. }
+                ProposalResult::Committed { reply: Reply::Done, .. },
+                ProposalResult::Committed { reply: Reply::Refused(_), .. }
             ]
         ),
         "{answers:?}"

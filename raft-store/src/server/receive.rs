@@ -3,33 +3,31 @@
 //!
 //! The bytes of a snapshot depend only on its log index. If two nodes differ all the same, the checksum over
 //! the whole file does not match and the next transfer starts again.
-//!
-//! Must not depend on what is in a snapshot.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::alias::SnapshotMetaOf;
 
-use super::{PATIENCE, too_slow};
+use super::{PEER_TIMEOUT, peer_timeout};
 use crate::disk::blocking;
-use crate::snapshot_dir::{SnapshotDir, Temporary};
+use crate::snapshot_dir::{SnapshotDir, TemporarySnapshot};
 use crate::transport::Channel;
 use crate::types::TypeConfig;
 use crate::wire::{self, Response};
 
 /// A partly received snapshot.
-struct Partial {
+struct PartialSnapshot {
     meta: SnapshotMetaOf<TypeConfig>,
     bytes: u64,
-    file: Temporary,
+    file: TemporarySnapshot,
     got: u64,
 }
 
 /// Receives snapshots. Keeps at most one incomplete snapshot.
 pub(crate) struct Receiver {
     snapshots: Arc<SnapshotDir>,
-    partial: Mutex<Option<Partial>>,
+    partial: Mutex<Option<PartialSnapshot>>,
 }
 
 impl Receiver {
@@ -37,7 +35,7 @@ impl Receiver {
         Self { snapshots, partial: Mutex::default() }
     }
 
-    fn keep(&self, partial: Option<Partial>) -> Option<Partial> {
+    fn keep(&self, partial: Option<PartialSnapshot>) -> Option<PartialSnapshot> {
         std::mem::replace(&mut *self.partial.lock().unwrap_or_else(PoisonError::into_inner), partial)
     }
 
@@ -48,11 +46,11 @@ impl Receiver {
         meta: &SnapshotMetaOf<TypeConfig>,
         bytes: u64,
         link: &mut Channel,
-    ) -> io::Result<Temporary> {
-        let same = |partial: &Partial| partial.meta == *meta && partial.bytes == bytes;
+    ) -> io::Result<TemporarySnapshot> {
+        let same = |partial: &PartialSnapshot| partial.meta == *meta && partial.bytes == bytes;
         let mut partial = match self.keep(None).filter(same) {
             Some(partial) => partial,
-            None => Partial { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, got: 0 },
+            None => PartialSnapshot { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, got: 0 },
         };
         if partial.got > 0 {
             tracing::info!(got = partial.got, bytes, "resuming an interrupted snapshot transfer");
@@ -66,12 +64,12 @@ impl Receiver {
         }
     }
 
-    async fn fill(&self, partial: &mut Partial, link: &mut Channel) -> io::Result<()> {
+    async fn fill(&self, partial: &mut PartialSnapshot, link: &mut Channel) -> io::Result<()> {
         wire::send(&mut link.stream, &Response::SnapshotFrom(partial.got)).await?;
         while partial.got < partial.bytes {
-            let chunk = tokio::time::timeout(PATIENCE, wire::receive_raw(&mut link.stream))
+            let chunk = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream))
                 .await
-                .map_err(|_| too_slow("rest of the snapshot"))??;
+                .map_err(|_| peer_timeout("rest of the snapshot"))??;
             let (file, at, length) = (Arc::clone(&partial.file.file), partial.got, chunk.len() as u64);
             if length == 0 || length > partial.bytes - at {
                 return Err(io::Error::other("the snapshot is longer than announced"));

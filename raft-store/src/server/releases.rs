@@ -6,13 +6,13 @@ use domain::{Command, Refusal, Release, Reply, RepoId, Reseal, Sealed};
 use super::alone::{Alone, ME, Result, caller, register};
 use super::*;
 use crate::ProposeError;
-use crate::wire::Proposed;
+use crate::wire::ProposalResult;
 
 const SECOND: Release = Release { major: 0, minor: 2 };
 
 /// A command of release 0.2.
 fn later() -> Command {
-    Reseal { repo: RepoId(1), was: Sealed::default(), now: Sealed::default() }.into()
+    Reseal { repo: RepoId(1), old: Sealed::default(), new: Sealed::default() }.into()
 }
 
 #[tokio::test]
@@ -37,15 +37,15 @@ async fn command_is_refused_until_every_node_supports_it() -> Result {
     let batch = vec![later(), register(ME, "me", "0.1.1"), later()];
     let batch = batch.into_iter().map(std::sync::Arc::new).collect();
     wire::send(&mut link.stream, &Request::Propose(batch)).await?;
-    let answer = tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await??;
-    let Response::Proposed(answers) = answer else { return Err(format!("{answer:?}").into()) };
+    let answer = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??;
+    let Response::ProposalResult(answers) = answer else { return Err(format!("{answer:?}").into()) };
     assert!(
         matches!(
             &answers[..],
             [
-                Proposed::NotYet { .. },
-                Proposed::Committed { reply: Reply::Done, .. },
-                Proposed::NotYet { .. }
+                ProposalResult::NotYet { .. },
+                ProposalResult::Committed { reply: Reply::Done, .. },
+                ProposalResult::NotYet { .. }
             ]
         ),
         "{answers:?}"
@@ -55,7 +55,7 @@ async fn command_is_refused_until_every_node_supports_it() -> Result {
     // The leader notices by itself that every node has the new release.
     store.propose(register(ME, "me", "0.2.0")).await?;
     let mut applied = store.applied();
-    tokio::time::timeout(PATIENCE, applied.wait_for(|_| store.state().release == SECOND)).await??;
+    tokio::time::timeout(PEER_TIMEOUT, applied.wait_for(|_| store.state().release == SECOND)).await??;
     let reply = store.propose(later()).await?.reply;
     assert!(matches!(reply, Reply::Refused(Refusal::NotFound { .. })), "{reply:?}");
     store.shutdown().await;

@@ -10,17 +10,18 @@ use openraft::{EntryPayload, LogId, RaftSnapshotBuilder};
 use super::alone::{Alone, ME, Result, caller, identity};
 use super::*;
 use crate::Proposal;
-use crate::birth;
-use crate::connection::Caller;
+use crate::StateMachine;
+use crate::connection::Connector;
 use crate::disk::LocalDisk;
-use crate::wire::CHUNK;
+use crate::markers;
+use crate::wire::SNAPSHOT_CHUNK_BYTES;
 
 const LEADER: u64 = 77;
 
 /// A node that belongs to no cluster yet, and a leader that calls it.
 struct Receiver {
     node: Alone,
-    leader: Caller,
+    leader: Connector,
 }
 
 impl Receiver {
@@ -29,7 +30,7 @@ impl Receiver {
         // cluster.
         let data = dir.join("data");
         std::fs::create_dir_all(&data)?;
-        birth::remember(&LocalDisk, &data, &[ME, LEADER])?;
+        markers::save_founders(&LocalDisk, &data, &[ME, LEADER])?;
         let node = Alone::start(dir, 3).await?;
         let leader = caller(dir, identity(dir, "leader")?, LEADER)?;
         Ok(Self { node, leader })
@@ -40,7 +41,7 @@ impl Receiver {
         let mut link = self.leader.open(&self.node.addr, Some((ME, "me"))).await?;
         let vote = VoteOf::<TypeConfig>::new_committed(1, LEADER);
         wire::send(&mut link.stream, &Request::Snapshot { vote, meta: meta.clone(), bytes }).await?;
-        match tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await?? {
+        match tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await?? {
             Response::SnapshotFrom(from) => Ok((link, from)),
             other => Err(format!("{other:?}").into()),
         }
@@ -48,10 +49,10 @@ impl Receiver {
 
     async fn send(&self, meta: &SnapshotMetaOf<TypeConfig>, bytes: &[u8]) -> Result<Response> {
         let (mut link, from) = self.announce(meta, bytes.len() as u64).await?;
-        for chunk in bytes[from as usize..].chunks(CHUNK) {
+        for chunk in bytes[from as usize..].chunks(SNAPSHOT_CHUNK_BYTES) {
             wire::send_raw(&mut link.stream, chunk).await?;
         }
-        Ok(tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await??)
+        Ok(tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??)
     }
 
     /// Checks that nothing was installed.
@@ -64,7 +65,8 @@ impl Receiver {
 /// A snapshot made by another node, of a cluster with one token.
 async fn snapshot_elsewhere(dir: &std::path::Path) -> Result<(SnapshotMetaOf<TypeConfig>, Vec<u8>)> {
     let mut machine = StateMachine::open(Arc::new(LocalDisk), dir)?;
-    let command = Command::InitCluster { cluster: ClusterId(5), token: TokenId(1), token_hash: [7; 32] };
+    let command =
+        Command::from(domain::InitCluster { cluster: ClusterId(5), token: TokenId(1), token_hash: [7; 32] });
     let payload = EntryPayload::Normal(Proposal::new(Entry::new(Timestamp(1), command)));
     let entry = EntryOf::<TypeConfig>::new(LogId::new_term_index(1, 9), payload);
     machine.apply(Box::pin(futures::stream::iter([Ok((entry, None))]))).await?;
@@ -100,7 +102,7 @@ async fn only_a_complete_and_matching_snapshot_is_installed() -> Result {
         other => panic!("{other:?}"),
     }
     let mut applied = receiver.node.store.applied();
-    tokio::time::timeout(PATIENCE, applied.wait_for(|index| *index == 9)).await??;
+    tokio::time::timeout(PEER_TIMEOUT, applied.wait_for(|index| *index == 9)).await??;
     let state = receiver.node.store.state();
     assert_eq!((state.cluster, state.tokens.iter().count()), (Some(ClusterId(5)), 1));
     receiver.node.store.shutdown().await;
@@ -124,7 +126,7 @@ async fn a_snapshot_goes_on_where_its_link_broke_off() -> Result {
     wire::send_raw(&mut link.stream, &good[..half]).await?;
     link.stream.shutdown().await?;
     // Once the other side closes the link, it has noticed the end and kept what it received.
-    let end = tokio::time::timeout(PATIENCE, wire::receive_raw(&mut link.stream)).await?;
+    let end = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?;
     assert!(end.is_err(), "an answer to half a snapshot");
 
     // Another snapshot starts from the beginning and replaces the incomplete one.
@@ -133,22 +135,22 @@ async fn a_snapshot_goes_on_where_its_link_broke_off() -> Result {
     let (mut link, from) = receiver.announce(&other, bytes).await?;
     assert_eq!(from, 0);
     link.stream.shutdown().await?;
-    assert!(tokio::time::timeout(PATIENCE, wire::receive_raw(&mut link.stream)).await?.is_err());
+    assert!(tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?.is_err());
 
     let (mut link, from) = receiver.announce(&meta, bytes).await?;
     assert_eq!(from, 0);
     wire::send_raw(&mut link.stream, &good[..half]).await?;
     link.stream.shutdown().await?;
-    assert!(tokio::time::timeout(PATIENCE, wire::receive_raw(&mut link.stream)).await?.is_err());
+    assert!(tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?.is_err());
     let (mut link, from) = receiver.announce(&meta, bytes).await?;
     assert_eq!(from, half as u64);
     wire::send_raw(&mut link.stream, &good[half..]).await?;
-    match tokio::time::timeout(PATIENCE, wire::receive(&mut link.stream)).await?? {
+    match tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await?? {
         Response::Snapshot(_) => {}
         other => panic!("{other:?}"),
     }
     let mut applied = receiver.node.store.applied();
-    tokio::time::timeout(PATIENCE, applied.wait_for(|index| *index == 9)).await??;
+    tokio::time::timeout(PEER_TIMEOUT, applied.wait_for(|index| *index == 9)).await??;
     receiver.node.store.shutdown().await;
     Ok(())
 }

@@ -8,13 +8,14 @@ use std::time::Instant;
 
 use domain::invariants::check_state;
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, CacheEntry, Capacity, ClusterId, ClusterState, Command,
-    DeliveryId, Entry, Event, EventKind, Fence, JobId, JobState, NewJob, NewRun, NodeFacts, NodeId, Outcome,
-    Placement, Progress, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi, Timestamp, TokenId,
+    AttemptId, AttemptReport, BootId, CacheEntry, Capacity, ClusterId, ClusterState, Command, DeliveryId,
+    Entry, Event, EventKind, Fence, ForgeAccess, JobId, JobState, NewJob, NewRun, NodeId, NodeRegistration,
+    Outcome, Placement, Progress, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi, Timestamp,
+    TokenId,
 };
-use raft_store::backup::{Backup, BackupError, Restored, Taken};
+use raft_store::backup::{Backup, BackupError, CapturedState, RestoreSummary};
 use raft_store::recovery::RecoverError;
-use raft_store::{Applied, NodeAddress};
+use raft_store::{AppliedState, NodeAddress};
 
 use super::nodes::{Nodes, Result};
 
@@ -28,7 +29,7 @@ fn job(run: u64) -> JobId {
 }
 
 fn register(node: NodeId) -> Command {
-    Command::RegisterNode(NodeFacts {
+    Command::RegisterNode(NodeRegistration {
         node,
         name: "n0".parse().expect("a good name"),
         boot: BootId(1),
@@ -46,17 +47,17 @@ fn sealed() -> Sealed {
 
 fn submit(run: u64) -> Command {
     let (id, specs) = (job(run).run, vec![SpecBytes(Arc::from([1_u8; 512]))]);
-    Command::SubmitRun {
+    Command::from(domain::SubmitRun {
         key: format!("token:{run}"),
         digest: [run as u8; 32],
         sender: "somebody".to_owned(),
-        run: NewRun::of(id, "a job that was done", vec![NewJob::named("build")], specs),
+        run: NewRun::new(id, "a job that was done", vec![NewJob::named("build")], specs),
         max_open_jobs: u32::MAX,
-    }
+    })
 }
 
 fn place(run: u64, node: NodeId) -> Command {
-    Command::Place { placements: vec![Placement { job: job(run), number: 1, node }] }
+    Command::from(domain::Place { placements: vec![Placement { job: job(run), number: 1, node }] })
 }
 
 /// Writes a backup of a cluster with `runs` finished runs.
@@ -69,7 +70,11 @@ fn write_filled(runs: u64, file: &Path) -> Result {
             _ => Ok(Fence(index)),
         }
     };
-    apply(Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] })?;
+    apply(Command::from(domain::InitCluster {
+        cluster: ClusterId(1),
+        token: TokenId(1),
+        token_hash: [7; 32],
+    }))?;
     apply(register(node))?;
     for run in 1..=runs {
         apply(submit(run))?;
@@ -77,8 +82,8 @@ fn write_filled(runs: u64, file: &Path) -> Result {
         let what = Progress::finished(Outcome::Succeeded, "");
         apply(Command::Report(AttemptReport { attempt, fence, node, what }))?;
     }
-    let applied = Arc::new(Applied { index, state: Arc::new(state) });
-    let taken = Taken::new(applied, Default::default(), Timestamp(1_000_000 + index));
+    let applied = Arc::new(AppliedState { index, state: Arc::new(state) });
+    let taken = CapturedState::new(applied, Default::default(), Timestamp(1_000_000 + index));
     Ok(taken.write(BufWriter::new(File::create(file)?))?.end()?)
 }
 
@@ -93,17 +98,17 @@ async fn filled(runs: u64) -> Result<Nodes> {
 
 fn take(nodes: &Nodes, file: &Path) -> Result<Arc<ClusterState>> {
     let store = nodes.store(0);
-    let taken = Taken::of(store, LATER);
+    let taken = CapturedState::from_store(store, LATER);
     taken.write(BufWriter::new(File::create(file)?))?.end()?;
     Ok(store.state())
 }
 
 /// Restores a backup on a node, which becomes the first one of a new cluster, and starts it.
-async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -> Result<Restored> {
+async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -> Result<RestoreSummary> {
     let data_dir = nodes.data_dir(n);
     let node = Backup::claim(&data_dir)?;
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
-    let restored = backup.restore(&data_dir, (node, me), LATER, |digest| digest == has).await?;
+    let restored = backup.restore(&data_dir, node, me, LATER, |digest| digest == has).await?;
     nodes.start(n).await?;
     nodes.sees(n, "itself lead", |store| store.leadership().borrow().is_me).await?;
     Ok(restored)
@@ -161,43 +166,39 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::PutCache { repo: REPO, entry, most_bytes: 100 }
+    Command::from(domain::PutCache { repo: REPO, entry, max_bytes: 100 })
 }
 
 /// Commands in order, for the entries from `next` on. One push has become a finished run whose status is not
 /// sent yet. Another push is being expanded. One job runs and one waits. There are two caches.
 fn underway(node: NodeId, next: u64) -> Vec<Command> {
     let status = StatusApi { forge: "gitea".to_owned(), api_url: "http://x".to_owned(), token: sealed() };
-    let accept = |id: DeliveryId, key: &str| Command::AcceptDelivery {
-        id,
-        repo: REPO,
-        key: key.to_owned(),
-        digest: [id.0 as u8; 32],
-        event: Event::of(EventKind::Push),
-        only_path: String::new(),
+    let accept = |id: DeliveryId, key: &str| {
+        Command::from(domain::AcceptDelivery {
+            id,
+            repo: REPO,
+            key: key.to_owned(),
+            digest: [id.0 as u8; 32],
+            event: Event::new(EventKind::Push),
+            only_path: String::new(),
+        })
     };
     let failed =
-        NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::of(RunId(9), "ci", vec![], vec![]) };
+        NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::new(RunId(9), "ci", vec![], vec![]) };
     vec![
-        Command::PutRepo {
-            id: REPO,
-            name: "o/r".parse().expect("a good name"),
-            clone_url: "https://example.com/o/r".to_owned(),
-            webhook_secret: sealed(),
-            labels: Default::default(),
-            access: Access { status: Some(status), ..Access::default() },
+        Command::from(domain::PutRepo {
+            access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        },
+            ..domain::PutRepo::new(
+                REPO,
+                "o/r".parse().expect("a good name"),
+                "https://example.com/o/r".to_owned(),
+                sealed(),
+            )
+        }),
         accept(PUSHED, "gitea:1"),
-        Command::AssignExpansion { delivery: PUSHED, node },
-        Command::ExpandDelivery {
+        Command::from(domain::AssignExpansion { delivery: PUSHED, node }),
+        Command::from(domain::ExpandDelivery {
             delivery: PUSHED,
             fence: Fence(next + 2),
             commit: "c".to_owned(),
@@ -209,9 +210,9 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        },
+        }),
         accept(WAITS, "gitea:2"),
-        Command::AssignExpansion { delivery: WAITS, node },
+        Command::from(domain::AssignExpansion { delivery: WAITS, node }),
         submit(1),
         place(1, node),
         submit(2),
@@ -273,11 +274,11 @@ async fn cut_or_changed_backup_and_foreign_file_are_refused() -> Result {
     }
     assert!(refused(&[&whole[..], b"x"].concat()).to_string().contains("data after its end"));
     for other in [&b""[..], b"TROUPES1 is another file", b"#!/bin/sh\necho something\n"] {
-        assert!(matches!(refused(other), BackupError::Foreign));
+        assert!(matches!(refused(other), BackupError::NotABackup));
     }
     let mut later = whole.clone();
     later[8] = 2;
-    assert!(matches!(refused(&later), BackupError::Later { found: 2, known: 1 }));
+    assert!(matches!(refused(&later), BackupError::NewerFormat { found: 2, known: 1 }));
     std::fs::write(&file, &whole)?;
     assert_eq!(Backup::open(&file)?.contents().about.runs, 3);
     match Backup::claim(&nodes.data_dir(0)) {

@@ -17,7 +17,13 @@ use sha2::{Digest, Sha256};
 
 fn token(n: u128) -> Command {
     let name = format!("token {n}");
-    Command::CreateToken { id: TokenId(n), name, hash: [n as u8; 32], right: Right::Read, expires_at: None }
+    Command::from(domain::CreateToken {
+        id: TokenId(n),
+        name,
+        hash: [n as u8; 32],
+        right: Right::Read,
+        expires_at: None,
+    })
 }
 
 /// An ad hoc run whose specification and label have these sizes.
@@ -25,9 +31,9 @@ fn submit(spec: usize, label: usize) -> Command {
     let labels = domain::Labels::from_iter(["x".repeat(label)]);
     let job = domain::NewJob { labels, ..domain::NewJob::named("big") };
     let specs = vec![domain::SpecBytes(vec![0; spec].into())];
-    let run = domain::NewRun::of(domain::RunId(1), "", vec![job], specs);
+    let run = domain::NewRun::new(domain::RunId(1), "", vec![job], specs);
     let (key, sender) = (String::new(), String::new());
-    Command::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 }
+    Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 })
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterState, Command, NodeId, TokenId};
-use links::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -101,11 +101,15 @@ impl Nodes {
         std::fs::write(data_dir.join("joined"), format!("{cluster}\n"))?;
         let hash = Sha256::digest(name).into();
         let expires_at = store.state().now.plus_millis(60_000);
-        let token =
-            Command::CreateJoinToken { id: TokenId(n as u128), name: name.to_owned(), hash, expires_at };
+        let token = Command::from(domain::CreateJoinToken {
+            id: TokenId(n as u128),
+            name: name.to_owned(),
+            hash,
+            expires_at,
+        });
         store.propose(token).await?.accepted()?;
         let (name, request) = (name.parse()?, [1; 32]);
-        let join = Command::Join { token_hash: hash, node, name, cluster_addr: addr, request };
+        let join = Command::from(domain::Join { token_hash: hash, node, name, cluster_addr: addr, request });
         store.propose(join).await?.accepted()?;
         Ok(n)
     }

@@ -186,10 +186,10 @@ async fn only_node_with_a_shortened_log_starts_only_after_a_recovery() -> Result
             "{refused}"
         );
     }
-    let recovery = Recovery::look(&nodes.data_dir(0)).await?;
+    let recovery = Recovery::open(&nodes.data_dir(0)).await?;
     assert!(recovery.found().doubt.is_some());
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
-    recovery.carry_out(me, Timestamp(1)).await?;
+    recovery.recover(me, Timestamp(1)).await?;
     nodes.start(0).await?;
     nodes.store(0).propose(token(1)).await?.accepted()?;
     assert!(nodes.store(0).state().tokens.contains(&TokenId(TOKENS.start)));
@@ -203,7 +203,7 @@ async fn missing_snapshot_is_refused_with_the_command_that_repairs_it() -> Resul
     nodes.stop(0).await;
     // A recovery leaves a snapshot and an empty log.
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
-    Recovery::look(&nodes.data_dir(0)).await?.carry_out(me, Timestamp(1)).await?;
+    Recovery::open(&nodes.data_dir(0)).await?.recover(me, Timestamp(1)).await?;
     fs::remove_file(nodes.data_dir(0).join("state/current.snapshot"))?;
     let refused = nodes.start(0).await.err().ok_or("it started")?.to_string();
     assert!(refused.contains("is damaged") && refused.contains("troupe cluster reseed"), "{refused}");

@@ -34,13 +34,13 @@ async fn stopped(count: u128) -> Result<Nodes> {
 }
 
 async fn recover(nodes: &Nodes, n: usize) -> Result<domain::ClusterId> {
-    let recovery = Recovery::look(&nodes.data_dir(n)).await?;
+    let recovery = Recovery::open(&nodes.data_dir(n)).await?;
     assert_eq!(recovery.node(), nodes.id(n)?);
     let found = recovery.found();
     assert_eq!(found.members.iter().filter(|(_, _, votes)| *votes).count(), 3);
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
     let old = found.cluster;
-    let new = recovery.carry_out(me, AT).await?;
+    let new = recovery.recover(me, AT).await?;
     assert_ne!(old, new);
     Ok(new)
 }
@@ -48,7 +48,7 @@ async fn recover(nodes: &Nodes, n: usize) -> Result<domain::ClusterId> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_survivor_goes_on_alone_with_all_it_has_and_takes_new_nodes_in() -> Result {
     let mut nodes = stopped(5).await?;
-    let looked = Recovery::look(&nodes.data_dir(0)).await?.found().clone();
+    let looked = Recovery::open(&nodes.data_dir(0)).await?.found().clone();
     let cluster = recover(&nodes, 0).await?;
     nodes.start(0).await?;
     nodes.leader().await?;
@@ -105,10 +105,10 @@ async fn interrupted_recovery_has_taken_effect_and_can_be_repeated() -> Result {
     nodes.store(0).propose(token(1)).await?.accepted()?;
     nodes.stop(0).await;
 
-    let again = Recovery::look(&nodes.data_dir(0)).await?;
+    let again = Recovery::open(&nodes.data_dir(0)).await?;
     assert_eq!((again.found().cluster, again.found().members.len()), (first, 1));
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
-    let second = again.carry_out(me, AT).await?;
+    let second = again.recover(me, AT).await?;
     nodes.start(0).await?;
     nodes.sees(0, "itself lead", |store| store.leadership().borrow().is_me).await?;
     assert_eq!((nodes.store(0).state().cluster, nodes.store(0).state().tokens.len()), (Some(second), 5));
@@ -125,8 +125,8 @@ async fn directory_without_member_data_is_not_recovered() -> Result {
             "node-id" => std::fs::write(dir.path().join(file), "00000000000000aa\n")?,
             dir_name => std::fs::create_dir(dir.path().join(dir_name))?,
         }
-        match Recovery::look(dir.path()).await {
-            Err(RecoverError::Nothing { why, .. }) => assert!(why.contains(missing), "{why}"),
+        match Recovery::open(dir.path()).await {
+            Err(RecoverError::NoClusterData { why, .. }) => assert!(why.contains(missing), "{why}"),
             other => return Err(format!("{other:?}").into()),
         }
     }

@@ -5,31 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::SystemTime;
 
-/// The crates that the binary is built from.
-const CRATES: [&str; 21] = [
-    "actors",
-    "addresses",
-    "buckets",
-    "codec",
-    "containers",
-    "copies",
-    "domain",
-    "faults",
-    "forge",
-    "init",
-    "links",
-    "notify",
-    "pages",
-    "node",
-    "raft-store",
-    "sources",
-    "storage",
-    "toolkit",
-    "trees",
-    "vault",
-    "workflow",
-];
-
 /// Returns `TROUPE_BIN`, or the binary built next to this test. Panics if the sources are newer than that
 /// binary, because testing an old build proves nothing.
 #[must_use]
@@ -45,7 +20,9 @@ pub fn troupe() -> PathBuf {
     let built = modified(&binary)
         .unwrap_or_else(|| panic!("{} does not exist; to do: cargo build -p node", binary.display()));
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let newer = CRATES.iter().find_map(|name| newer(&repository.join(name).join("src"), built));
+    let libraries = std::fs::read_dir(repository.join("crates")).unwrap().map(|entry| entry.unwrap().path());
+    let mut crates = libraries.chain(["actors", "node", "raft-store"].map(|name| repository.join(name)));
+    let newer = crates.find_map(|folder| newer(&folder.join("src"), built));
     if let Some(source) = newer {
         panic!("{} is newer than {}; to do: cargo build -p node", source.display(), binary.display());
     }
@@ -54,7 +31,7 @@ pub fn troupe() -> PathBuf {
 
 /// Runs a script that builds another binary. The script reuses the libraries compiled for this test.
 pub(crate) fn script(name: &str, args: &[&str]) -> Output {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts").join(name);
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/dev").join(name);
     let mut command = Command::new(script);
     // Tests are in TARGET/PROFILE/deps.
     let test = std::env::current_exe().unwrap();

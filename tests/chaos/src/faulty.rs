@@ -1,4 +1,4 @@
-//! A `troupe` binary with injectable faults (`scripts/faulty-binary.sh`). A file of each node controls its
+//! A `troupe` binary with injectable faults (`scripts/dev/faulty-binary.sh`). A file of each node controls its
 //! faults and can change at any time.
 
 use std::fs;
@@ -32,7 +32,7 @@ pub fn binary(dir: &Path) -> PathBuf {
 fn build() -> PathBuf {
     let output = script("faulty-binary.sh", &[]);
     let words = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "scripts/faulty-binary.sh failed with {}: {words}", output.status);
+    assert!(output.status.success(), "scripts/dev/faulty-binary.sh failed with {}: {words}", output.status);
     let text = String::from_utf8(output.stdout).unwrap();
     PathBuf::from(text.lines().last().expect("a path"))
 }

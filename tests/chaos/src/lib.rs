@@ -1,8 +1,7 @@
 //! Clusters of real processes and real containers, seen from outside: over HTTP, through the command line,
 //! through Docker.
 //!
-//! Must not depend on internals: only behaviour that is visible from outside is checked here. Helpers panic
-//! with a reason when they cannot continue, because that fails the test.
+//! Helpers panic with a reason when they cannot continue, because that fails the test.
 #![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
 
 pub mod addresses;

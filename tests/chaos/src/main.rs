@@ -101,7 +101,7 @@ async fn all(args: &Args) -> std::io::Result<Conclusion> {
 /// Returns the command that repeats a seed.
 fn again(args: &Args, seed: u64) -> String {
     let mut words = format!(
-        "scripts/chaos.sh --seed {seed} --seeds 1 --seconds {} --nodes {} --people {}",
+        "scripts/dev/chaos.sh --seed {seed} --seeds 1 --seconds {} --nodes {} --people {}",
         args.seconds, args.nodes, args.people
     );
     if !args.faults.is_empty() {

@@ -11,7 +11,7 @@ pub const SECOND: &str = "df3c77eb89b8a41a02889fd429e8c2a01cc028fd";
 /// The release whose nodes must work in one cluster with this build. scripts/test.sh names it, too.
 pub const PREVIOUS: &str = SECOND;
 
-/// Returns the path of the binary. Builds it if necessary (`scripts/released-binary.sh`). The error says why
+/// Returns the path of the binary. Builds it if necessary (`scripts/dev/released-binary.sh`). The error says why
 /// it is not available.
 pub fn binary(commit: &str) -> Result<PathBuf, String> {
     let output = script("released-binary.sh", &[commit]);
@@ -19,6 +19,6 @@ pub fn binary(commit: &str) -> Result<PathBuf, String> {
     match output.status.code() {
         Some(0) => Ok(String::from_utf8(output.stdout).unwrap().trim().into()),
         Some(3) => Err(words.trim().to_owned()),
-        other => panic!("scripts/released-binary.sh failed with {other:?}: {words}"),
+        other => panic!("scripts/dev/released-binary.sh failed with {other:?}: {words}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Follows "Back up and restore" in docs/operations.md step by step, with real processes. Also checks that
+//! Follows "Back up and restore" in docs/operations/backup.md step by step, with real processes. Also checks that
 //! files on a node's disk can be read after the node was reseeded with a new id.
 
 use std::fs;

@@ -1,5 +1,5 @@
-//! Short runs of the chaos suite, each with some of the fault classes. `scripts/chaos.sh` runs it for longer
-//! (docs/chaos.md).
+//! Short runs of the chaos suite, each with some of the fault classes. `scripts/dev/chaos.sh` runs it for longer
+//! (docs/internals/chaos.md).
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +31,7 @@ async fn holds(seed: u64, classes: &[Class]) {
     assert_eq!(
         report.conclusion(),
         Conclusion::Clean,
-        "{}\nthe report is in {}; to reproduce it: scripts/chaos.sh --seed {seed} --seeds 1 --seconds {} --people 8 --faults {}",
+        "{}\nthe report is in {}; to reproduce it: scripts/dev/chaos.sh --seed {seed} --seeds 1 --seconds {} --people 8 --faults {}",
         report.markdown(),
         out.display(),
         LENGTH.as_secs(),

@@ -1,4 +1,4 @@
-//! Nodes with wrong wall clocks (row 48 of docs/bad-input.md).
+//! Nodes with wrong wall clocks (row 48 of docs/internals/bad-input.md).
 
 use chaos::cluster::{Cluster, Plan};
 use chaos::push::{Webhook, register, run_of};

@@ -1,4 +1,4 @@
-//! Opens ten thousand connections to the leader (row 10 of docs/bad-input.md). The node limits connections
+//! Opens ten thousand connections to the leader (row 10 of docs/internals/bad-input.md). The node limits connections
 //! per address and in total, and closes the rest. The leader stays leader and jobs keep running, even if the
 //! node starts with a low limit of open files.
 

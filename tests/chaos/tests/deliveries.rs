@@ -1,4 +1,4 @@
-//! Webhooks sent to several nodes (row 3 of docs/bad-input.md), without a quorum (row 11), while the git
+//! Webhooks sent to several nodes (row 3 of docs/internals/bad-input.md), without a quorum (row 11), while the git
 //! server is down, and with bugs that crash their expansion.
 
 use std::fs;

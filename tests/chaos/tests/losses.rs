@@ -1,5 +1,5 @@
 //! Nodes that are destroyed with their disks. The program `losses` does it more often, and checks the age of lost
-//! lines (docs/chaos.md).
+//! lines (docs/internals/chaos.md).
 
 use chaos::losses::Losses;
 use fixtures::BucketServer;

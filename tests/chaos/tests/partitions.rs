@@ -1,4 +1,4 @@
-//! Stopped processes and network partitions, in one direction or both (row 49 of docs/bad-input.md). The
+//! Stopped processes and network partitions, in one direction or both (row 49 of docs/internals/bad-input.md). The
 //! majority continues, the minority acknowledges nothing that could be lost, and afterwards all nodes agree.
 
 use chaos::cluster::{Cluster, Plan};

@@ -1,4 +1,4 @@
-//! Follows "A majority is lost for good" in docs/operations.md step by step, with real processes.
+//! Follows "A majority is lost for good" in docs/operations/recovery.md step by step, with real processes.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A disk that takes a second for each sync (row 49 of docs/bad-input.md). The node logs a warning, clients
+//! A disk that takes a second for each sync (row 49 of docs/internals/bad-input.md). The node logs a warning, clients
 //! do not wait if there is a quorum without it, and nothing is lost.
 
 use std::fs;

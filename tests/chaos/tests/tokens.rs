@@ -1,4 +1,4 @@
-//! Tokens' secrets are known only to the node that created or checked them (row 54 of docs/bad-input.md).
+//! Tokens' secrets are known only to the node that created or checked them (row 54 of docs/internals/bad-input.md).
 
 use std::path::PathBuf;
 

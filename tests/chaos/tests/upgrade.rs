@@ -1,4 +1,4 @@
-//! Nodes of two builds in one cluster (row 50 of docs/bad-input.md). The nodes are upgraded from the previous
+//! Nodes of two builds in one cluster (row 50 of docs/internals/bad-input.md). The nodes are upgraded from the previous
 //! release one at a time under load, and one is downgraded again. At every step all nodes work together,
 //! builds continue in their containers, and no acknowledged submit is lost.
 

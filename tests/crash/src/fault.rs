@@ -87,8 +87,8 @@ impl Disk for FaultyDisk {
         self.inner.free_bytes(dir)
     }
 
-    fn later(&self, job: Job) {
-        self.inner.later(job);
+    fn spawn_blocking(&self, job: Job) {
+        self.inner.spawn_blocking(job);
     }
 }
 

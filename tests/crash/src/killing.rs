@@ -10,13 +10,13 @@ use crate::fault::{Fault, Operation};
 /// Kills this process (SIGKILL) at a chosen operation. A write is done partly; any other operation is done
 /// completely or not at all.
 #[derive(Debug)]
-pub struct Killing {
+pub struct KillFault {
     left: AtomicI64,
     /// Decides how much of a write is done, and whether another operation is done before the kill.
     salt: u64,
 }
 
-impl Killing {
+impl KillFault {
     /// Kills the process at this operation, counted from 1.
     #[must_use]
     pub fn at(operation: i64, salt: u64) -> Self {
@@ -36,7 +36,7 @@ fn die() -> ! {
     }
 }
 
-impl Fault for Killing {
+impl Fault for KillFault {
     fn around(&self, _: Operation, run: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
         if !self.is_last() {
             return run();

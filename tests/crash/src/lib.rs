@@ -2,8 +2,6 @@
 //! faults are injected below, and a model says which contents are allowed.
 //!
 //! Acknowledged changes must exist, everything found must have been written, and the order must be the same.
-//! Must not depend on Raft: the workload uses any sequence of changes that the storage allows, not only those
-//! that Raft makes.
 
 pub mod fault;
 pub mod killing;

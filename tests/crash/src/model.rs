@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::op::{Id, Op, Said};
+use crate::op::{Id, Op, Progress};
 
 /// The contents of the storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -61,9 +61,9 @@ pub struct Model {
 
 impl Model {
     /// Records a report of the workload.
-    pub fn hear(&mut self, said: Said) {
+    pub fn record(&mut self, said: Progress) {
         match said {
-            Said::Begins(op) => {
+            Progress::Begins(op) => {
                 if let Op::Committed(_) | Op::Snapshot(_) = op {
                     let mut now = self.base.clone();
                     self.begun.iter().for_each(|op| now.make(op, u64::MAX));
@@ -72,7 +72,7 @@ impl Model {
                 }
                 self.begun.push(op);
             }
-            Said::Acknowledged(number) => {
+            Progress::Acknowledged(number) => {
                 let op = &self.begun[usize::try_from(number).expect("a small number")];
                 if let Op::Snapshot(id) = *op {
                     // Snapshots are written separately, so this says nothing about the log.
@@ -133,9 +133,9 @@ impl Model {
 mod tests {
     use super::*;
 
-    fn heard(said: &[Said]) -> Model {
+    fn heard(said: &[Progress]) -> Model {
         let mut model = Model::default();
-        said.iter().cloned().for_each(|said| model.hear(said));
+        said.iter().cloned().for_each(|said| model.record(said));
         model
     }
 
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn acknowledged_changes_must_exist_and_begun_ones_may() {
-        let append = |first| Said::Begins(Op::Append { term: 1, first, count: 3, salt: 9 });
-        let said = [append(1), append(4), Said::Acknowledged(0)];
+        let append = |first| Progress::Begins(Op::Append { term: 1, first, count: 3, salt: 9 });
+        let said = [append(1), append(4), Progress::Acknowledged(0)];
         for (found, may_be) in [(0, false), (2, false), (3, true), (4, true), (6, true), (7, false)] {
             assert_eq!(heard(&said).found(state(found), None).is_ok(), may_be, "{found} entries");
         }
@@ -160,9 +160,9 @@ mod tests {
 
     #[test]
     fn snapshot_must_not_be_older_than_the_acknowledged_one() {
-        let append = Said::Begins(Op::Append { term: 1, first: 1, count: 6, salt: 9 });
-        let snapshot = |index| Said::Begins(Op::Snapshot((1, index)));
-        let said = [append, snapshot(2), snapshot(4), Said::Acknowledged(1)];
+        let append = Progress::Begins(Op::Append { term: 1, first: 1, count: 6, salt: 9 });
+        let snapshot = |index| Progress::Begins(Op::Snapshot((1, index)));
+        let said = [append, snapshot(2), snapshot(4), Progress::Acknowledged(1)];
         for (found, may_be) in [(None, false), (Some(2), true), (Some(4), true), (Some(5), false)] {
             let found = found.map(|index| (1, index));
             assert_eq!(heard(&said).found(state(6), found).is_ok(), may_be, "{found:?}");

@@ -38,7 +38,7 @@ pub enum Op {
 
 /// A report of the workload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Said {
+pub enum Progress {
     /// The next change is about to start. Changes are numbered from 0.
     Begins(Op),
     /// The change with this number was acknowledged.
@@ -61,15 +61,19 @@ pub fn entry(term: u64, index: u64, salt: u64) -> EntryOf<TypeConfig> {
         _ => mixed >> 57,
     };
     let command = match index {
-        1 => Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] },
-        _ => Command::CreateToken {
+        1 => Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [7; 32],
+        }),
+        _ => Command::from(domain::CreateToken {
             id: TokenId(u128::from(mixed)),
             // Use letters, so that no sector of the content consists of zeros.
             name: format!("{mixed:x}").chars().cycle().take(length as usize).collect(),
             hash: [mixed as u8; 32],
             right: Right::Read,
             expires_at: None,
-        },
+        }),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));
     EntryOf::<TypeConfig>::new(log_id((term, index)), EntryPayload::Normal(proposal))

@@ -43,7 +43,7 @@ pub fn open(disk: &SharedDisk, dir: &Path) -> Result<Storage> {
 
 /// Returns term and index.
 #[must_use]
-pub fn id_of(id: LogIdOf<TypeConfig>) -> Id {
+pub fn entry_id(id: LogIdOf<TypeConfig>) -> Id {
     (*id.leader_id, id.index)
 }
 
@@ -51,10 +51,10 @@ pub fn id_of(id: LogIdOf<TypeConfig>) -> Id {
 pub async fn check(storage: &mut Storage, model: &mut Model, salts: &Salts) -> Result {
     let log = &mut storage.log;
     let standing = log.get_log_state().await?;
-    let purged = standing.last_purged_log_id.map(id_of);
+    let purged = standing.last_purged_log_id.map(entry_id);
     let mut entries = BTreeMap::new();
     for found in log.try_get_log_entries(0..).await? {
-        let (term, index) = id_of(found.log_id);
+        let (term, index) = entry_id(found.log_id);
         let salt = salts.find(term, index, |salt| entry(term, index, salt) == found);
         let salt = salt.ok_or_else(|| format!("entry {index} of term {term} was never written"))?;
         entries.insert(index, (term, salt));
@@ -65,12 +65,12 @@ pub async fn check(storage: &mut Storage, model: &mut Model, salts: &Salts) -> R
     }
     let state = State {
         vote: log.read_vote().await?.map(|vote| (vote.leader_id.term, vote.leader_id.voted_for)),
-        committed: log.read_committed().await?.map(id_of),
+        committed: log.read_committed().await?.map(entry_id),
         purged,
-        last: standing.last_log_id.map(id_of),
+        last: standing.last_log_id.map(entry_id),
         entries,
     };
-    let snapshot = storage.machine.applied_state().await?.0.map(id_of);
+    let snapshot = storage.machine.applied_state().await?.0.map(entry_id);
     model.found(state, snapshot)?;
     if purged.map(|(_, index)| index) > snapshot.map(|(_, index)| index) {
         return Err(

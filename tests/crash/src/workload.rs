@@ -12,24 +12,24 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::op::{Id, Op, Said, entry, log_id};
-use crate::seen::{Result, Storage, id_of};
+use crate::op::{Id, Op, Progress, entry, log_id};
+use crate::seen::{Result, Storage, entry_id};
 
 /// Receives all reports.
-pub type Tell = Arc<dyn Fn(Said) + Send + Sync>;
+pub type Reporter = Arc<dyn Fn(Progress) + Send + Sync>;
 
 /// Makes changes until the storage fails or `changes` of them are done.
-pub async fn run(storage: &mut Storage, seed: u64, changes: u64, tell: Tell) -> Result {
-    let mut course = Course::at(storage, seed, tell).await?;
+pub async fn run(storage: &mut Storage, seed: u64, changes: u64, tell: Reporter) -> Result {
+    let mut course = Workload::at(storage, seed, tell).await?;
     while course.next < changes {
         course.change(storage).await?;
     }
     course.settle().await
 }
 
-struct Course {
+struct Workload {
     rng: StdRng,
-    tell: Tell,
+    tell: Reporter,
     next: u64,
     /// Appends that are not acknowledged yet.
     appends: JoinSet<Result>,
@@ -43,12 +43,12 @@ struct Course {
     terms: VecDeque<(u64, u64)>,
 }
 
-impl Course {
-    async fn at(storage: &mut Storage, seed: u64, tell: Tell) -> Result<Self> {
+impl Workload {
+    async fn at(storage: &mut Storage, seed: u64, tell: Reporter) -> Result<Self> {
         let state = storage.log.get_log_state().await?;
-        let last = state.last_log_id.map(id_of);
+        let last = state.last_log_id.map(entry_id);
         let entries = storage.log.try_get_log_entries(0..).await?;
-        let snapshot = storage.machine.applied_state().await?.0.map(id_of);
+        let snapshot = storage.machine.applied_state().await?.0.map(entry_id);
         let vote = storage.log.read_vote().await?.map_or(0, |vote| vote.leader_id.term);
         let applied = snapshot.map_or(0, |(_, index)| index);
         Ok(Self {
@@ -67,13 +67,13 @@ impl Course {
     }
 
     fn begin(&mut self, op: Op) -> u64 {
-        (self.tell)(Said::Begins(op));
+        (self.tell)(Progress::Begins(op));
         self.next += 1;
         self.next - 1
     }
 
     fn end(&self, number: u64) {
-        (self.tell)(Said::Acknowledged(number));
+        (self.tell)(Progress::Acknowledged(number));
     }
 
     fn last_index(&self) -> u64 {
@@ -117,7 +117,7 @@ impl Course {
         let tell = Arc::clone(&self.tell);
         self.appends.spawn(async move {
             synced.await??;
-            tell(Said::Acknowledged(number));
+            tell(Progress::Acknowledged(number));
             Ok(())
         });
         if self.rng.random_bool(0.4) { self.settle().await } else { Ok(()) }

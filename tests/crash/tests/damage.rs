@@ -10,7 +10,7 @@ use crash::seen::Result;
 use openraft::alias::VoteOf;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use raft_store::disk::LocalDisk;
-use raft_store::{Doubt, LogStore, TypeConfig};
+use raft_store::{LogDoubt, LogStore, TypeConfig};
 
 /// The contents of a log, for comparison.
 #[derive(Debug, PartialEq)]
@@ -153,7 +153,7 @@ async fn log_of_an_earlier_format_is_refused_by_name() -> Result {
     Ok(())
 }
 
-async fn doubt(dir: &Path) -> Result<Option<Doubt>> {
+async fn doubt(dir: &Path) -> Result<Option<LogDoubt>> {
     let log = open(dir)?;
     let doubt = log.doubt();
     close(log).await;
@@ -180,7 +180,7 @@ async fn every_loss_of_an_acknowledged_end_is_noticed() -> Result {
             Some(length) => fs::OpenOptions::new().write(true).open(&last)?.set_len(length)?,
             None => fs::remove_file(&last)?,
         }
-        let shortened = Some(Doubt::Shortened { had: Some(log_id((2, 291))) });
+        let shortened = Some(LogDoubt::Shortened { had: Some(log_id((2, 291))) });
         assert_eq!([doubt(&bad).await?, doubt(&bad).await?], [shortened; 2], "{length:?} of {used}");
         fs::remove_dir_all(&bad)?;
     }
@@ -196,8 +196,8 @@ async fn older_copy_over_the_same_files_and_a_damaged_mark_are_noticed() -> Resu
     fs::rename(&log, &moved)?;
     assert_eq!(doubt(&moved).await?, None);
     fs::write(moved.join("mark"), older)?;
-    assert_eq!(doubt(&moved).await?, Some(Doubt::Copied));
+    assert_eq!(doubt(&moved).await?, Some(LogDoubt::Copied));
     fs::write(moved.join("mark"), "something else")?;
-    assert_eq!(doubt(&moved).await?, Some(Doubt::BadMark));
+    assert_eq!(doubt(&moved).await?, Some(LogDoubt::BadMark));
     Ok(())
 }

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 
 use crash::fault::{Fault, FaultyDisk, Operation};
 use crash::model::Model;
-use crash::op::{Op, Said, entry, log_id};
+use crash::op::{Op, Progress, entry, log_id};
 use crash::seen::{self, Result, Salts};
-use crash::workload::{self, Tell};
+use crash::workload::{self, Reporter};
 use openraft::alias::VoteOf;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use raft_store::TypeConfig;
@@ -133,11 +133,11 @@ async fn acknowledged_entries_survive_any_disk_error_at_any_time() -> Result {
         let dir = tempfile::tempdir()?;
         let fault = Failing::new(operation, io::ErrorKind::StorageFull);
         let heard = Arc::new(Mutex::new((Model::default(), Salts::default())));
-        let (switch, hear) = (Arc::clone(&fault), Arc::clone(&heard));
+        let (switch, record) = (Arc::clone(&fault), Arc::clone(&heard));
         let begun = Mutex::new(0);
-        let tell: Tell = Arc::new(move |said| {
-            let mut heard = hear.lock().expect("nobody panicked");
-            if let Said::Begins(op) = &said {
+        let tell: Reporter = Arc::new(move |said| {
+            let mut heard = record.lock().expect("nobody panicked");
+            if let Progress::Begins(op) = &said {
                 let mut begun = begun.lock().expect("nobody panicked");
                 *begun += 1;
                 switch.on.fetch_or(*begun == 5 + seed, Ordering::SeqCst);
@@ -145,7 +145,7 @@ async fn acknowledged_entries_survive_any_disk_error_at_any_time() -> Result {
                     (first..first + count).for_each(|index| heard.1.add((term, index), salt));
                 }
             }
-            heard.0.hear(said);
+            heard.0.record(said);
         });
         let mut storage = seen::open(&fault.disk(), dir.path())?;
         failed += u64::from(workload::run(&mut storage, seed, 80, tell).await.is_err());

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use crash::model::Model;
-use crash::op::{Op, Said};
+use crash::op::{Op, Progress};
 use crash::seen::{self, Result, Salts};
 use raft_store::disk::{LocalDisk, SharedDisk};
 use rand::rngs::StdRng;
@@ -61,11 +61,11 @@ fn run_until_killed(dir: &Path, seed: u64, operations: i64, model: &mut Model, s
         .spawn()?;
     let stdout = child.stdout.take().ok_or("no stdout")?;
     for line in BufReader::new(stdout).lines() {
-        let said: Said = serde_json::from_str(&line?)?;
-        if let Said::Begins(Op::Append { term, first, count, salt }) = said {
+        let said: Progress = serde_json::from_str(&line?)?;
+        if let Progress::Begins(Op::Append { term, first, count, salt }) = said {
             (first..first + count).for_each(|index| salts.add((term, index), salt));
         }
-        model.hear(said);
+        model.record(said);
     }
     let status = child.wait()?;
     match status.signal() {

@@ -1,4 +1,4 @@
-//! Checks the bounds of docs/memory.md with an allocator that counts. Each test makes inputs of one family, in
+//! Checks the bounds of docs/internals/memory.md with an allocator that counts. Each test makes inputs of one family, in
 //! random proportions, that multiply as much as they can. This binary is apart from the crates' own tests, because
 //! a binary has only one allocator.
 //!

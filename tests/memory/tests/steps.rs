@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
-use domain::{Action, Container, Hook, JobSpec, Outcome, Program, Runtime, Service, StepSpec, Variables};
+use domain::{
+    Action, ActionHook, Container, JobSpec, Outcome, Program, Runtime, Service, StepSpec, Variables,
+};
 use workflow::expression::NoEnvironment;
-use workflow::steps::{Answer, Course, Given, Next, Over, Written};
+use workflow::steps::{
+    BuiltInResult, EnvironmentFiles, NextAction, OrderResult, SequencerInput, StepSequencer,
+};
 
 use crate::property::{Bound, KIB, MIB, each, long_expression, rounds};
 
@@ -13,34 +17,34 @@ const BOUND: Bound = Bound { multiple: 0, fixed: 256 * MIB };
 const KEPT: &str = "steps take more than 32 MiB";
 
 /// Runs a job whose every step succeeds and writes these files. It must fail with these words.
-fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> Written, words: &str) {
-    let given = Given {
+fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> EnvironmentFiles, words: &str) {
+    let given = SequencerInput {
         spec: Arc::new(JobSpec { expressions: true, ..spec }),
         path: "w.yml".to_owned(),
         workspace: "/w".to_owned(),
         actions: "/a".to_owned(),
         node: "/n".to_owned(),
         contexts: Vec::new(),
-        facts: Vec::new(),
+        fixed_env: Vec::new(),
         secrets: [].into(),
     };
     let reason = BOUND.check(name, 0, || {
-        let mut course = Course::new(given);
+        let mut course = StepSequencer::new(given);
         if let Err(why) = course.services() {
             return why;
         }
         loop {
             match course.next(&NoEnvironment) {
-                Next::Order(order) => {
+                NextAction::Order(order) => {
                     let (outcome, written, answer) =
-                        (Outcome::Succeeded, written(order.number), Answer::default());
-                    course.over(
+                        (Outcome::Succeeded, written(order.number), BuiltInResult::default());
+                    course.complete_order(
                         order.number,
-                        Over { exit_code: Some(0), signal: None, outcome, written, answer },
+                        OrderResult { exit_code: Some(0), signal: None, outcome, written, answer },
                     );
                 }
-                Next::Done(end) => return end.reason,
-                Next::Wait | Next::Read(_) => panic!("no order is open"),
+                NextAction::Done(end) => return end.reason,
+                NextAction::Wait | NextAction::Read(_) => panic!("no order is open"),
             }
             course.notes();
         }
@@ -57,8 +61,8 @@ fn long_variables(count: usize) -> Variables {
     (0..count).map(|n| (format!("A{n}"), long_expression())).collect()
 }
 
-fn nothing(_: u32) -> Written {
-    Written::default()
+fn nothing(_: u32) -> EnvironmentFiles {
+    EnvironmentFiles::default()
 }
 
 #[test]
@@ -87,9 +91,19 @@ fn files_of_all_steps_are_limited() {
             (steps(256, &StepSpec::default()), random.text(1000 * KIB), random.near(80_000));
         let long = |step| format!("a{step}={text}\n").into_bytes();
         let small = |step| each(count, |n| format!("{step}_{n}=\n")).into_bytes();
-        fails("long outputs", job.clone(), |step| Written { output: long(step), ..nothing(0) }, KEPT);
-        fails("many outputs", job.clone(), |step| Written { output: small(step), ..nothing(0) }, KEPT);
-        fails("paths", job, |_| Written { path: b"a\n".repeat(5 * count), ..nothing(0) }, KEPT);
+        fails(
+            "long outputs",
+            job.clone(),
+            |step| EnvironmentFiles { output: long(step), ..nothing(0) },
+            KEPT,
+        );
+        fails(
+            "many outputs",
+            job.clone(),
+            |step| EnvironmentFiles { output: small(step), ..nothing(0) },
+            KEPT,
+        );
+        fails("paths", job, |_| EnvironmentFiles { path: b"a\n".repeat(5 * count), ..nothing(0) }, KEPT);
     });
 }
 
@@ -98,7 +112,7 @@ fn variables_of_all_steps_are_limited() {
     rounds(|random| {
         // The steps after the failed one are skipped, but each still gets its own copy of all variables.
         let (job, text) = (steps(70, &StepSpec::default()), random.text(1000 * KIB));
-        let written = |step| Written { env: format!("a{step}={text}\n").into_bytes(), ..nothing(0) };
+        let written = |step| EnvironmentFiles { env: format!("a{step}={text}\n").into_bytes(), ..nothing(0) };
         fails("long variables", job, written, KEPT);
     });
 }
@@ -121,9 +135,9 @@ fn what_actions_leave_is_limited() {
             path: String::new(),
             inputs: Variables::new(),
             runtime: Runtime::Node { version: 20 },
-            pre: Hook::default(),
+            pre: ActionHook::default(),
             main: "main.js".to_owned(),
-            post: Hook { program: "post.js".to_owned(), condition: String::new() },
+            post: ActionHook { program: "post.js".to_owned(), condition: String::new() },
         };
         let step = StepSpec { action: Action::Program(program.into()), ..StepSpec::default() };
         fails("post-job parts", JobSpec { env: variables, ..steps(count, &step) }, nothing, KEPT);

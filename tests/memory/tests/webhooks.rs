@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use forge::{Deliveries, Rejected};
+use forge::{Deliveries, WebhookError};
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Value, json};
 use sha2::Sha256;
@@ -13,7 +13,7 @@ const BOUND: Bound = Bound { multiple: 4, fixed: 48 * MIB };
 const SECRET: &str = "a secret of the repository";
 const COMMIT: &str = "1111111111111111111111111111111111111111";
 
-fn receive(name: &str, (header, event): (&str, &str), body: &str) -> Result<Deliveries, Rejected> {
+fn receive(name: &str, (header, event): (&str, &str), body: &str) -> Result<Deliveries, WebhookError> {
     let mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).unwrap().chain_update(body);
     let signature = format!("sha256={}", hex::encode(mac.finalize().into_bytes()));
     let headers = BTreeMap::from([
@@ -105,7 +105,7 @@ fn answers_of_forges_stay_within_the_multiple() {
     rounds(|random| {
         let page =
             format!(r#"[{{"id":7,"request_data":[{}0]}}]"#, r#"{"a":0},"#.repeat(random.near(400_000)));
-        let mut attempts = forge::missed::Attempts::default();
+        let mut attempts = forge::missed::DeliveryHistory::default();
         BOUND.check("a page of attempts", page.len(), || attempts.read(page.as_bytes()));
         assert_eq!(attempts.range(), Some((7, 7)));
     });

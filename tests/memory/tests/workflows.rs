@@ -1,9 +1,9 @@
 //! Workflow files, from their bytes to their runs and triggers.
 
 use domain::{Event, EventKind, NewRun, RunId};
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::model::Files;
-use workflow::{Mint, Occasion, Spec};
+use workflow::{ExpansionInput, Mint, Spec};
 
 use crate::property::{Bound, KIB, MIB, Random, each, long_expression, rounds};
 
@@ -39,10 +39,10 @@ impl Mint for Json {
 /// The run of a push. `used` is every action or workflow that the workflow uses.
 fn run_of(name: &str, workflow: &str, used: &str) -> NewRun {
     let files = [("w.yml".to_owned(), format!("on: push\n{workflow}").into_bytes())];
-    let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::Push) };
-    let (facts, used_files) = (Facts::default(), Everywhere(used));
+    let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::Push) };
+    let (facts, used_files) = (RunFacts::default(), Everywhere(used));
     let occasion =
-        Occasion { event: &event, only_path: "", facts: &facts, files: &used_files, changed: &|| None };
+        ExpansionInput { event: &event, only_path: "", facts: &facts, files: &used_files, changed: &|| None };
     let input = workflow.len() + used.len();
     let mut runs = BOUND.check(name, input, || workflow::expand(&files, &occasion, &mut Json));
     assert_eq!(runs.len(), 1, "{name}");

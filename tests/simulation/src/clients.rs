@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use crate::counts::Counts;
 use crate::node::SimNode;
 use crate::records::Records;
-use crate::requests::{Ended, Request, is_done};
+use crate::requests::{Request, RequestOutcome, is_done};
 use crate::trace::Trace;
 
 /// After this many milliseconds, clients switch to new keys, to limit the length of each key's history.
@@ -46,7 +46,7 @@ struct Attempt {
 pub struct Clients {
     rng: SmallRng,
     clients: Vec<Client>,
-    ended: Arc<Mutex<Vec<(u64, Ended)>>>,
+    ended: Arc<Mutex<Vec<(u64, RequestOutcome)>>>,
     next_number: u64,
     next_value: u64,
     think: u64,
@@ -109,11 +109,11 @@ impl Clients {
 
     /// Whether no client waits for an answer.
     #[must_use]
-    pub fn all_think(&self) -> bool {
+    pub fn all_idle(&self) -> bool {
         self.clients.iter().all(|client| matches!(client, Client::Thinks { .. }))
     }
 
-    fn answered(&mut self, now: u64, number: u64, ended: Option<Ended>) -> Result<(), String> {
+    fn answered(&mut self, now: u64, number: u64, ended: Option<RequestOutcome>) -> Result<(), String> {
         let which =
             self.clients.iter().position(|c| matches!(c, Client::Waits { number: n, .. } if *n == number));
         let Some(n) = which else { return Ok(()) };
@@ -121,13 +121,13 @@ impl Clients {
         self.clients[n] = Client::Thinks { until: now + self.rng.random_range(0..=self.think) };
         self.trace.say(now, &format!("client {n} at n{}: {:?} -> {ended:?}", waiting.node, waiting.request));
         self.counts.add(match &ended {
-            Some(Ended::Committed(_)) => "answer: committed",
-            Some(Ended::Seen(_)) => "answer: read",
-            Some(Ended::Failed(raft_store::ProposeError::Unknown)) => "answer: unknown",
-            Some(Ended::Failed(_)) => "answer: not done",
+            Some(RequestOutcome::Committed(_)) => "answer: committed",
+            Some(RequestOutcome::Observation(_)) => "answer: read",
+            Some(RequestOutcome::Failed(raft_store::ProposeError::Unknown)) => "answer: unknown",
+            Some(RequestOutcome::Failed(_)) => "answer: not done",
             None => "answer: none, the node died",
         });
-        if let Some(Ended::Committed(committed)) = &ended
+        if let Some(RequestOutcome::Committed(committed)) = &ended
             && is_done(&committed.reply)
         {
             self.learn(waiting.request, committed);
@@ -196,11 +196,9 @@ impl Clients {
             (65..75, Some(run), _) => {
                 // Like the scheduler, this uses a state that may be outdated.
                 let seen = Request::ReadJob { run }.look(&store.state());
-                let attempts =
-                    seen.map_or(
-                        0,
-                        |seen| if let crate::requests::Seen::Job(job) = seen { job.attempts } else { 0 },
-                    );
+                let attempts = seen.map_or(0, |seen| {
+                    if let crate::requests::Observation::Job(job) = seen { job.attempts } else { 0 }
+                });
                 Request::Place { run, number: attempts + 1 }
             }
             (75..80, Some(run), _) => Request::ReadJob { run },

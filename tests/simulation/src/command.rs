@@ -39,7 +39,7 @@ pub struct Args {
 }
 
 /// If one simulated millisecond takes this long, the simulation is stuck.
-const STANDSTILL: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The results of a run in another process.
 #[derive(Debug, Default)]
@@ -168,7 +168,7 @@ impl Args {
 /// Aborts the process if simulated time stops, because the simulation is then in an endless loop.
 fn watch(clock: &AtomicU64, ended: &mpsc::Receiver<()>) {
     let mut before = 0;
-    while let Err(mpsc::RecvTimeoutError::Timeout) = ended.recv_timeout(STANDSTILL) {
+    while let Err(mpsc::RecvTimeoutError::Timeout) = ended.recv_timeout(STALL_TIMEOUT) {
         let now = clock.load(Ordering::Relaxed);
         if now == before {
             println!("millis\t{}\nviolation\tendless loop: simulated time stopped at {now} ms", now.max(1));

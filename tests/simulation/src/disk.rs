@@ -2,7 +2,7 @@
 //! kept at random.
 //!
 //! Data is lost in units of sectors. Changes of names (create, rename, remove) are lost one by one. A sync
-//! covers what was written before it started. Must not depend on what is written.
+//! covers what was written before it started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,7 +21,7 @@ use crate::counts::Counts;
 const SECTOR: usize = 512;
 /// The free space that is reported while the disk is full.
 const NOTHING: u64 = 0;
-const PLENTY: u64 = 1 << 40;
+const DEFAULT_FREE_BYTES: u64 = 1 << 40;
 
 /// A change of a file's data that is not durable yet.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ struct Data {
 
 /// A change of names in a directory that is not durable yet.
 #[derive(Debug)]
-enum Naming {
+enum NameChange {
     Make(PathBuf, Entry),
     Rename(PathBuf, PathBuf, Entry),
     Remove(PathBuf),
@@ -64,7 +64,7 @@ struct State {
     covers: Option<(u64, u64)>,
     names: BTreeMap<PathBuf, Entry>,
     durable_names: BTreeMap<PathBuf, Entry>,
-    unsynced_names: Vec<Naming>,
+    unsynced_names: Vec<NameChange>,
     latency: (u64, u64),
     full: bool,
     failing_syncs: u32,
@@ -159,7 +159,7 @@ impl State {
         }
     }
 
-    fn parent_is_there(&self, path: &Path) -> io::Result<()> {
+    fn parent_exists(&self, path: &Path) -> io::Result<()> {
         match path.parent().and_then(|parent| self.names.get(parent)) {
             Some(Entry::Dir) => Ok(()),
             _ => Err(io::ErrorKind::NotFound.into()),
@@ -210,11 +210,12 @@ impl State {
     fn sync_names(&mut self, dir: &Path) {
         let here = |path: &Path| path.parent() == Some(dir);
         let (now, later) = std::mem::take(&mut self.unsynced_names).into_iter().partition(|naming| {
-            let (Naming::Make(path, _) | Naming::Rename(path, _, _) | Naming::Remove(path)) = naming;
+            let (NameChange::Make(path, _) | NameChange::Rename(path, _, _) | NameChange::Remove(path)) =
+                naming;
             here(path)
         });
         self.unsynced_names = later;
-        let now: Vec<Naming> = now;
+        let now: Vec<NameChange> = now;
         now.into_iter().for_each(|naming| rename(&mut self.durable_names, naming));
     }
 
@@ -293,16 +294,16 @@ fn apply(bytes: &mut Vec<u8>, change: &Change, mut arrives: impl FnMut(usize) ->
     }
 }
 
-fn rename(names: &mut BTreeMap<PathBuf, Entry>, naming: Naming) {
+fn rename(names: &mut BTreeMap<PathBuf, Entry>, naming: NameChange) {
     match naming {
-        Naming::Make(path, entry) => {
+        NameChange::Make(path, entry) => {
             names.insert(path, entry);
         }
-        Naming::Rename(from, to, entry) => {
+        NameChange::Rename(from, to, entry) => {
             names.remove(&from);
             names.insert(to, entry);
         }
-        Naming::Remove(path) => {
+        NameChange::Remove(path) => {
             names.remove(&path);
         }
     }
@@ -315,7 +316,7 @@ impl Disk for MemoryDisk {
         for dir in above.into_iter().rev() {
             if !state.names.contains_key(dir) {
                 state.names.insert(dir.to_owned(), Entry::Dir);
-                state.unsynced_names.push(Naming::Make(dir.to_owned(), Entry::Dir));
+                state.unsynced_names.push(NameChange::Make(dir.to_owned(), Entry::Dir));
             }
         }
         Ok(())
@@ -338,7 +339,7 @@ impl Disk for MemoryDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.lock();
-        state.parent_is_there(path)?;
+        state.parent_exists(path)?;
         if state.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -347,7 +348,7 @@ impl Disk for MemoryDisk {
         state.next_file += 1;
         state.files.insert(id, Data::default());
         state.names.insert(path.to_owned(), Entry::File(id));
-        state.unsynced_names.push(Naming::Make(path.to_owned(), Entry::File(id)));
+        state.unsynced_names.push(NameChange::Make(path.to_owned(), Entry::File(id)));
         Ok(Arc::new(File { disk: self.clone(), id }))
     }
 
@@ -356,7 +357,7 @@ impl Disk for MemoryDisk {
         let entry = Entry::File(state.file(from)?);
         state.names.remove(from);
         state.names.insert(to.to_owned(), entry);
-        state.unsynced_names.push(Naming::Rename(from.to_owned(), to.to_owned(), entry));
+        state.unsynced_names.push(NameChange::Rename(from.to_owned(), to.to_owned(), entry));
         Ok(())
     }
 
@@ -364,7 +365,7 @@ impl Disk for MemoryDisk {
         let mut state = self.lock();
         state.file(path)?;
         state.names.remove(path);
-        state.unsynced_names.push(Naming::Remove(path.to_owned()));
+        state.unsynced_names.push(NameChange::Remove(path.to_owned()));
         Ok(())
     }
 
@@ -374,10 +375,10 @@ impl Disk for MemoryDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        Ok(if self.lock().full { NOTHING } else { PLENTY })
+        Ok(if self.lock().full { NOTHING } else { DEFAULT_FREE_BYTES })
     }
 
-    fn later(&self, job: Job) {
+    fn spawn_blocking(&self, job: Job) {
         let disk = self.clone();
         let (begun, latency) = {
             let mut state = self.lock();

@@ -92,7 +92,7 @@ impl Class {
 
 /// An action to take now.
 #[derive(Debug, Clone)]
-pub enum Act {
+pub enum FaultAction {
     /// Begin a fault.
     Begin(Class, Target),
     /// End the effects of a fault on the network from one node to another.
@@ -122,7 +122,7 @@ pub struct Faults {
     classes: Vec<Class>,
     pace: u64,
     next: u64,
-    over: Vec<(u64, Act)>,
+    over: Vec<(u64, FaultAction)>,
 }
 
 impl Faults {
@@ -144,11 +144,11 @@ impl Faults {
     }
 
     /// Returns the actions that are due at this time.
-    pub fn step(&mut self, now: u64) -> Vec<Act> {
+    pub fn step(&mut self, now: u64) -> Vec<FaultAction> {
         let (due, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.over).into_iter().partition(|(at, _)| *at <= now);
         self.over = later;
-        let mut acts: Vec<Act> = due.into_iter().map(|(_, act)| act).collect();
+        let mut acts: Vec<FaultAction> = due.into_iter().map(|(_, act)| act).collect();
         if now >= self.next {
             self.next = now + self.rng.random_range(self.pace / 4..=self.pace * 2);
             acts.extend(self.begin(now));
@@ -156,7 +156,7 @@ impl Faults {
         acts
     }
 
-    fn begin(&mut self, now: u64) -> Option<Act> {
+    fn begin(&mut self, now: u64) -> Option<FaultAction> {
         let class = *self.classes.choose(&mut self.rng)?;
         let node = self.rng.random_range(0..self.nodes);
         let other = (node + self.rng.random_range(1..self.nodes)) % self.nodes;
@@ -171,17 +171,17 @@ impl Faults {
             Class::Partition => {
                 for from in &target.side {
                     for to in (0..self.nodes).filter(|to| !target.side.contains(to)) {
-                        self.over.push((end, Act::Heal(*from, to)));
-                        self.over.push((end, Act::Heal(to, *from)));
+                        self.over.push((end, FaultAction::Heal(*from, to)));
+                        self.over.push((end, FaultAction::Heal(to, *from)));
                     }
                 }
             }
-            Class::OneWay | Class::Delay => self.over.push((end, Act::Heal(node, other))),
+            Class::OneWay | Class::Delay => self.over.push((end, FaultAction::Heal(node, other))),
             Class::ClockRate | Class::SlowDisk | Class::DiskFull | Class::SyncError => {
-                self.over.push((end, Act::Recover(node)));
+                self.over.push((end, FaultAction::Recover(node)));
             }
             _ => {}
         }
-        Some(Act::Begin(class, target))
+        Some(FaultAction::Begin(class, target))
     }
 }

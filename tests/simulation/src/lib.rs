@@ -1,8 +1,6 @@
 //! Deterministic simulation of raft-store. Real stores run on a simulated network, with simulated disks and
 //! clocks, in one thread. A seed determines everything, including the faults. The histories of simulated
-//! clients are checked. See docs/simulation.md and docs/adr/0009.
-//!
-//! Must not depend on a store's internals: it uses the same interface as every user of raft-store.
+//! clients are checked. See docs/internals/simulation.md and docs/adr/0009.
 
 pub mod bugs;
 mod clients;

@@ -2,7 +2,7 @@
 //! streams.
 //!
 //! As with TCP, data is never lost: while a connection is cut, it waits. A stream ends when it is reset or
-//! one of its ends dies. Must not depend on the content. Times are milliseconds of true time.
+//! one of its ends dies. Times are milliseconds of true time.
 
 mod stream;
 
@@ -23,14 +23,14 @@ use stream::End;
 pub use stream::SimStream;
 
 /// The normal latency in milliseconds.
-const USUAL: (u64, u64) = (1, 3);
+const DEFAULT_LATENCY: (u64, u64) = (1, 3);
 
 /// The sending and the receiving node.
-type Way = (usize, usize);
+type Direction = (usize, usize);
 
 /// Something in transit to one end of a stream.
 #[derive(Debug)]
-enum Parcel {
+enum Packet {
     Open,
     Opened,
     Data(Vec<u8>),
@@ -45,7 +45,7 @@ struct Conn {
     /// When the last parcel for each end arrives. Later parcels must not arrive earlier.
     last: [u64; 2],
     /// For each end, the parcels that arrived while the connection was cut.
-    held: [VecDeque<Parcel>; 2],
+    held: [VecDeque<Packet>; 2],
 }
 
 #[derive(Debug, Default)]
@@ -63,14 +63,14 @@ struct State {
     trace: Trace,
     conns: BTreeMap<usize, Conn>,
     next_conn: usize,
-    under_way: BTreeMap<(u64, u64), (usize, usize, Parcel)>,
+    under_way: BTreeMap<(u64, u64), (usize, usize, Packet)>,
     next_parcel: u64,
     /// The highest number of a parcel delivered in each direction. A parcel with a lower number was
     /// overtaken.
-    highest: BTreeMap<Way, u64>,
+    highest: BTreeMap<Direction, u64>,
     ports: Vec<Port>,
-    cut: BTreeSet<Way>,
-    slow: BTreeMap<Way, (u64, u64)>,
+    cut: BTreeSet<Direction>,
+    slow: BTreeMap<Direction, (u64, u64)>,
 }
 
 #[derive(Debug, Clone)]
@@ -210,7 +210,7 @@ impl SimNetwork {
 
     /// Restores all traffic.
     pub fn heal_all(&self) {
-        let ways: BTreeSet<Way> = {
+        let ways: BTreeSet<Direction> = {
             let state = self.lock();
             state.cut.iter().chain(state.slow.keys()).copied().collect()
         };
@@ -229,7 +229,7 @@ impl SimNetwork {
                 if state.rng.random_bool(odds) {
                     state.counts.add("stream reset");
                     for end in [0, 1] {
-                        state.deliver(self, id, end, Parcel::Reset, &mut after);
+                        state.deliver(self, id, end, Packet::Reset, &mut after);
                     }
                 }
             }
@@ -239,13 +239,13 @@ impl SimNetwork {
 }
 
 impl State {
-    fn send(&mut self, id: usize, to: usize, parcel: Parcel) {
+    fn send(&mut self, id: usize, to: usize, parcel: Packet) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let way = (conn.nodes[1 - to], conn.nodes[to]);
-        let (least, most) = self.slow.get(&way).copied().unwrap_or(USUAL);
+        let (least, most) = self.slow.get(&way).copied().unwrap_or(DEFAULT_LATENCY);
         let at = (self.now + self.rng.random_range(least..=most)).max(conn.last[to]);
         conn.last[to] = at;
-        if at > self.now + USUAL.1 {
+        if at > self.now + DEFAULT_LATENCY.1 {
             self.counts.add("delayed");
         }
         self.under_way.insert((at, self.next_parcel), (id, to, parcel));
@@ -258,7 +258,7 @@ impl State {
         number: u64,
         id: usize,
         to: usize,
-        parcel: Parcel,
+        parcel: Packet,
         after: &mut After,
     ) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
@@ -281,13 +281,13 @@ impl State {
         self.deliver(network, id, to, parcel, after);
     }
 
-    fn deliver(&mut self, network: &SimNetwork, id: usize, to: usize, parcel: Parcel, after: &mut After) {
+    fn deliver(&mut self, network: &SimNetwork, id: usize, to: usize, parcel: Packet, after: &mut After) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let size = if let Parcel::Data(bytes) = &parcel { bytes.len() } else { 0 };
+        let size = if let Packet::Data(bytes) = &parcel { bytes.len() } else { 0 };
         self.trace.event(self.now, "deliver", &[id as u64, to as u64, size as u64]);
         let dead = conn.ends[to].dead;
         match parcel {
-            Parcel::Open => {
+            Packet::Open => {
                 let (from, node) = (conn.nodes[0], conn.nodes[1]);
                 if self.ports[node].up {
                     let stream = SimStream::new(network.clone(), id, 1);
@@ -295,20 +295,20 @@ impl State {
                     let channel = Channel { stream: Box::new(stream), remote: SimNetwork::addr(from), peer };
                     self.ports[node].backlog.push_back(channel);
                     after.wake.extend(self.ports[node].waker.take());
-                    self.send(id, 0, Parcel::Opened);
+                    self.send(id, 0, Packet::Opened);
                 } else {
                     conn.ends[1].dead = true;
-                    self.send(id, 0, Parcel::Reset);
+                    self.send(id, 0, Packet::Reset);
                 }
             }
-            Parcel::Opened => conn.ends[to].open(&mut after.wake),
-            Parcel::Data(bytes) if !dead => {
+            Packet::Opened => conn.ends[to].open(&mut after.wake),
+            Packet::Data(bytes) if !dead => {
                 conn.ends[to].take(bytes, &mut after.wake);
             }
             // Like TCP, a dead end answers with a reset.
-            Parcel::Data(_) => self.send(id, 1 - to, Parcel::Reset),
-            Parcel::Close => conn.ends[to].close(&mut after.wake),
-            Parcel::Reset => {
+            Packet::Data(_) => self.send(id, 1 - to, Packet::Reset),
+            Packet::Close => conn.ends[to].close(&mut after.wake),
+            Packet::Reset => {
                 let waker = conn.ends[1 - to].writer.take();
                 after.wake.extend(waker);
                 conn.ends[to].reset(&mut after.wake);
@@ -328,7 +328,7 @@ impl State {
         if both {
             self.conns.remove(&id);
         } else {
-            self.send(id, 1 - end, if abruptly { Parcel::Reset } else { Parcel::Close });
+            self.send(id, 1 - end, if abruptly { Packet::Reset } else { Packet::Close });
         }
     }
 }
@@ -365,7 +365,7 @@ impl Transport for Dial {
                     held: Default::default(),
                 };
                 state.conns.insert(id, conn);
-                state.send(id, 1, Parcel::Open);
+                state.send(id, 1, Packet::Open);
                 SimStream::new(self.network.clone(), id, 0)
             };
             tokio::time::timeout(timeout, poll_fn(|cx| stream.poll_open(cx)))

@@ -143,19 +143,19 @@ impl Operator {
 
 async fn let_in(store: &Store, index: usize, node: NodeId, number: u64, at: Timestamp) -> Option<Reply> {
     let hash = [number as u8; 32];
-    let token = Command::CreateJoinToken {
+    let token = Command::from(domain::CreateJoinToken {
         id: TokenId(u128::from(number)),
         name: format!("token {number}"),
         hash,
         expires_at: at.plus_millis(TOKEN),
-    };
+    });
     store.propose(token).await.ok()?;
-    let join = Command::Join {
+    let join = Command::from(domain::Join {
         token_hash: hash,
         node,
         name: SimNetwork::name(index).parse().ok()?,
         cluster_addr: SimNetwork::addr(index),
         request: hash,
-    };
+    });
     store.propose(join).await.ok().map(|committed| committed.reply)
 }

@@ -6,7 +6,7 @@ use domain::{ClusterState, Reply};
 use raft_store::{Committed, ProposeError};
 
 use crate::history::{self, Done, Job, JobOp, Once, OnceOp, Register, RegisterOp};
-use crate::requests::{Ended, Request, Seen, fence_of, is_done};
+use crate::requests::{Observation, Request, RequestOutcome, is_done, placed_fence};
 
 #[derive(Debug, Default)]
 pub struct Records {
@@ -28,10 +28,15 @@ impl Records {
     }
 
     /// Records the end of a request. `how` is None if its node died before it answered.
-    pub fn ended(&mut self, request: Request, called: u64, how: Option<Ended>) -> Result<(), String> {
+    pub fn ended(
+        &mut self,
+        request: Request,
+        called: u64,
+        how: Option<RequestOutcome>,
+    ) -> Result<(), String> {
         let answered = Some(self.place());
         match how {
-            Some(Ended::Committed(committed)) => {
+            Some(RequestOutcome::Committed(committed)) => {
                 if !self.indices.insert(committed.index) {
                     return Err(format!(
                         "two commands were committed at index {}: {request:?}",
@@ -41,13 +46,13 @@ impl Records {
                 self.acknowledged = self.acknowledged.max(committed.index);
                 self.committed(request, called, answered, &committed)?;
             }
-            Some(Ended::Seen(seen)) => self.seen(request, called, answered, seen),
+            Some(RequestOutcome::Observation(seen)) => self.seen(request, called, answered, seen),
             // These errors guarantee that nothing was done.
-            Some(Ended::Failed(
+            Some(RequestOutcome::Failed(
                 ProposeError::Unavailable | ProposeError::NoSpace | ProposeError::Stopped,
             )) => {}
-            Some(Ended::Failed(ProposeError::Unknown)) | None => self.unknown(request, called),
-            Some(Ended::Failed(error)) => return Err(format!("{request:?} failed: {error}")),
+            Some(RequestOutcome::Failed(ProposeError::Unknown)) | None => self.unknown(request, called),
+            Some(RequestOutcome::Failed(error)) => return Err(format!("{request:?} failed: {error}")),
         }
         Ok(())
     }
@@ -97,19 +102,19 @@ impl Records {
         self.jobs.entry(run).or_default()
     }
 
-    fn seen(&mut self, request: Request, called: u64, answered: Option<u64>, seen: Seen) {
+    fn seen(&mut self, request: Request, called: u64, answered: Option<u64>, seen: Observation) {
         match (request, seen) {
-            (Request::ReadRegister { key }, Seen::Register(value)) => {
+            (Request::ReadRegister { key }, Observation::Register(value)) => {
                 self.registers.entry(key).or_default().push(Done {
                     op: RegisterOp::Read(value),
                     called,
                     answered,
                 });
             }
-            (Request::ReadOnce { key }, Seen::Once(run)) => {
+            (Request::ReadOnce { key }, Observation::Once(run)) => {
                 self.keys.entry(key).or_default().push(Done { op: OnceOp::Read(run), called, answered });
             }
-            (Request::ReadJob { run }, Seen::Job(state)) => {
+            (Request::ReadJob { run }, Observation::Job(state)) => {
                 self.job(run).push(Done { op: JobOp::Read(state), called, answered });
             }
             _ => {}
@@ -151,10 +156,10 @@ impl Records {
 
     /// Checks all histories. `end` is the final state, which all nodes agree on. It is added to each history
     /// as a last read.
-    pub fn judge(mut self, end: &ClusterState) -> Result<Judged, String> {
-        let (mut judged, last, answered) = (Judged::default(), self.place(), Some(self.place()));
+    pub fn judge(mut self, end: &ClusterState) -> Result<CheckedHistory, String> {
+        let (mut judged, last, answered) = (CheckedHistory::default(), self.place(), Some(self.place()));
         for (key, mut done) in std::mem::take(&mut self.registers) {
-            if let Some(Seen::Register(value)) = (Request::ReadRegister { key }).look(end) {
+            if let Some(Observation::Register(value)) = (Request::ReadRegister { key }).look(end) {
                 done.push(Done { op: RegisterOp::Read(value), called: last, answered });
             }
             let done = without_unseen_writes(done);
@@ -162,7 +167,7 @@ impl Records {
             history::check::<Register>(&format!("register {key}"), &done)?;
         }
         for (key, mut done) in std::mem::take(&mut self.keys) {
-            if let Some(Seen::Once(run)) = (Request::ReadOnce { key }).look(end) {
+            if let Some(Observation::Once(run)) = (Request::ReadOnce { key }).look(end) {
                 done.push(Done { op: OnceOp::Read(run), called: last, answered });
             }
             let done = without_unseen_submits(done);
@@ -171,7 +176,7 @@ impl Records {
         }
         for (run, mut done) in std::mem::take(&mut self.jobs) {
             match (Request::ReadJob { run }).look(end) {
-                Some(Seen::Job(state)) => {
+                Some(Observation::Job(state)) => {
                     done.push(Done { op: JobOp::Read(state), called: last, answered });
                 }
                 _ => {
@@ -180,7 +185,7 @@ impl Records {
                     ));
                 }
             }
-            let done = without_idle_unknowns(with_fences(done, |number| fence_of(end, run, number)));
+            let done = without_idle_unknowns(with_fences(done, |number| placed_fence(end, run, number)));
             judged.add(done.len());
             history::check::<Job>(&format!("the job of run {run}"), &done)?;
         }
@@ -190,14 +195,14 @@ impl Records {
 
 /// The number of checks.
 #[derive(Debug, Default)]
-pub struct Judged {
+pub struct CheckedHistory {
     /// Histories, one per key.
     pub histories: u64,
     /// Operations in all histories.
     pub operations: u64,
 }
 
-impl Judged {
+impl CheckedHistory {
     fn add(&mut self, operations: usize) {
         self.histories += 1;
         self.operations += operations as u64;

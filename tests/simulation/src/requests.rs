@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId,
-    Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId,
+    AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId, Labels,
+    NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId,
     Sealed, SpecBytes, Timestamp,
 };
 use raft_store::{Committed, ProposeError, Store};
@@ -40,7 +40,7 @@ pub enum Request {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seen {
+pub enum Observation {
     Register(u64),
     /// The run of an idempotency key.
     Once(u64),
@@ -49,9 +49,9 @@ pub enum Seen {
 
 /// The result of a request.
 #[derive(Debug, Clone)]
-pub enum Ended {
+pub enum RequestOutcome {
     Committed(Committed),
-    Seen(Seen),
+    Observation(Observation),
     Failed(ProposeError),
 }
 
@@ -65,29 +65,29 @@ fn repo_name(key: u64) -> String {
 
 impl Request {
     /// Sends the request to a store.
-    pub async fn perform(self, store: Store) -> Ended {
+    pub async fn perform(self, store: Store) -> RequestOutcome {
         let Some(command) = self.command() else {
             return match store.linearizable().await {
-                Ok(_) => {
-                    self.look(&store.state()).map_or(Ended::Failed(ProposeError::Unavailable), Ended::Seen)
-                }
-                Err(error) => Ended::Failed(error),
+                Ok(_) => self
+                    .look(&store.state())
+                    .map_or(RequestOutcome::Failed(ProposeError::Unavailable), RequestOutcome::Observation),
+                Err(error) => RequestOutcome::Failed(error),
             };
         };
         match store.propose(command).await {
-            Ok(committed) => Ended::Committed(committed),
-            Err(error) => Ended::Failed(error),
+            Ok(committed) => RequestOutcome::Committed(committed),
+            Err(error) => RequestOutcome::Failed(error),
         }
     }
 
     /// Reads the requested value from a state.
     #[must_use]
-    pub fn look(&self, state: &ClusterState) -> Option<Seen> {
+    pub fn look(&self, state: &ClusterState) -> Option<Observation> {
         match *self {
             Self::ReadRegister { key } => {
                 let repo = repo_name(key).parse().ok().and_then(|name| state.find_repo(&name));
                 let value = repo.and_then(|(_, repo)| repo.clone_url.strip_prefix("v:")?.parse().ok());
-                Some(Seen::Register(value.unwrap_or(0)))
+                Some(Observation::Register(value.unwrap_or(0)))
             }
             Self::ReadOnce { key } => {
                 let record = state.keys.get(&format!("submit:k{key}").into());
@@ -95,7 +95,7 @@ impl Request {
                     domain::KeyTarget::Run(run) => Some(run.0 as u64),
                     domain::KeyTarget::Delivery(_) => None,
                 });
-                Some(Seen::Once(run.unwrap_or(0)))
+                Some(Observation::Once(run.unwrap_or(0)))
             }
             Self::ReadJob { run } => {
                 let job = state.jobs.get(&job(run))?;
@@ -106,7 +106,7 @@ impl Request {
                     _ => 0,
                 };
                 let fence = if phase == 0 { 0 } else { job.fence.0 };
-                Some(Seen::Job(JobState { phase, attempts: job.attempts, fence }))
+                Some(Observation::Job(JobState { phase, attempts: job.attempts, fence }))
             }
             _ => None,
         }
@@ -119,32 +119,22 @@ impl Request {
         };
         Some(match *self {
             Self::Register => Command::RegisterNode(worker()?),
-            Self::Write { key, value } => Command::PutRepo {
-                id: RepoId(u128::from(value)),
-                name: repo_name(key).parse().ok()?,
-                clone_url: format!("v:{value}"),
-                webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-                labels: Labels::default(),
-                access: Access::default(),
-                approve_forks: false,
-                docker: false.into(),
-                shares_actions: false.into(),
-                public_badges: false.into(),
-                over: None,
-                checks: Default::default(),
-                trust: Default::default(),
-                renamed: false.into(),
-            },
-            Self::Submit { key, run } => Command::SubmitRun {
+            Self::Write { key, value } => Command::from(domain::PutRepo::new(
+                RepoId(u128::from(value)),
+                repo_name(key).parse().ok()?,
+                format!("v:{value}"),
+                Sealed(Arc::from(&b"a sealed secret"[..])),
+            )),
+            Self::Submit { key, run } => Command::from(domain::SubmitRun {
                 key: format!("k{key}"),
                 digest: [7; 32],
                 sender: "client".to_owned(),
                 run: new_run(run),
                 max_open_jobs: u32::MAX,
-            },
-            Self::Place { run, number } => {
-                Command::Place { placements: vec![Placement { job: job(run), number, node: WORKER }] }
-            }
+            }),
+            Self::Place { run, number } => Command::from(domain::Place {
+                placements: vec![Placement { job: job(run), number, node: WORKER }],
+            }),
             Self::Start { run, number, fence } => {
                 report(run, number, fence, Progress::Started { at: Timestamp(1) })
             }
@@ -166,11 +156,11 @@ impl Request {
                     },
                 )
             }
-            Self::Unplace { run, number, fence } => Command::Unplace {
+            Self::Unplace { run, number, fence } => Command::from(domain::Unplace {
                 attempt: AttemptId { job: job(run), number },
                 fence: Fence(fence),
                 reason: "taken back".to_owned(),
-            },
+            }),
             _ => return None,
         })
     }
@@ -178,7 +168,7 @@ impl Request {
 
 /// Returns the fence of an attempt in this state.
 #[must_use]
-pub fn fence_of(state: &ClusterState, run: u64, number: u16) -> Option<u64> {
+pub fn placed_fence(state: &ClusterState, run: u64, number: u16) -> Option<u64> {
     state.attempts.get(&AttemptId { job: job(run), number }).map(|attempt| attempt.fence.0)
 }
 
@@ -192,8 +182,8 @@ pub fn is_done(reply: &Reply) -> bool {
     }
 }
 
-fn worker() -> Option<NodeFacts> {
-    Some(NodeFacts {
+fn worker() -> Option<NodeRegistration> {
+    Some(NodeRegistration {
         node: WORKER,
         name: "worker".parse().ok()?,
         boot: BootId(1),
@@ -216,9 +206,9 @@ fn new_run(run: u64) -> NewRun {
         labels: Labels::default(),
         resources: Resources::default(),
         priority: 0,
-        retry: domain::Retry::of_losses(5),
+        retry: domain::Retry::only_on_loss(5),
         ..NewJob::named("job")
     };
     let spec = SpecBytes(Arc::from(&[run as u8; 200][..]));
-    NewRun::of(RunId(u128::from(run)), &format!("run {run}"), vec![job], vec![spec])
+    NewRun::new(RunId(u128::from(run)), &format!("run {run}"), vec![job], vec![spec])
 }

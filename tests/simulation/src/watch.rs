@@ -1,5 +1,5 @@
 //! Checks what must hold at every moment, from outside the nodes: one leader per term, one state per log
-//! index, no entry applied twice or undone, and the invariants of docs/invariants.md.
+//! index, no entry applied twice or undone, and the invariants of docs/internals/invariants.md.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::node::SimNode;
 
 /// What has been seen so far.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct InvariantChecker {
     leaders: BTreeMap<u64, usize>,
     hashes: BTreeMap<LogIndex, (u64, usize)>,
     cluster: Option<ClusterId>,
@@ -21,7 +21,7 @@ pub struct Watch {
     pub compared: u64,
 }
 
-impl Watch {
+impl InvariantChecker {
     /// Checks the id of a node that has opened its store.
     pub fn opened(&mut self, node: &SimNode, id: NodeId) -> Result<(), String> {
         let disk = (node.index, node.disks);

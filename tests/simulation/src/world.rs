@@ -12,12 +12,12 @@ use rand::{Rng, RngExt, SeedableRng};
 use crate::clients::Clients;
 use crate::counts::Counts;
 use crate::disk::MemoryDisk;
-use crate::faults::{Act, Class, Faults, Target};
+use crate::faults::{Class, FaultAction, Faults, Target};
 use crate::network::SimNetwork;
 use crate::node::{Setting, SimNode, Turn};
 use crate::operator::Operator;
 use crate::trace::Trace;
-use crate::watch::Watch;
+use crate::watch::InvariantChecker;
 
 /// Time limit in milliseconds for the cluster to recover after the last fault.
 const RECOVERY: u64 = 60_000;
@@ -48,7 +48,7 @@ pub struct World {
     setting: Setting,
     clients: Clients,
     faults: Faults,
-    watch: Watch,
+    watch: InvariantChecker,
     operator: Operator,
     lives: u64,
     clock: Arc<AtomicU64>,
@@ -108,7 +108,7 @@ impl World {
         }));
         trace.say(0, &format!("seed {seed}: {count} nodes, {setting:?}, faults {:?}", faults.classes()));
         let operator = Operator::new(rng.next_u64(), counts.clone());
-        let (watch, lives) = (Watch::default(), 0);
+        let (watch, lives) = (InvariantChecker::default(), 0);
         Self {
             now: 0,
             nodes,
@@ -136,7 +136,7 @@ impl World {
         }
         self.heal();
         let deadline = self.now + RECOVERY;
-        while !(self.clients.all_think() && self.has_recovered()) {
+        while !(self.clients.all_idle() && self.has_recovered()) {
             if self.now > deadline {
                 return Err(format!(
                     "the cluster did not recover within {RECOVERY} ms after the last fault:\n{}",
@@ -240,17 +240,17 @@ impl World {
         node.paused_until = 0;
     }
 
-    fn act(&mut self, act: Act) {
+    fn act(&mut self, act: FaultAction) {
         match act {
-            Act::Heal(from, to) => self.network.heal(from, to),
-            Act::Recover(index) => {
+            FaultAction::Heal(from, to) => self.network.heal(from, to),
+            FaultAction::Recover(index) => {
                 let node = &mut self.nodes[index];
                 node.rate = 1000;
                 node.disk.set_latency(0, 2);
                 node.disk.set_full(false);
                 node.disk.fail_syncs(0);
             }
-            Act::Begin(class, target) => {
+            FaultAction::Begin(class, target) => {
                 let Target { node, other, millis, .. } = &target;
                 self.trace.say(self.now, &format!("{} n{node} n{other} for {millis} ms", class.name()));
                 if self.begin(class, &target) {

@@ -1,4 +1,4 @@
-//! What crates and modules must never name: the "Never" list of `docs/architecture.md`, section 1.
+//! What crates and modules must never name: the "Never" list of `docs/internals/architecture.md`.
 
 use crate::source::{code_only, line_of, without_tests};
 use crate::tree::File;
@@ -13,7 +13,7 @@ struct Never {
     why: &'static str,
 }
 
-const PURE: &[&str] = &["domain", "workflow"];
+const PURE: &[&str] = &["crates/common", "crates/domain", "crates/workflow"];
 
 const NEVER: &[Never] = &[
     Never {
@@ -56,9 +56,12 @@ struct Home {
 }
 
 const HOMES: &[Home] = &[
-    Home { library: "bollard", places: &["containers/src/docker.rs", "containers/src/docker/"] },
-    Home { library: "bincode", places: &["codec/src/lib.rs"] },
-    Home { library: "ring::aead", places: &["vault/src/lib.rs"] },
+    Home {
+        library: "bollard",
+        places: &["crates/containers/src/docker.rs", "crates/containers/src/docker/"],
+    },
+    Home { library: "bincode", places: &["crates/codec/src/lib.rs"] },
+    Home { library: "ring::aead", places: &["crates/secrets/src/lib.rs"] },
     Home { library: "ractor_cluster", places: &["actors/src/gateway.rs", "actors/src/gateway/"] },
 ];
 
@@ -144,9 +147,9 @@ mod tests {
             "#[cfg(test)]\nmod tests { use std::fs; }",
         ];
         for code in fine {
-            assert_eq!(never_in("domain/src/a.rs", code), [], "{code}");
+            assert_eq!(never_in("crates/domain/src/a.rs", code), [], "{code}");
         }
-        assert_eq!(never_in("domain/tests/simulation.rs", "use std::env;"), []);
+        assert_eq!(never_in("crates/domain/tests/simulation.rs", "use std::env;"), []);
     }
 
     #[test]
@@ -168,9 +171,9 @@ mod tests {
 
     #[test]
     fn library_in_its_files_is_accepted() {
-        assert_eq!(homes(&File::sample("containers/src/docker.rs", "use bollard::Docker;")), []);
-        assert_eq!(homes(&File::sample("containers/src/docker/exec.rs", "use bollard::Docker;")), []);
-        assert_eq!(homes(&File::sample("codec/src/lib.rs", "bincode::encode()")), []);
+        assert_eq!(homes(&File::sample("crates/containers/src/docker.rs", "use bollard::Docker;")), []);
+        assert_eq!(homes(&File::sample("crates/containers/src/docker/exec.rs", "use bollard::Docker;")), []);
+        assert_eq!(homes(&File::sample("crates/codec/src/lib.rs", "bincode::encode()")), []);
         assert_eq!(
             homes(&File::sample("actors/src/gateway/session.rs", "use ractor_cluster::NodeServer;")),
             []

@@ -17,8 +17,12 @@ const BANNED: &[(&str, &str)] = &[
 ];
 
 /// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
-const KNOW_FORKS: [&str; 4] =
-    ["forge/src/", "domain/src/event.rs", "domain/src/apply/triggers.rs", "domain/src/trust.rs"];
+const KNOW_FORKS: [&str; 4] = [
+    "crates/forge/src/",
+    "crates/domain/src/event.rs",
+    "crates/domain/src/apply/triggers.rs",
+    "crates/domain/src/trust.rs",
+];
 
 /// Reports forbidden patterns.
 pub fn habits(file: &File) -> Vec<Violation> {
@@ -39,7 +43,8 @@ pub fn habits(file: &File) -> Vec<Violation> {
     }
     let product = code.split("#[cfg(test)]").next().unwrap_or_default();
     if file.path.contains("/src/") && !KNOW_FORKS.iter().any(|known| file.path.starts_with(known)) {
-        let why = "`.from_fork`: ask the run's trust level, or add the question to domain/src/trust.rs";
+        let why =
+            "`.from_fork`: ask the run's trust level, or add the question to crates/domain/src/trust.rs";
         let reads = product.match_indices(".from_fork");
         found.extend(reads.map(|(at, _)| Violation::new(&file.path, line_of(&code, at), why.to_owned())));
     }

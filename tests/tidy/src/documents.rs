@@ -1,4 +1,5 @@
-//! Checks documents: relative links and anchors must work, and decisions must have unique numbers.
+//! Checks documents: links, anchors and paths must exist, pages must be short, and decisions must have unique
+//! numbers.
 
 use crate::skips::SKIPS;
 use crate::source::line_of;
@@ -8,6 +9,12 @@ use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DECISIONS: &str = "docs/adr/";
+
+/// Pages should have about 2,500 words at most.
+const MAX_WORDS: usize = 2800;
+
+/// Marks a page that a program writes.
+const GENERATED: &str = "<!-- Generated";
 
 /// Reports relative links in Markdown to files or headings that do not exist. Links with a scheme are not
 /// checked.
@@ -44,7 +51,7 @@ pub fn links(files: &[File]) -> Vec<Violation> {
     found
 }
 
-/// Every decision must have a unique number and a title, and every decision that is mentioned must exist.
+/// Every decision must have a unique number, a title and a status, and every decision that is mentioned must exist.
 pub fn decisions(files: &[File]) -> Vec<Violation> {
     let name = Regex::new(r"^(\d{4})-[a-z0-9-]+\.md$").expect("a constant pattern");
     let mention = Regex::new(r"docs/adr/(\d{4})\b").expect("a constant pattern");
@@ -61,8 +68,15 @@ pub fn decisions(files: &[File]) -> Vec<Violation> {
         if let Some(other) = numbers.insert(number.as_str(), &file.path) {
             found.push(Violation::new(&file.path, 0, format!("{other} has the same number")));
         }
-        if !file.text.starts_with("# ") {
-            found.push(Violation::new(&file.path, 1, "decisions must begin with their title"));
+        let mut paragraphs = file.text.split("\n\n");
+        let has_title =
+            paragraphs.next().is_some_and(|title| title.starts_with(&format!("# {}. ", number.as_str())));
+        if !has_title || !paragraphs.next().is_some_and(|status| status.starts_with("Status: ")) {
+            found.push(Violation::new(
+                &file.path,
+                1,
+                "decisions must begin with `# NNNN. Title` and `Status: `",
+            ));
         }
     }
     for file in files {
@@ -97,6 +111,40 @@ pub fn tests(files: &[File]) -> Vec<Violation> {
         }
     }
     found
+}
+
+/// Reports scripts and other paths of this repository that the manual names but that do not exist.
+pub fn paths(files: &[File]) -> Vec<Violation> {
+    let roots = r"\.ci|\.config|actors|config|crates|docs|node|raft-store|scripts|tests";
+    let pattern =
+        Regex::new(&format!(r"(?m)(?:^|[\s`<=])((?:{roots})/[\w./-]*)")).expect("a constant pattern");
+    let known = paths_and_folders(files);
+    let mut found = Vec::new();
+    for file in files.iter().filter(|f| is_manual(f)) {
+        for named in pattern.captures_iter(&file.text).filter_map(|c| c.get(1)) {
+            let path = named.as_str().trim_end_matches(['.', '/']);
+            if !known.contains(path) {
+                let what = format!("names {path}, but there is no such file or folder");
+                found.push(Violation::new(&file.path, line_of(&file.text, named.start()), what));
+            }
+        }
+    }
+    found
+}
+
+/// Reports pages of the manual that are too long, unless they are generated.
+pub fn length(file: &File) -> Vec<Violation> {
+    let words = file.text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
+    if !is_manual(file) || words <= MAX_WORDS || file.text.contains(GENERATED) {
+        return Vec::new();
+    }
+    vec![Violation::new(&file.path, 0, format!("{words} words, the limit is {MAX_WORDS}: split it by topic"))]
+}
+
+/// The changelog is no part of the manual: it grows, and names what no longer exists.
+fn is_manual(file: &File) -> bool {
+    let is_at_root = !file.path.contains('/');
+    is_markdown(file) && (file.path.starts_with("docs/") || is_at_root) && file.path != "CHANGELOG.md"
 }
 
 fn is_markdown(file: &File) -> bool {
@@ -218,14 +266,39 @@ mod tests {
     }
 
     #[test]
+    fn missing_paths_are_reported() {
+        let with = |text: &str| {
+            paths(&[File::sample("docs/a.md", text), File::sample("scripts/dev/a.sh", "")]).len()
+        };
+        assert_eq!(
+            with("Run `scripts/dev/a.sh` in `scripts/dev/`, or scripts/dev/a.sh. See `your/tests/x`"),
+            0
+        );
+        assert_eq!(with("```sh\nscripts/a.sh && A=b scripts/dev/b.sh\n```\n`crates/gone/`"), 3);
+    }
+
+    #[test]
+    fn long_page_is_reported_unless_it_is_generated() {
+        let with = |path: &str, text: &str| length(&File::sample(path, text)).len();
+        let full = "word | ".repeat(MAX_WORDS);
+        assert_eq!(with("docs/a.md", &full), 0);
+        assert_eq!(with("docs/a.md", &format!("{full} more")), 1);
+        assert_eq!(with("docs/a.md", &format!("{GENERATED} -->\n{full} more")), 0);
+        assert_eq!(with("CHANGELOG.md", &format!("{full} more")), 0);
+    }
+
+    #[test]
     fn decisions_need_unique_numbers_and_correct_names() {
         let found = |files: &[(&str, &str)]| {
             decisions(&files.iter().map(|(p, t)| File::sample(p, t)).collect::<Vec<_>>()).len()
         };
-        assert_eq!(found(&[("docs/adr/0001-a.md", "# A"), ("docs/adr/0001-b.md", "# B")]), 1);
-        assert_eq!(found(&[("docs/adr/first.md", "# A")]), 1);
-        assert_eq!(found(&[("docs/adr/0001-a.md", "A")]), 1);
+        let text = "# 0001. A\n\nStatus: accepted.\n";
+        assert_eq!(found(&[("docs/adr/0001-a.md", text), ("docs/adr/0001-b.md", text)]), 1);
+        assert_eq!(found(&[("docs/adr/first.md", text)]), 1);
+        for header in ["A", "# 1. A\n\nStatus: accepted.", "# 0001. A\n\n## Context"] {
+            assert_eq!(found(&[("docs/adr/0001-a.md", header)]), 1, "{header}");
+        }
         assert_eq!(found(&[("a.rs", concat!("// see docs/", "adr/0999"))]), 1);
-        assert_eq!(found(&[("docs/adr/0001-a.md", "# A"), ("a.rs", "// see docs/adr/0001")]), 0);
+        assert_eq!(found(&[("docs/adr/0001-a.md", text), ("a.rs", "// see docs/adr/0001")]), 0);
     }
 }

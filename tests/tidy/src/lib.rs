@@ -1,10 +1,8 @@
 //! Architecture checks that the compiler cannot make.
 //!
 //! Each rule is a pure function from text to [`Violation`]s, with a unit test that shows it failing on a bad
-//! sample. `tests/tree.rs` runs all rules on the files of this repository. `docs/architecture.md` explains
+//! sample. `tests/tree.rs` runs all rules on the files of this repository. `docs/internals/architecture.md` explains
 //! the rules and their reasons. Every rule must be described there, and every description must have a rule.
-//!
-//! Must not depend on the crates it checks; it knows only their names.
 
 pub mod boundaries;
 pub mod conventions;

@@ -1,4 +1,4 @@
-//! Checks manifests: which crates may depend on which (the diagram in `docs/architecture.md`, section 1), and
+//! Checks manifests: which crates may depend on which (the diagram in `docs/internals/architecture.md`), and
 //! settings that every manifest must have.
 
 use crate::tree::File;
@@ -8,36 +8,134 @@ use toml::{Table, Value};
 /// Each crate of the workspace (by folder) and the crates of the workspace that it may depend on. Development
 /// and build dependencies count too.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("domain", &[]),
-    ("links", &[]),
-    ("init", &[]),
-    ("trees", &[]),
-    ("addresses", &[]),
-    ("runtimes", &[]),
-    ("pages", &[]),
-    ("notify", &["addresses", "domain", "fixtures", "vault"]),
-    ("workflow", &["domain"]),
-    ("forge", &["domain"]),
-    ("codec", &["domain"]),
-    ("faults", &["domain"]),
-    ("vault", &["domain"]),
-    ("raft-store", &["codec", "domain", "links"]),
-    ("sources", &["addresses", "domain", "fixtures", "trees", "vault"]),
-    ("storage", &["codec", "domain", "fixtures", "init", "trees", "workflow"]),
-    ("buckets", &["fixtures"]),
-    ("copies", &["buckets", "domain", "fixtures", "links", "raft-store", "storage"]),
-    ("toolkit", &["codec", "copies", "domain", "fixtures", "raft-store", "storage"]),
-    ("containers", &["addresses", "domain", "faults", "fixtures", "init", "storage", "trees"]),
-    ("actors", ALL_BUT_NODE),
-    ("node", ALL_BUT_NODE),
-    // Tests processes from outside, over HTTP.
-    ("tests/chaos", &["domain", "fixtures"]),
+    (
+        "crates/api",
+        &[
+            "actors",
+            "codec",
+            "containers",
+            "domain",
+            "expansion",
+            "forge",
+            "git",
+            "notify",
+            "raft-store",
+            "replication",
+            "secrets",
+            "storage",
+            "transport",
+            "workflow",
+        ],
+    ),
+    (
+        "crates/attempt",
+        &[
+            "codec",
+            "containers",
+            "domain",
+            "egress",
+            "expansion",
+            "faults",
+            "forge",
+            "git",
+            "init",
+            "job-services",
+            "notify",
+            "raft-store",
+            "replication",
+            "safe-fs",
+            "secrets",
+            "storage",
+            "workflow",
+        ],
+    ),
+    ("crates/codec", &["domain"]),
+    ("crates/common", &[]),
+    ("crates/containers", &["domain", "egress", "faults", "init", "safe-fs", "storage"]),
+    ("crates/domain", &[]),
+    ("crates/egress", &[]),
+    (
+        "crates/expansion",
+        &[
+            "codec",
+            "domain",
+            "egress",
+            "faults",
+            "forge",
+            "git",
+            "raft-store",
+            "secrets",
+            "storage",
+            "workflow",
+        ],
+    ),
+    ("crates/faults", &["domain"]),
+    ("crates/forge", &["domain"]),
+    ("crates/git", &["domain", "egress", "safe-fs", "secrets"]),
+    ("crates/init", &[]),
+    ("crates/job-services", &["domain", "raft-store", "replication", "storage"]),
+    ("crates/notify", &["domain", "egress", "secrets"]),
+    ("crates/replication", &["domain", "raft-store", "storage", "transport"]),
+    ("crates/safe-fs", &[]),
+    ("crates/secrets", &["domain"]),
+    ("crates/storage", &["codec", "domain", "init", "safe-fs", "workflow"]),
+    ("crates/transport", &[]),
+    ("crates/web", &["api", "codec", "domain", "storage", "workflow"]),
+    ("crates/workflow", &["domain"]),
+    ("raft-store", &["codec", "domain", "transport"]),
+    (
+        "actors",
+        &[
+            "attempt",
+            "codec",
+            "containers",
+            "domain",
+            "expansion",
+            "faults",
+            "forge",
+            "git",
+            "init",
+            "notify",
+            "raft-store",
+            "replication",
+            "safe-fs",
+            "secrets",
+            "storage",
+            "transport",
+            "workflow",
+        ],
+    ),
+    (
+        "node",
+        &[
+            "actors",
+            "api",
+            "attempt",
+            "codec",
+            "containers",
+            "domain",
+            "expansion",
+            "faults",
+            "forge",
+            "git",
+            "notify",
+            "raft-store",
+            "replication",
+            "safe-fs",
+            "secrets",
+            "storage",
+            "transport",
+            "web",
+            "workflow",
+        ],
+    ),
+    ("tests/chaos", &["domain"]),
     ("tests/crash", &["domain", "raft-store"]),
     ("tests/domain", &["domain"]),
     ("tests/fixtures", &[]),
     ("tests/memory", &["domain", "forge", "workflow"]),
     // Clients of other systems, in a separate workspace.
-    ("benches/peers", &[]),
+    ("scripts/bench/peers", &[]),
     // A project that jobs build.
     ("tests/chaos/languages/rust", &[]),
     // Runs real stores on simulated disks and networks.
@@ -48,42 +146,23 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// The first build compiles all of them that this system needs. Raise the limit only for a good reason.
 const MAX_PACKAGES: usize = 550;
 
-const ALL_BUT_NODE: &[&str] = &[
-    "actors",
-    "addresses",
-    "buckets",
-    "codec",
-    "containers",
-    "copies",
-    "domain",
-    "faults",
-    "fixtures",
-    "forge",
-    "init",
-    "links",
-    "notify",
-    "pages",
-    "raft-store",
-    "runtimes",
-    "sources",
-    "storage",
-    "toolkit",
-    "trees",
-    "vault",
-    "workflow",
-];
+/// Crates that depend on no other, and that every crate may use.
+const SHARED: &[&str] = &["common", "fixtures"];
 
 /// Libraries that a crate must not depend on, except as development dependencies. `deny.toml` defines which
 /// crate may use which library.
 const NEVER: &[(&str, &[&str])] = &[
-    ("domain", PURE_NEVER),
-    ("workflow", PURE_NEVER),
+    ("crates/common", PURE_NEVER),
+    ("crates/domain", PURE_NEVER),
+    ("crates/workflow", PURE_NEVER),
     ("raft-store", &["ractor", "ractor_cluster", "warp", "bollard"]),
     ("actors", &["warp"]),
-    ("containers", NO_ACTORS),
-    ("sources", NO_ACTORS),
-    ("storage", NO_ACTORS),
-    ("vault", NO_ACTORS),
+    ("crates/attempt", NO_ACTORS),
+    ("crates/containers", NO_ACTORS),
+    ("crates/expansion", NO_ACTORS),
+    ("crates/git", NO_ACTORS),
+    ("crates/storage", NO_ACTORS),
+    ("crates/secrets", NO_ACTORS),
 ];
 
 const NO_ACTORS: &[&str] = &["openraft", "ractor", "ractor_cluster", "warp"];
@@ -116,14 +195,15 @@ pub fn arrows(file: &File) -> Vec<Violation> {
     };
     let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == krate) else {
         return fail(
-            "is a new crate: add its allowed dependencies to docs/architecture.md and tests/tidy".to_owned(),
+            "is a new crate: add its allowed dependencies to docs/internals/architecture.md and tests/tidy"
+                .to_owned(),
         );
     };
     let never = NEVER.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, list)| list);
 
     let mut found = Vec::new();
     for (kind, name) in dependencies(&manifest) {
-        if is_ours(&name) && !allowed.contains(&name.as_str()) {
+        if is_ours(&name) && !SHARED.contains(&name.as_str()) && !allowed.contains(&name.as_str()) {
             found.push(format!(
                 "[{kind}] {name}: of the workspace's crates, {krate} may depend only on {allowed:?}"
             ));
@@ -196,15 +276,21 @@ mod tests {
 
     #[test]
     fn dependency_that_is_not_allowed_is_reported() {
-        assert_eq!(arrows_of("domain", "[dependencies]\nworkflow.workspace = true"), 1);
-        assert_eq!(arrows_of("links", "[dependencies]\ndomain.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/domain", "[dependencies]\nworkflow.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/transport", "[dependencies]\ndomain.workspace = true"), 1);
         assert_eq!(arrows_of("raft-store", "[dependencies]\nactors = { path = \"../actors\" }"), 1);
         assert_eq!(
-            arrows_of("forge", "[dependencies]\nx = { package = \"workflow\", path = \"../workflow\" }"),
+            arrows_of(
+                "crates/forge",
+                "[dependencies]\nx = { package = \"workflow\", path = \"../workflow\" }"
+            ),
             1
         );
-        assert_eq!(arrows_of("init", "[build-dependencies]\ndomain.workspace = true"), 1);
-        assert_eq!(arrows_of("workflow", "[target.'cfg(unix)'.dependencies]\nlinks.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/init", "[build-dependencies]\ndomain.workspace = true"), 1);
+        assert_eq!(
+            arrows_of("crates/workflow", "[target.'cfg(unix)'.dependencies]\ntransport.workspace = true"),
+            1
+        );
     }
 
     #[test]
@@ -220,9 +306,9 @@ mod tests {
 
     #[test]
     fn library_that_a_crate_must_not_use_is_reported() {
-        assert_eq!(arrows_of("domain", "[dependencies]\ntokio.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/domain", "[dependencies]\ntokio.workspace = true"), 1);
         assert_eq!(arrows_of("raft-store", "[dependencies]\nractor.workspace = true"), 1);
-        assert_eq!(arrows_of("domain", "[dev-dependencies]\nrand.workspace = true"), 0);
+        assert_eq!(arrows_of("crates/domain", "[dev-dependencies]\nrand.workspace = true"), 0);
     }
 
     #[test]
@@ -234,7 +320,7 @@ mod tests {
 
     #[test]
     fn crate_without_the_lints_is_reported() {
-        let lints_of = |manifest| lints(&File::sample("domain/Cargo.toml", manifest)).len();
+        let lints_of = |manifest| lints(&File::sample("crates/domain/Cargo.toml", manifest)).len();
         assert_eq!(lints_of("[package]\nname = \"domain\""), 1);
         assert_eq!(lints_of("[lints]\nworkspace = false"), 1);
         assert_eq!(lints_of("[lints]\nworkspace = true"), 0);
@@ -243,6 +329,6 @@ mod tests {
     #[test]
     fn new_crate_without_allowed_dependencies_is_reported() {
         assert_eq!(arrows_of("plugins", "[package]\nname = \"plugins\""), 1);
-        assert_eq!(arrows_of("domain", "no toml"), 1);
+        assert_eq!(arrows_of("crates/domain", "no toml"), 1);
     }
 }

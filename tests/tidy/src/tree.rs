@@ -21,7 +21,7 @@ impl File {
     /// Returns the folder of the file's crate (`domain`, `tests/chaos`), or "" if it belongs to none.
     pub fn krate(&self) -> &str {
         let parts: Vec<_> = self.path.match_indices('/').map(|(at, _)| at).collect();
-        let depth = if self.path.starts_with("tests/") { 1 } else { 0 };
+        let depth = if self.path.starts_with("tests/") || self.path.starts_with("crates/") { 1 } else { 0 };
         parts.get(depth).map_or("", |&at| &self.path[..at])
     }
 
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn file_belongs_to_its_crate() {
         let krate = |path| File::sample(path, "").krate().to_owned();
-        assert_eq!(krate("domain/src/ids.rs"), "domain");
+        assert_eq!(krate("crates/domain/src/ids.rs"), "crates/domain");
         assert_eq!(krate("tests/chaos/src/lib.rs"), "tests/chaos");
         assert_eq!(krate("README.md"), "");
     }
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn test_code_is_recognized() {
         let is_test = |path| File::sample(path, "").is_test_code();
-        assert!(is_test("domain/tests/simulation.rs"));
-        assert!(is_test("domain/src/queue/tests.rs"));
+        assert!(is_test("crates/domain/tests/simulation.rs"));
+        assert!(is_test("crates/domain/src/queue/tests.rs"));
         assert!(is_test("tests/tidy/tests/tree.rs"));
-        assert!(!is_test("domain/src/queue.rs"));
+        assert!(!is_test("crates/domain/src/queue.rs"));
         assert!(!is_test("tests/chaos/src/oracle.rs"));
     }
 

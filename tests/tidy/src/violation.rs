@@ -1,4 +1,4 @@
-//! Violations of rules, and how a list of them is printed. Must not depend on any rule.
+//! Violations of rules, and how a list of them is printed.
 
 use std::fmt;
 

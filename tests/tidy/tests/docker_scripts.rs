@@ -26,14 +26,14 @@ fn in_container(script: &str) -> String {
 
 #[test]
 fn docker_up_uses_a_running_engine() {
-    run("scripts/docker-up.sh", &[]);
-    let again = run("scripts/docker-up.sh", &[]);
+    run("scripts/dev/docker-up.sh", &[]);
+    let again = run("scripts/dev/docker-up.sh", &[]);
     assert!(again.contains("using the running engine"), "{again}");
 }
 
 #[test]
 fn base_image_has_a_shell_tools_and_a_writable_tmp() {
-    run("scripts/docker-up.sh", &[]);
+    run("scripts/dev/docker-up.sh", &[]);
     run("scripts/base-image.sh", &["busybox"]);
     let again = run("scripts/base-image.sh", &["busybox"]);
     assert!(again.contains("exists"), "{again}");
@@ -45,7 +45,7 @@ fn base_image_has_a_shell_tools_and_a_writable_tmp() {
 
 #[test]
 fn unknown_image_is_refused_by_name() {
-    run("scripts/docker-up.sh", &[]);
+    run("scripts/dev/docker-up.sh", &[]);
     let mut command = Command::new("scripts/base-image.sh");
     let output = command.arg("windows").current_dir(tree::root()).output().unwrap_or_else(|e| panic!("{e}"));
     assert!(!output.status.success());

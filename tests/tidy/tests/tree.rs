@@ -90,6 +90,16 @@ fn links_in_documents_work() {
 }
 
 #[test]
+fn paths_named_in_documents_exist() {
+    check(documents::paths);
+}
+
+#[test]
+fn pages_are_short() {
+    check_each(documents::length);
+}
+
+#[test]
 fn decisions_have_unique_numbers() {
     check(documents::decisions);
 }

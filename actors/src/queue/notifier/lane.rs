@@ -3,43 +3,48 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use domain::{Notification, NotificationId, Target};
-use notify::Reached;
+use domain::{Notification, NotificationId, NotificationTarget};
+use notify::DeliveredAddresses;
 use tokio::time::Instant;
 
-use crate::queue::pause::Pause;
+use crate::queue::retry::RetryState;
 
-pub(super) type Pending<'a> = (&'a NotificationId, &'a Notification);
+pub(super) type PendingNotification<'a> = (&'a NotificationId, &'a Notification);
 
 /// Sends one message at a time.
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The target that the pause is for.
-    target: Target,
-    pause: Pause,
+    target: NotificationTarget,
+    pause: RetryState,
     is_sending: bool,
-    /// When each message last failed, and who has it anyway.
-    failed: HashMap<NotificationId, (Instant, Reached)>,
+    /// When each message last failed, and which recipients already have it.
+    failed: HashMap<NotificationId, (Instant, DeliveredAddresses)>,
 }
 
 impl Lane {
-    pub(super) fn new(target: &Target, now: Instant) -> Self {
-        Self { target: target.clone(), pause: Pause::new(now), is_sending: false, failed: HashMap::new() }
+    pub(super) fn new(target: &NotificationTarget, now: Instant) -> Self {
+        Self {
+            target: target.clone(),
+            pause: RetryState::new(now),
+            is_sending: false,
+            failed: HashMap::new(),
+        }
     }
 
     /// Chooses among the pending messages, which come oldest first. Those about one workflow and ref keep their
     /// order. The others take turns, so that a message that is always refused does not block them.
-    pub(super) fn take<'a>(
+    pub(super) fn take_next<'a>(
         &mut self,
-        target: &Target,
-        pending: impl Iterator<Item = Pending<'a>>,
+        target: &NotificationTarget,
+        pending: impl Iterator<Item = PendingNotification<'a>>,
         now: Instant,
-    ) -> Option<(Pending<'a>, Reached)> {
+    ) -> Option<(PendingNotification<'a>, DeliveredAddresses)> {
         if self.is_sending {
             return None;
         }
         if self.target != *target {
-            (self.target, self.pause) = (target.clone(), Pause::new(now));
+            (self.target, self.pause) = (target.clone(), RetryState::new(now));
         }
         if self.pause.until > now {
             return None;
@@ -58,20 +63,21 @@ impl Lane {
     }
 
     /// The message was accepted, or given up.
-    pub(super) fn done(&mut self, now: Instant) {
-        (self.is_sending, self.pause) = (false, Pause::new(now));
+    pub(super) fn record_done(&mut self, now: Instant) {
+        (self.is_sending, self.pause) = (false, RetryState::new(now));
     }
 
-    /// The receiver `asked` for a pause of at least this length. `jitter` is 0 to 1.
+    /// `retry_after` is the minimum delay that the receiver requested. `jitter` is 0 to 1.
     pub(super) fn failed(
         &mut self,
-        (id, reached): (NotificationId, Reached),
-        asked: Duration,
+        id: NotificationId,
+        reached: DeliveredAddresses,
+        retry_after: Duration,
         jitter: f64,
         now: Instant,
     ) {
         self.is_sending = false;
-        self.pause.until = now + self.pause.pause(jitter).max(asked);
+        self.pause.until = now + self.pause.next_delay(jitter).max(retry_after);
         self.pause.failures += 1;
         self.failed.insert(id, (now, reached));
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use domain::{RepoId, RunId};
 use tokio::time::Instant;
 
-use crate::queue::pause::Pause;
+use crate::queue::retry::RetryState;
 
 /// Maximum concurrent requests.
 const MAX_REQUESTS: usize = 32;
@@ -18,7 +18,7 @@ const MAX_REQUESTS_PER_SERVER: usize = 4;
 
 /// A status that waits to be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Waiting {
+pub(super) struct QueuedStatus {
     pub(super) run: RunId,
     /// The index of the job that it is about. None for the whole run.
     pub(super) job: Option<u16>,
@@ -31,9 +31,9 @@ pub(super) struct Waiting {
 /// Requests in flight, and the pauses of repositories and runs.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    under_way: HashMap<RepoId, String>,
-    repos: HashMap<RepoId, Pause>,
-    runs: HashMap<RunId, Pause>,
+    in_flight: HashMap<RepoId, String>,
+    repos: HashMap<RepoId, RetryState>,
+    runs: HashMap<RunId, RetryState>,
 }
 
 /// How a request failed.
@@ -47,17 +47,21 @@ pub(super) enum Failure {
 
 impl Lanes {
     /// Selects the statuses to send now, in the order given, and marks them as in flight.
-    pub(super) fn take(&mut self, waiting: impl IntoIterator<Item = Waiting>, now: Instant) -> Vec<Waiting> {
+    pub(super) fn take_sendable(
+        &mut self,
+        waiting: impl IntoIterator<Item = QueuedStatus>,
+        now: Instant,
+    ) -> Vec<QueuedStatus> {
         let mut taken = Vec::new();
         // For one commit and name, the forge shows the last status received. So statuses of one commit are
         // sent in order.
         let mut behind = HashSet::new();
         for one in waiting {
-            if self.under_way.len() >= MAX_REQUESTS {
+            if self.in_flight.len() >= MAX_REQUESTS {
                 break;
             }
-            let is_paused = |pause: Option<&Pause>| pause.is_some_and(|pause| pause.until > now);
-            if is_paused(self.repos.get(&one.repo)) || self.under_way.contains_key(&one.repo) {
+            let is_paused = |pause: Option<&RetryState>| pause.is_some_and(|pause| pause.until > now);
+            if is_paused(self.repos.get(&one.repo)) || self.in_flight.contains_key(&one.repo) {
                 continue;
             }
             if is_paused(self.runs.get(&one.run)) {
@@ -67,9 +71,9 @@ impl Lanes {
             if behind.contains(&(one.repo, one.commit.clone())) {
                 continue;
             }
-            let same = self.under_way.values().filter(|server| **server == one.server).count();
+            let same = self.in_flight.values().filter(|server| **server == one.server).count();
             if same < MAX_REQUESTS_PER_SERVER {
-                self.under_way.insert(one.repo, one.server.clone());
+                self.in_flight.insert(one.repo, one.server.clone());
                 taken.push(one);
             }
         }
@@ -77,47 +81,48 @@ impl Lanes {
     }
 
     /// The status was accepted, or never will be.
-    pub(super) fn done(&mut self, repo: RepoId, run: RunId) {
-        self.under_way.remove(&repo);
+    pub(super) fn record_done(&mut self, repo: RepoId, run: RunId) {
+        self.in_flight.remove(&repo);
         self.repos.remove(&repo);
         self.runs.remove(&run);
     }
 
     /// The request failed, so its run and repository pause. Returns for how long. `jitter` is 0 to 1, so that
     /// not all retries come at the same time.
-    pub(super) fn failed(
+    pub(super) fn record_failure(
         &mut self,
-        (repo, run): (RepoId, RunId),
-        how: Failure,
+        repo: RepoId,
+        run: RunId,
+        failure: Failure,
         jitter: f64,
         now: Instant,
     ) -> Duration {
-        self.under_way.remove(&repo);
-        let of_repo = self.repos.entry(repo).or_insert_with(|| Pause::new(now));
-        let pause = of_repo.pause(jitter);
-        match how {
-            Failure::Unanswered(asked) => {
-                let pause = pause.max(asked);
-                of_repo.failures += 1;
-                of_repo.until = now + pause;
+        self.in_flight.remove(&repo);
+        let repo_retry = self.repos.entry(repo).or_insert_with(|| RetryState::new(now));
+        let pause = repo_retry.next_delay(jitter);
+        match failure {
+            Failure::Unanswered(retry_after) => {
+                let pause = pause.max(retry_after);
+                repo_retry.failures += 1;
+                repo_retry.until = now + pause;
                 pause
             }
             Failure::Answered => {
-                let of_run = self.runs.entry(run).or_insert_with(|| Pause::new(now));
+                let run_retry = self.runs.entry(run).or_insert_with(|| RetryState::new(now));
                 // One run that always fails does not lengthen the pauses of the others. Many runs that fail
                 // do.
-                of_repo.failures += u32::from(of_run.failures == 0);
-                of_repo.until = now + pause;
-                let pause = of_run.pause(jitter);
-                of_run.failures += 1;
-                of_run.until = now + pause;
+                repo_retry.failures += u32::from(run_retry.failures == 0);
+                repo_retry.until = now + pause;
+                let pause = run_retry.next_delay(jitter);
+                run_retry.failures += 1;
+                run_retry.until = now + pause;
                 pause
             }
         }
     }
 
     /// Forgets runs that have nothing to send any more.
-    pub(super) fn keep(&mut self, waits: impl Fn(RunId) -> bool) {
+    pub(super) fn retain_runs(&mut self, waits: impl Fn(RunId) -> bool) {
         self.runs.retain(|run, _| waits(*run));
     }
 }
@@ -125,10 +130,10 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queue::pause::{PAUSE_MAX, PAUSE_MIN};
+    use crate::queue::retry::BACKOFF;
 
-    fn waiting(run: u128, repo: u128, server: &str) -> Waiting {
-        Waiting {
+    fn waiting(run: u128, repo: u128, server: &str) -> QueuedStatus {
+        QueuedStatus {
             run: RunId(run),
             repo: RepoId(repo),
             commit: run.to_string(),
@@ -137,7 +142,7 @@ mod tests {
         }
     }
 
-    fn runs(taken: &[Waiting]) -> Vec<u128> {
+    fn runs(taken: &[QueuedStatus]) -> Vec<u128> {
         taken.iter().map(|one| one.run.0).collect()
     }
 
@@ -145,21 +150,21 @@ mod tests {
     fn statuses_of_one_repository_are_sent_one_at_a_time() {
         let (mut lanes, now) = (Lanes::default(), Instant::now());
         let all = [waiting(1, 1, "a"), waiting(2, 1, "a"), waiting(3, 2, "a")];
-        assert_eq!(runs(&lanes.take(all.clone(), now)), [1, 3]);
-        assert_eq!(runs(&lanes.take(all.clone(), now)), [] as [u128; 0]);
-        lanes.done(RepoId(1), RunId(1));
-        assert_eq!(runs(&lanes.take(all[1..].to_vec(), now)), [2]);
+        assert_eq!(runs(&lanes.take_sendable(all.clone(), now)), [1, 3]);
+        assert_eq!(runs(&lanes.take_sendable(all.clone(), now)), [] as [u128; 0]);
+        lanes.record_done(RepoId(1), RunId(1));
+        assert_eq!(runs(&lanes.take_sendable(all[1..].to_vec(), now)), [2]);
     }
 
     #[test]
     fn server_that_hangs_does_not_block_others() {
         let (mut lanes, now) = (Lanes::default(), Instant::now());
         let hanging = (0..100).map(|n| waiting(n, n, "hangs"));
-        assert_eq!(lanes.take(hanging.clone(), now).len(), MAX_REQUESTS_PER_SERVER);
+        assert_eq!(lanes.take_sendable(hanging.clone(), now).len(), MAX_REQUESTS_PER_SERVER);
         let all = hanging.chain([waiting(500, 500, "answers")]);
-        assert_eq!(runs(&lanes.take(all, now)), [500]);
+        assert_eq!(runs(&lanes.take_sendable(all, now)), [500]);
         let many = (1000..2000).map(|n| waiting(n, n, &n.to_string()));
-        assert_eq!(lanes.take(many, now).len(), MAX_REQUESTS - MAX_REQUESTS_PER_SERVER - 1);
+        assert_eq!(lanes.take_sendable(many, now).len(), MAX_REQUESTS - MAX_REQUESTS_PER_SERVER - 1);
     }
 
     #[test]
@@ -167,44 +172,48 @@ mod tests {
         let (mut lanes, now) = (Lanes::default(), Instant::now());
         let one = || [waiting(1, 1, "a")];
         let seconds = |seconds| Duration::from_secs(seconds);
-        let failed = |lanes: &mut Lanes, asked, jitter| {
-            lanes.failed((RepoId(1), RunId(1)), Failure::Unanswered(seconds(asked)), jitter, now)
+        let failed = |lanes: &mut Lanes, retry_after, jitter| {
+            lanes.record_failure(RepoId(1), RunId(1), Failure::Unanswered(seconds(retry_after)), jitter, now)
         };
         assert_eq!(failed(&mut lanes, 0, 1.0), seconds(1));
         assert_eq!(failed(&mut lanes, 0, 0.0), seconds(1));
         assert_eq!(failed(&mut lanes, 0, 1.0), seconds(4));
         assert_eq!(failed(&mut lanes, 60, 1.0), seconds(60));
-        assert!(lanes.take(one(), now + seconds(59)).is_empty());
-        assert_eq!(lanes.take(one(), now + seconds(60)).len(), 1);
+        assert!(lanes.take_sendable(one(), now + seconds(59)).is_empty());
+        assert_eq!(lanes.take_sendable(one(), now + seconds(60)).len(), 1);
         for _ in 0..40 {
             failed(&mut lanes, 0, 1.0);
         }
-        assert_eq!(failed(&mut lanes, 0, 1.0), PAUSE_MAX);
+        assert_eq!(failed(&mut lanes, 0, 1.0), BACKOFF.limit);
         assert_eq!(failed(&mut lanes, 3600, 1.0), seconds(3600));
-        lanes.done(RepoId(1), RunId(1));
+        lanes.record_done(RepoId(1), RunId(1));
         assert_eq!(failed(&mut lanes, 0, 1.0), seconds(1), "the pauses start again");
     }
 
     #[test]
     fn refused_status_blocks_its_commit_and_not_its_repository() {
         let (mut lanes, mut now) = (Lanes::default(), Instant::now());
-        let same_commit = Waiting { commit: "1".to_owned(), ..waiting(2, 1, "a") };
+        let same_commit = QueuedStatus { commit: "1".to_owned(), ..waiting(2, 1, "a") };
         let all = [waiting(1, 1, "a"), same_commit, waiting(3, 1, "a")];
         let mut pauses = Vec::new();
         for _ in 0..4 {
-            assert_eq!(runs(&lanes.take(all[..1].to_vec(), now)), [1]);
-            let pause = lanes.failed((RepoId(1), RunId(1)), Failure::Answered, 1.0, now);
+            assert_eq!(runs(&lanes.take_sendable(all[..1].to_vec(), now)), [1]);
+            let pause = lanes.record_failure(RepoId(1), RunId(1), Failure::Answered, 1.0, now);
             pauses.push(pause.as_secs());
             now += pause;
         }
         assert_eq!(pauses, [1, 2, 4, 8], "without others, it is retried as usual");
-        lanes.take(all.clone(), now);
-        lanes.failed((RepoId(1), RunId(1)), Failure::Answered, 1.0, now);
-        assert!(lanes.take(all.clone(), now + Duration::from_secs(1)).is_empty());
+        lanes.take_sendable(all.clone(), now);
+        lanes.record_failure(RepoId(1), RunId(1), Failure::Answered, 1.0, now);
+        assert!(lanes.take_sendable(all.clone(), now + Duration::from_secs(1)).is_empty());
         now += Duration::from_secs(2);
-        assert_eq!(runs(&lanes.take(all.clone(), now)), [3], "later statuses of the same commit wait");
-        lanes.done(RepoId(1), RunId(3));
-        assert_eq!(runs(&lanes.take(all[..2].to_vec(), now + Duration::from_secs(14))), [1]);
+        assert_eq!(
+            runs(&lanes.take_sendable(all.clone(), now)),
+            [3],
+            "later statuses of the same commit wait"
+        );
+        lanes.record_done(RepoId(1), RunId(3));
+        assert_eq!(runs(&lanes.take_sendable(all[..2].to_vec(), now + Duration::from_secs(14))), [1]);
     }
 
     #[test]
@@ -212,12 +221,12 @@ mod tests {
         let (mut lanes, now) = (Lanes::default(), Instant::now());
         let mut later = now;
         for run in 0..12 {
-            later += PAUSE_MAX;
-            assert_eq!(lanes.take([waiting(run, 1, "a")], later).len(), 1);
-            lanes.failed((RepoId(1), RunId(run)), Failure::Answered, 1.0, later);
+            later += BACKOFF.limit;
+            assert_eq!(lanes.take_sendable([waiting(run, 1, "a")], later).len(), 1);
+            lanes.record_failure(RepoId(1), RunId(run), Failure::Answered, 1.0, later);
         }
-        assert!(lanes.take([waiting(99, 1, "a")], later + PAUSE_MAX - PAUSE_MIN).is_empty());
-        lanes.keep(|_| false);
+        assert!(lanes.take_sendable([waiting(99, 1, "a")], later + BACKOFF.limit - BACKOFF.first).is_empty());
+        lanes.retain_runs(|_| false);
         assert!(lanes.runs.is_empty());
     }
 }

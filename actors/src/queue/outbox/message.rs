@@ -1,15 +1,13 @@
 //! Builds the commit status of a run or a job from the state at that moment. Pure.
-//!
-//! Must not depend on how it is sent, or on any opened secret.
 
+use common::duration;
 use domain::{
     ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
     StatusApi,
 };
+use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
 use forge::status::State;
-
-use crate::contexts::urls::name_at_forge;
 
 /// A commit status and its destination. The token is still sealed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +26,7 @@ pub(super) struct Message {
 }
 
 /// The message about a run, or about its job with this index. None when no forge is to be told.
-pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
+pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
     let run = state.runs.get(&id)?;
     let repo = state.repos.get(&run.repo?)?;
     let StatusApi { forge, api_url, token } = repo.access.status.as_ref()?;
@@ -36,9 +34,9 @@ pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Me
     if run.event.status_commit().is_empty() {
         return None;
     }
-    let ((told, description), job) = match job.map(|index| JobId { run: id, index }) {
-        None => (standing(state, id, run), None),
-        Some(id) => state.jobs.get(&id).map(|job| (standing_of_job(state, id, job), Some(job)))?,
+    let ((status, description), job) = match job.map(|index| JobId { run: id, index }) {
+        None => (run_status(state, id, run), None),
+        Some(id) => state.jobs.get(&id).map(|job| (job_status(state, id, job), Some(job)))?,
     };
     Some(Message {
         forge,
@@ -46,22 +44,22 @@ pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Me
         name: repo.name.to_string(),
         repository: name_at_forge(repo, forge),
         commit: run.event.status_commit().to_owned(),
-        state: told,
-        context: context(state, repo, run, job),
+        state: status,
+        context: status_name(state, repo, run, job),
         description,
         token: token.clone(),
     })
 }
 
 /// Whether any job of the run has started.
-pub(super) fn has_begun(state: &ClusterState, id: RunId) -> bool {
+pub(super) fn has_started(state: &ClusterState, id: RunId) -> bool {
     state.jobs_of(id).any(|(_, job)| job.started_at.0 > 0)
 }
 
 /// Named after the workflow, or its path if another workflow of the same delivery has that name. Includes the
 /// event unless it is a push, because runs of both events may concern one commit. A job is named by its key, which
 /// unlike its name is unique and known from the start.
-fn context(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> String {
+fn status_name(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> String {
     let delivery = run.delivery.and_then(|id| state.deliveries.get(&id));
     let others = match delivery.map(|delivery| &delivery.state) {
         Some(DeliveryState::Expanded { runs, .. }) => &runs[..],
@@ -84,9 +82,9 @@ fn context(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> S
 }
 
 /// As on GitHub, a skipped job counts as passed.
-fn standing_of_job(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
+fn job_status(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
     let Some(outcome) = job.outcome() else { return (State::Pending, "waiting or running".to_owned()) };
-    let told = match job.result().unwrap_or(outcome) {
+    let status = match job.result().unwrap_or(outcome) {
         Outcome::Succeeded | Outcome::Skipped => State::Success,
         Outcome::Cancelled => State::Cancelled,
         Outcome::Failed | Outcome::TimedOut => State::Failure,
@@ -96,19 +94,19 @@ fn standing_of_job(state: &ClusterState, id: JobId, job: &Job) -> (State, String
     let description = match state.reasons.get(&id) {
         Some(why) => format!("{how}: {why}"),
         None if job.started_at.0 == 0 => how,
-        None => format!("{how} after {}", seconds(job.finished_at.millis_since(job.started_at) / 1000)),
+        None => format!("{how} after {}", duration::format(job.finished_at.millis_since(job.started_at))),
     };
-    (told, description)
+    (status, description)
 }
 
-fn standing(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
+fn run_status(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
     let Some(outcome) = run.outcome else {
         let reviewed = |(job, review): (&domain::JobId, &domain::Review)| job.run == id && review.is_open();
-        let begun = has_begun(state, id);
+        let begun = has_started(state, id);
         return match begun {
             _ if state.reviews.iter().any(reviewed) => {
-                let told = if begun { State::Running } else { State::Pending };
-                (told, "waiting for approval".to_owned())
+                let status = if begun { State::Running } else { State::Pending };
+                (status, "waiting for approval".to_owned())
             }
             true => (State::Running, "running".to_owned()),
             false if state.unapproved.contains(&id) => (State::Pending, "waiting for approval".to_owned()),
@@ -118,19 +116,25 @@ fn standing(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
     if let Some(error) = &run.error {
         return (State::Failure, error.to_string());
     }
-    let took = seconds(run.finished_at.millis_since(run.created_at) / 1000);
+    let took = duration::format(run.finished_at.millis_since(run.created_at));
     match outcome {
         Outcome::Succeeded => (State::Success, format!("succeeded in {took}")),
         Outcome::Skipped => (State::Success, "nothing to do".to_owned()),
         Outcome::Cancelled => (State::Cancelled, format!("cancelled after {took}")),
-        Outcome::Failed => (State::Failure, format!("failed in {took}: {}", culprits(state, id, outcome))),
-        Outcome::TimedOut => (State::Failure, format!("timed out: {}", culprits(state, id, outcome))),
-        Outcome::Lost => (State::Error, format!("lost with its node: {}", culprits(state, id, outcome))),
+        Outcome::Failed => {
+            (State::Failure, format!("failed in {took}: {}", job_names_with_outcome(state, id, outcome)))
+        }
+        Outcome::TimedOut => {
+            (State::Failure, format!("timed out: {}", job_names_with_outcome(state, id, outcome)))
+        }
+        Outcome::Lost => {
+            (State::Error, format!("lost with its node: {}", job_names_with_outcome(state, id, outcome)))
+        }
     }
 }
 
 /// The first jobs with this outcome, and how many more there are.
-fn culprits(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
+fn job_names_with_outcome(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     let all: Vec<&Job> = state
         .jobs_of(id)
         .map(|(_, job)| job)
@@ -144,14 +148,6 @@ fn culprits(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     }
 }
 
-fn seconds(all: u64) -> String {
-    match (all / 3600, all / 60 % 60, all % 60) {
-        (0, 0, seconds) => format!("{seconds}s"),
-        (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
-        (hours, minutes, _) => format!("{hours}h {minutes}m"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,8 +155,8 @@ mod tests {
     #[test]
     fn times_are_short() {
         assert_eq!(
-            [0, 59, 60, 3599, 3600, 90_061].map(seconds),
-            ["0s", "59s", "1m 0s", "59m 59s", "1h 0m", "25h 1m"]
+            [0, 59, 60, 3599, 3600, 90_061].map(|seconds| duration::format(seconds * 1000)),
+            ["0ms", "59s", "1m00s", "59m59s", "1h00m", "1d01h"]
         );
     }
 }

@@ -10,53 +10,57 @@ use std::path::{Path, PathBuf};
 
 use domain::AttemptId;
 use futures::{StreamExt, TryStreamExt};
-use reqwest::{Method, Response};
+use reqwest::Response;
 use sha2::{Digest, Sha256};
-use storage::artifacts::{Cutter, next_in_zip};
+use storage::artifacts::{StreamSplitter, read_zip_entry_header};
 use tempfile::NamedTempFile;
 
-use crate::api::Problem;
-use crate::api::dto::ArtifactView;
-use crate::cli::client::escaped;
-use crate::cli::{Client, Failure, target};
+use crate::cli::client::ApiRequest;
+use crate::cli::{Client, Failure};
+use api::Problem;
+use api::dto::ArtifactView;
+use api::operations::artifacts::{ReadArtifact, ReadArtifactZip};
 
-const ZIP: &str = "/artifacts.zip";
-
-pub struct Wanted {
+pub struct DownloadRequest {
     pub attempt: AttemptId,
     /// Each with its path in the folder.
     pub files: Vec<(String, ArtifactView)>,
     /// Whether these are whole artifacts, in the order of the API. Then each takes one request.
-    pub are_whole: bool,
+    pub are_whole_artifacts: bool,
 }
 
-/// Downloads files into a folder, which is created if needed. Calls `tell` for each. Overwrites existing files
+/// Downloads files into a folder, which is created if needed. Calls `on_saved` for each. Overwrites existing files
 /// only with `force`. Never writes a file whose size or digest differs from what was kept.
-pub async fn bring(
+pub async fn download_files(
     client: &Client,
-    (dir, force): (&Path, bool),
-    Wanted { attempt, files, are_whole }: Wanted,
-    mut tell: impl FnMut(&ArtifactView, &Path) -> Result<(), Failure>,
+    dir: &Path,
+    force: bool,
+    DownloadRequest { attempt, files, are_whole_artifacts }: DownloadRequest,
+    mut on_saved: impl FnMut(&ArtifactView, &Path) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    std::fs::create_dir_all(dir).map_err(|source| Failure::Folder { path: dir.to_owned(), source })?;
-    let folder = Folder { path: dir, force };
+    std::fs::create_dir_all(dir).map_err(|source| Failure::WriteFolder { path: dir.to_owned(), source })?;
+    let folder = DownloadFolder { path: dir, force };
     // Check all paths before the first download.
-    files.iter().try_for_each(|(path, _)| folder.place(path).map(drop))?;
+    files.iter().try_for_each(|(path, _)| folder.safe_path(path).map(drop))?;
     for files in files.chunk_by(|a, b| a.1.name == b.1.name) {
         let mut zip = None;
         // Nodes of release 0.1 list no modes and serve no zips.
-        if are_whole && files[0].1.mode.is_some() {
-            let response = get(client, attempt, ZIP, &files[0].1.name).await?;
-            zip = Some(Cutter::new(response.bytes_stream().map_err(io::Error::other).boxed()));
+        if are_whole_artifacts && files[0].1.mode.is_some() {
+            let response = request_zip(client, attempt, &files[0].1.name).await?;
+            zip = Some(StreamSplitter::new(response.bytes_stream().map_err(io::Error::other).boxed()));
         }
         for (path, listed) in files {
-            let mut file =
-                Incoming { listed, file: temporary(dir, listed.mode)?, digest: Sha256::new(), size: 0 };
+            let mut file = PartialFile {
+                listed,
+                file: create_temporary(dir, listed.mode)?,
+                digest: Sha256::new(),
+                size: 0,
+            };
             match &mut zip {
-                Some(zip) => file.take_from(client, zip).await?,
+                Some(zip) => file.extract_from(client, zip).await?,
                 None => file.fetch(client, attempt).await?,
             }
-            tell(listed, &folder.put(file.verified()?, path)?)?;
+            on_saved(listed, &folder.store(file.verified()?, path)?)?;
         }
     }
     Ok(())
@@ -74,69 +78,80 @@ pub async fn save_zip(
         return Err(Problem::invalid("--zip", format!("expected the name of a file, found {to:?}")).into());
     }
     if !force && to.symlink_metadata().is_ok() {
-        return Err(Failure::Exists { path: to.to_owned() });
+        return Err(Failure::FileExists { path: to.to_owned() });
     }
-    let mut file = temporary(to.parent().unwrap_or(to), None)?;
-    let mut response = get(client, attempt, ZIP, name).await?;
-    while let Some(bytes) = response.chunk().await.map_err(|error| client.broken(&error))? {
+    let mut file = create_temporary(to.parent().unwrap_or(to), None)?;
+    let mut response = request_zip(client, attempt, name).await?;
+    while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
         file.write_all(&bytes)?;
     }
     let size = file.as_file().metadata()?.len();
     persist(file, to, force).map(|()| size)
 }
 
-async fn get(client: &Client, attempt: AttemptId, rest: &str, name: &str) -> Result<Response, Failure> {
-    let named = (!name.is_empty()).then_some([("name", name)]);
-    client.send(Method::GET, &target::path(attempt, rest), |request| request.query(&named)).await
+async fn request_zip(client: &Client, attempt: AttemptId, name: &str) -> Result<Response, Failure> {
+    let zip =
+        ReadArtifactZip { job: attempt.job.to_string(), number: attempt.number, name: name_parameter(name) };
+    client.send(&ApiRequest::new(&zip)).await
+}
+
+/// The files of `x-troupe.artifacts` have the empty name, and are requested without one.
+fn name_parameter(name: &str) -> Option<String> {
+    (!name.is_empty()).then(|| name.to_owned())
 }
 
 /// The umask applies, as for any file that a command creates.
-fn temporary(dir: &Path, mode: Option<u32>) -> Result<NamedTempFile, Failure> {
+fn create_temporary(dir: &Path, mode: Option<u32>) -> Result<NamedTempFile, Failure> {
     tempfile::Builder::new()
         .prefix(".troupe-")
         .permissions(Permissions::from_mode(mode.unwrap_or(0o666) & 0o777))
         .tempfile_in(dir)
-        .map_err(|source| Failure::Folder { path: dir.to_owned(), source })
+        .map_err(|source| Failure::WriteFolder { path: dir.to_owned(), source })
 }
 
-fn persist(file: NamedTempFile, place: &Path, force: bool) -> Result<(), Failure> {
-    match if force { file.persist(place) } else { file.persist_noclobber(place) } {
+fn persist(file: NamedTempFile, destination: &Path, force: bool) -> Result<(), Failure> {
+    match if force { file.persist(destination) } else { file.persist_noclobber(destination) } {
         Ok(_) => Ok(()),
         Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => {
-            Err(Failure::Exists { path: place.to_owned() })
+            Err(Failure::FileExists { path: destination.to_owned() })
         }
         Err(error) => Err(error.error.into()),
     }
 }
 
 /// A file that is being downloaded.
-struct Incoming<'a> {
+struct PartialFile<'a> {
     listed: &'a ArtifactView,
     file: NamedTempFile,
     digest: Sha256,
     size: u64,
 }
 
-impl Incoming<'_> {
+impl PartialFile<'_> {
     async fn fetch(&mut self, client: &Client, attempt: AttemptId) -> Result<(), Failure> {
-        let parts: Vec<_> = self.listed.path.split('/').map(escaped).collect();
-        let path = format!("/artifacts/{}", parts.join("/"));
-        let mut response = get(client, attempt, &path, &self.listed.name).await?;
-        while let Some(bytes) = response.chunk().await.map_err(|error| client.broken(&error))? {
+        let file = ReadArtifact {
+            job: attempt.job.to_string(),
+            number: attempt.number,
+            path: self.listed.path.clone(),
+            name: name_parameter(&self.listed.name),
+        };
+        let mut response = client.send(&ApiRequest::new(&file)).await?;
+        while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
             self.write(&bytes)?;
         }
         Ok(())
     }
 
-    async fn take_from(&mut self, client: &Client, zip: &mut Cutter) -> Result<(), Failure> {
+    async fn extract_from(&mut self, client: &Client, zip: &mut StreamSplitter) -> Result<(), Failure> {
         let broken = |error: io::Error| match error.downcast() {
-            Ok(error) => client.broken(&error),
-            Err(error) => client.bad(format!("cannot read the zip: {error}")),
+            Ok(error) => client.broken_connection(&error),
+            Err(error) => client.bad_answer(format!("cannot read the zip: {error}")),
         };
-        let next = next_in_zip(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);
-        let (_, size) = next.ok_or_else(|| self.corrupt("it is missing in the zip".to_owned()))?;
+        let next =
+            read_zip_entry_header(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);
+        let (_, size) = next.ok_or_else(|| self.corruption_error("it is missing in the zip".to_owned()))?;
         while self.size < size {
-            self.write(&zip.at_most(size - self.size).await.map_err(broken)?)?;
+            self.write(&zip.read_up_to(size - self.size).await.map_err(broken)?)?;
         }
         Ok(())
     }
@@ -144,7 +159,7 @@ impl Incoming<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.size += bytes.len() as u64;
         if self.size > self.listed.size {
-            return Err(self.corrupt(format!("it has more than {} bytes", self.listed.size)));
+            return Err(self.corruption_error(format!("it has more than {} bytes", self.listed.size)));
         }
         self.digest.update(bytes);
         Ok(self.file.write_all(bytes)?)
@@ -152,60 +167,64 @@ impl Incoming<'_> {
 
     fn verified(mut self) -> Result<NamedTempFile, Failure> {
         if self.size != self.listed.size {
-            return Err(self.corrupt(format!("it has {} bytes instead of {}", self.size, self.listed.size)));
+            return Err(
+                self.corruption_error(format!("it has {} bytes instead of {}", self.size, self.listed.size))
+            );
         }
         let found = hex::encode(self.digest.finalize_reset());
         if found != self.listed.sha256 {
-            return Err(self.corrupt(format!("its SHA-256 is {found} instead of {}", self.listed.sha256)));
+            return Err(
+                self.corruption_error(format!("its SHA-256 is {found} instead of {}", self.listed.sha256))
+            );
         }
         Ok(self.file)
     }
 
-    fn corrupt(&self, what: String) -> Failure {
-        Failure::Corrupt { path: self.listed.path.clone(), what }
+    fn corruption_error(&self, what: String) -> Failure {
+        Failure::CorruptArtifact { path: self.listed.path.clone(), what }
     }
 }
 
-struct Folder<'a> {
+struct DownloadFolder<'a> {
     path: &'a Path,
     force: bool,
 }
 
-impl Folder<'_> {
+impl DownloadFolder<'_> {
     /// Returns the path for an artifact. It is always below the folder, and passes through no symbolic link.
-    fn place(&self, artifact: &str) -> Result<PathBuf, Failure> {
+    fn safe_path(&self, artifact: &str) -> Result<PathBuf, Failure> {
         let refuse = |why| Failure::UnsafePath { path: artifact.to_owned(), why };
         let parts: Vec<&str> = artifact.split('/').collect();
         if parts.iter().any(|part| part.is_empty() || matches!(*part, "." | "..") || part.contains('\0')) {
             return Err(refuse("it is not a plain relative path"));
         }
-        let mut place = self.path.to_owned();
+        let mut destination = self.path.to_owned();
         for (at, part) in parts.iter().enumerate() {
-            place.push(part);
+            destination.push(part);
             let last = at + 1 == parts.len();
-            match std::fs::symlink_metadata(&place) {
+            match std::fs::symlink_metadata(&destination) {
                 Ok(found) if !last && !found.is_dir() => {
                     return Err(refuse("a part of it exists and is not a folder"));
                 }
                 Ok(found) if last && found.is_dir() => return Err(refuse("a folder of that name exists")),
-                Ok(_) if last && !self.force => return Err(Failure::Exists { path: place }),
+                Ok(_) if last && !self.force => return Err(Failure::FileExists { path: destination }),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(place)
+        Ok(destination)
     }
 
     /// Moves a complete file to its final path, and returns that.
-    fn put(&self, file: NamedTempFile, artifact: &str) -> Result<PathBuf, Failure> {
+    fn store(&self, file: NamedTempFile, artifact: &str) -> Result<PathBuf, Failure> {
         // Check again: a file written just before may have created a folder or a file with this name.
-        let place = self.place(artifact)?;
-        if let Some(parent) = place.parent() {
+        let destination = self.safe_path(artifact)?;
+        if let Some(parent) = destination.parent() {
             std::fs::create_dir_all(parent)
-                .map_err(|source| Failure::Folder { path: parent.to_owned(), source })?;
+                .map_err(|source| Failure::WriteFolder { path: parent.to_owned(), source })?;
         }
-        persist(file, &place, self.force).map(|()| place)
+        persist(file, &destination, self.force).map(|()| destination)
     }
 }
 
@@ -216,13 +235,13 @@ mod tests {
     #[test]
     fn only_plain_relative_paths_have_a_place() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder { path: dir.path(), force: true };
+        let folder = DownloadFolder { path: dir.path(), force: true };
         for path in ["../x", "a/../../x", "/etc/x", "a//x", "", ".", "./x", "a/.", "a/", "x\0y"] {
-            let refused = folder.place(path);
+            let refused = folder.safe_path(path);
             assert!(matches!(refused, Err(Failure::UnsafePath { .. })), "{path:?}: {refused:?}");
         }
         for path in ["x", "a/b/c", "..x", "a/...", "a\\..\\b"] {
-            assert_eq!(folder.place(path).unwrap(), dir.path().join(path));
+            assert_eq!(folder.safe_path(path).unwrap(), dir.path().join(path));
         }
     }
 
@@ -230,12 +249,12 @@ mod tests {
     fn a_link_in_the_folder_is_not_followed() {
         let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), dir.path().join("out")).unwrap();
-        let folder = Folder { path: dir.path(), force: true };
-        assert!(matches!(folder.place("out/x"), Err(Failure::UnsafePath { .. })));
+        let folder = DownloadFolder { path: dir.path(), force: true };
+        assert!(matches!(folder.safe_path("out/x"), Err(Failure::UnsafePath { .. })));
         // The link itself may be replaced by a file: that stays inside the folder.
         let mut file = NamedTempFile::new_in(dir.path()).unwrap();
         file.write_all(b"new").unwrap();
-        folder.put(file, "out").unwrap();
+        folder.store(file, "out").unwrap();
         assert_eq!(std::fs::read(dir.path().join("out")).unwrap(), b"new");
         assert!(outside.path().read_dir().unwrap().next().is_none());
     }
@@ -244,9 +263,9 @@ mod tests {
     fn existing_files_stay_unless_forced() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("x"), "old").unwrap();
-        let folder = Folder { path: dir.path(), force: false };
-        assert!(matches!(folder.place("x"), Err(Failure::Exists { .. })));
-        assert!(matches!(folder.place("x/y"), Err(Failure::UnsafePath { .. })));
-        assert!(Folder { force: true, ..folder }.place("x").is_ok());
+        let folder = DownloadFolder { path: dir.path(), force: false };
+        assert!(matches!(folder.safe_path("x"), Err(Failure::FileExists { .. })));
+        assert!(matches!(folder.safe_path("x/y"), Err(Failure::UnsafePath { .. })));
+        assert!(DownloadFolder { force: true, ..folder }.safe_path("x").is_ok());
     }
 }

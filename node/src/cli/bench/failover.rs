@@ -1,6 +1,4 @@
 //! `troupe bench failover`: measures how long a cluster accepts no submits while the leader changes.
-//!
-//! Must not depend on how the leader is taken away: commands from the options do that.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,18 +7,17 @@ use domain::{LogIndex, RunId};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use super::super::table::{pretty, say, table};
-use super::super::{Client, Failure};
-use super::disk::{Disk, Line};
-use super::door::{Door, Links};
-use super::figures::{Latencies, Summary, ratio, shown};
-use super::withdraw::{self, Withdrawn};
-use super::work::{Keyed, Work};
+use super::cleanup::{self, CleanupReport};
+use super::disk::{DiskBaseline, DiskProbe};
+use super::statistics::{Latencies, Summary, format_figure, ratio};
+use super::submitter::{Links, Submitter};
+use super::workload::{KeyedSubmit, Workload};
+use crate::cli::{Client, Failure, output, table};
 
 /// Time limit for another node to become the leader, and for all nodes to recover between two trials.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Length of the baseline's measurement.
-const BASE_LINE: Duration = Duration::from_secs(1);
+const BASELINE_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -45,10 +42,10 @@ struct Report {
     trials: Vec<Trial>,
     /// Over all trials: the longest time without an accepted submit in each.
     without_submits: Option<Summary>,
-    fdatasync: Line,
+    fdatasync: DiskBaseline,
     /// The median of these times divided by the median of a sync.
     over_fdatasync: Option<f64>,
-    withdrawn: Withdrawn,
+    withdrawn: CleanupReport,
 }
 
 /// One change of the leader.
@@ -68,24 +65,24 @@ struct Trial {
 
 /// The submits of all trials.
 #[derive(Debug, Default)]
-struct Made {
+struct SubmitLog {
     number: usize,
     accepted: Vec<RunId>,
-    unsure: Vec<Keyed>,
+    outcome_unknown: Vec<KeyedSubmit>,
 }
 
 /// Returns the exit code: 1 if it was interrupted or could not cancel all runs.
 pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let client = args.links.open(http.token())?;
-    let (door, work) = (Door::Links(client.clone()), Work::new()?);
-    door.connect().await?;
-    let mut fdatasync = Disk::default();
-    fdatasync.measure(&args.disk, BASE_LINE).await?;
-    let (mut trials, mut made) = (Vec::new(), Made::default());
+    let (submitter, work) = (Submitter::Links(client.clone()), Workload::new()?);
+    submitter.connect().await?;
+    let mut fdatasync = DiskProbe::default();
+    fdatasync.measure(&args.disk, BASELINE_DURATION).await?;
+    let (mut trials, mut log) = (Vec::new(), SubmitLog::default());
     let mut failed = None;
     while (trials.len() as u64) < args.trials && !stop.is_cancelled() {
-        let bench = Bench { client: &client, door: &door, work: &work, args: &args };
-        match bench.trial(&mut made).await {
+        let bench = Bench { client: &client, submitter: &submitter, work: &work, args: &args };
+        match bench.trial(&mut log).await {
             Ok(trial) => trials.push(trial),
             Err(failure) => {
                 failed = Some(failure);
@@ -93,12 +90,12 @@ pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken)
             }
         }
     }
-    let withdrawn = withdraw::all(&door, made.accepted, made.unsure).await?;
+    let withdrawn = cleanup::cancel_all(&submitter, log.accepted, log.outcome_unknown).await?;
     client.shutdown().await;
     if let Some(failure) = failed {
         return Err(failure);
     }
-    let fdatasync = fdatasync.line();
+    let fdatasync = fdatasync.into_baseline();
     let times: Latencies =
         trials.iter().map(|trial| Duration::from_secs_f64(trial.without_submits_ms / 1000.0)).collect();
     let without_submits = times.summary();
@@ -107,37 +104,37 @@ pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken)
     let left = withdrawn.left;
     let report = Report { trials, without_submits, fdatasync, over_fdatasync, withdrawn };
     if json {
-        pretty(&report)?
+        output::print_json(&report)?
     } else {
-        show(&report)?
+        print_report(&report)?
     }
     Ok(u8::from(stop.is_cancelled() || left > 0))
 }
 
 struct Bench<'a> {
     client: &'a raft_store::Client,
-    door: &'a Door,
-    work: &'a Work,
+    submitter: &'a Submitter,
+    work: &'a Workload,
     args: &'a Args,
 }
 
 impl Bench<'_> {
     /// Takes the leader away while one client submits without a pause. The trial ends with the first submit
     /// accepted under the next leader.
-    async fn trial(&self, made: &mut Made) -> Result<Trial, Failure> {
-        let index = self.warm_up(made).await?;
+    async fn trial(&self, log: &mut SubmitLog) -> Result<Trial, Failure> {
+        let index = self.warm_up(log).await?;
         let (leader, term) = self.wait_until_recovered(index).await?;
-        let ended = shell(&self.args.end, &leader);
-        let ((), trial) = tokio::try_join!(ended, self.submits(&leader, term, made))?;
+        let ended = run_hook(&self.args.end, &leader);
+        let ((), trial) = tokio::try_join!(ended, self.submit_until_new_leader(&leader, term, log))?;
         if let Some(back) = &self.args.back {
-            shell(back, &leader).await?;
+            run_hook(back, &leader).await?;
         }
         Ok(trial)
     }
 
     /// Submits once to open the links. Returns the log index that every node must reach.
-    async fn warm_up(&self, made: &mut Made) -> Result<LogIndex, Failure> {
-        self.submit(made).await.map_err(|refused| self.door.failure(refused))?;
+    async fn warm_up(&self, log: &mut SubmitLog) -> Result<LogIndex, Failure> {
+        self.submit(log).await.map_err(|refused| self.submitter.to_failure(refused))?;
         let standings = self.client.standings();
         let furthest = standings.borrow().iter().map(|node| node.applied).max();
         Ok(furthest.unwrap_or_default())
@@ -151,21 +148,26 @@ impl Bench<'_> {
             let first = nodes.first().and_then(|node| node.leader.clone());
             first.is_some() && nodes.iter().all(|node| node.leader == first && node.applied >= index)
         });
-        let leader = match tokio::time::timeout(PATIENCE, whole).await {
+        let leader = match tokio::time::timeout(FAILOVER_TIMEOUT, whole).await {
             Ok(Ok(nodes)) => nodes.first().and_then(|node| node.leader.clone()),
             Ok(Err(_)) | Err(_) => None,
         };
         leader
             .map(|(term, name)| (name, term))
-            .ok_or(Failure::Failover { what: "all nodes to have one leader" })
+            .ok_or(Failure::FailoverTimeout { what: "all nodes to have one leader" })
     }
 
-    async fn submits(&self, leader: &str, term: u64, made: &mut Made) -> Result<Trial, Failure> {
+    async fn submit_until_new_leader(
+        &self,
+        leader: &str,
+        term: u64,
+        log: &mut SubmitLog,
+    ) -> Result<Trial, Failure> {
         let (leaders, begun) = (self.client.leadership(), Instant::now());
         let (mut last, mut longest) = (begun, Duration::ZERO);
-        let (mut accepted, unsure) = (0, made.unsure.len());
-        while begun.elapsed() < PATIENCE {
-            if self.submit(made).await.is_err() {
+        let (mut accepted, outcome_unknown) = (0, log.outcome_unknown.len());
+        while begun.elapsed() < FAILOVER_TIMEOUT {
+            if self.submit(log).await.is_err() {
                 continue;
             }
             let now = Instant::now();
@@ -178,29 +180,29 @@ impl Bench<'_> {
                     next: next.name,
                     without_submits_ms: longest.as_secs_f64() * 1000.0,
                     accepted,
-                    unknown: made.unsure.len() - unsure,
+                    unknown: log.outcome_unknown.len() - outcome_unknown,
                     terms: present.term - term,
                 });
             }
         }
-        Err(Failure::Failover { what: "another node to lead" })
+        Err(Failure::FailoverTimeout { what: "another node to lead" })
     }
 
-    async fn submit(&self, made: &mut Made) -> Result<(), super::door::Refused> {
-        let keyed = self.work.keyed(0, made.number);
-        made.number += 1;
+    async fn submit(&self, log: &mut SubmitLog) -> Result<(), super::submitter::SubmitError> {
+        let keyed = self.work.submit_with_key(0, log.number);
+        log.number += 1;
         // Count it as unsure until it is answered, even if this future is dropped.
-        made.unsure.push(keyed.clone());
-        let done = self.door.submit(&keyed).await;
-        if !matches!(&done, Err(refused) if refused.unsure) {
-            made.unsure.pop();
+        log.outcome_unknown.push(keyed.clone());
+        let done = self.submitter.submit(&keyed).await;
+        if !matches!(&done, Err(refused) if refused.outcome_unknown) {
+            log.outcome_unknown.pop();
         }
-        made.accepted.push(done?);
+        log.accepted.push(done?);
         Ok(())
     }
 }
 
-async fn shell(command: &str, leader: &str) -> Result<(), Failure> {
+async fn run_hook(command: &str, leader: &str) -> Result<(), Failure> {
     let status = tokio::process::Command::new("sh")
         .args(["-c", command])
         .env("TROUPE_LEADER", leader)
@@ -209,13 +211,13 @@ async fn shell(command: &str, leader: &str) -> Result<(), Failure> {
     if status.success() {
         return Ok(());
     }
-    Err(Failure::Hook { command: command.to_owned(), status: status.to_string() })
+    Err(Failure::HookFailed { command: command.to_owned(), status: status.to_string() })
 }
 
-fn show(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &Report) -> Result<(), Failure> {
     let columns =
         ["trials", "p50 ms", "p95 ms", "p99 ms", "max ms", "p50 over fdatasync", "unknown", "terms"];
-    let of = |figure: fn(Summary) -> f64| shown(report.without_submits.map(figure));
+    let of = |figure: fn(Summary) -> f64| format_figure(report.without_submits.map(figure));
     let unknown: usize = report.trials.iter().map(|trial| trial.unknown).sum();
     let terms: u64 = report.trials.iter().map(|trial| trial.terms).sum();
     let row = vec![
@@ -224,16 +226,18 @@ fn show(report: &Report) -> Result<(), Failure> {
         of(|l| l.p95_ms),
         of(|l| l.p99_ms),
         of(|l| l.max_ms),
-        shown(report.over_fdatasync),
+        format_figure(report.over_fdatasync),
         unknown.to_string(),
         terms.to_string(),
     ];
-    say("the longest time between two accepted submits, around each change of the leader");
-    table(&columns, [row].into_iter())?;
-    let Withdrawn { cancelled, left, seconds } = report.withdrawn;
-    say(&format!("cancelled {cancelled} runs afterwards, in {seconds:.1} s"));
+    output::notice("the longest time between two accepted submits, around each change of the leader");
+    table::print(&columns, [row].into_iter())?;
+    let CleanupReport { cancelled, left, seconds } = report.withdrawn;
+    output::notice(&format!("cancelled {cancelled} runs afterwards, in {seconds:.1} s"));
     if left > 0 {
-        say(&format!("{left} runs could not be cancelled; `troupe runs --outcome open` lists them"));
+        output::notice(&format!(
+            "{left} runs could not be cancelled; `troupe runs --outcome open` lists them"
+        ));
     }
     Ok(())
 }

@@ -1,25 +1,22 @@
 //! `troupe bench jobs`: compares whole jobs with `docker run --rm IMAGE true`, in alternating rounds.
-//!
-//! Must not depend on how either is run.
 
 use std::time::Duration;
 
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use super::super::table::{pretty, say, table};
-use super::super::{Client, Failure};
-use super::course::{Side, rounds};
 use super::docker;
-use super::figures::{Latencies, Summary, per_second, ratio, shown};
-use super::options::{List, list};
-use super::phases::{self, Ran};
-use crate::api::dto::{NodeView, Submit};
-use crate::api::page::Page;
+use super::options::{NumberList, parse_list};
+use super::phases::{self, TimedJob};
+use super::rounds::{Measurements, split_into_rounds};
+use super::statistics::{Latencies, Summary, format_figure, per_second, ratio};
+use crate::cli::{Client, Failure, output, table};
+use api::dto::{NodeView, Submit};
+use api::operations::nodes::ListNodes;
 
-const MOST_AT_ONCE: usize = 64;
+const MAX_AT_ONCE: usize = 64;
 /// Number of failures to print with their reasons. All are counted.
-const REASONS: usize = 5;
+const MAX_REASONS: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -27,8 +24,8 @@ pub struct Args {
     #[arg(long)]
     image: String,
     /// Number of jobs to run at once, 1 to 64; each number in the list is one stage.
-    #[arg(long, default_value = "1,8", value_parser = |text: &str| list(text, 1, MOST_AT_ONCE))]
-    at_once: List,
+    #[arg(long, default_value = "1,8", value_parser = |text: &str| parse_list(text, 1, MAX_AT_ONCE))]
+    at_once: NumberList,
     /// Jobs of each kind in each stage, 1 to 1000 [default: 3 times --at-once, at least 10].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
@@ -59,8 +56,8 @@ struct Report {
 struct Stage {
     at_once: usize,
     rounds: usize,
-    docker: Kind,
-    troupe: Kind,
+    docker: JobStatistics,
+    troupe: JobStatistics,
     /// Troupe's median latency divided by docker's.
     p50_ratio: Option<f64>,
     /// The same for the 95th percentile.
@@ -74,7 +71,7 @@ struct Stage {
 }
 
 #[derive(Debug, Serialize)]
-struct Kind {
+struct JobStatistics {
     succeeded: usize,
     failed: usize,
     /// The reasons of the first few failures.
@@ -107,16 +104,19 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
         ..Submit::default()
     };
     let mut report =
-        Report { image: args.image.clone(), room: room(client, &args).await?, stages: Vec::new() };
-    let most = args.at_once.0.iter().max().copied().unwrap_or_default();
-    if most > report.room {
-        say(&format!("{most} jobs at once, and the nodes have room for {}: the others wait", report.room));
+        Report { image: args.image.clone(), room: capacity(client, &args).await?, stages: Vec::new() };
+    let max = args.at_once.0.iter().max().copied().unwrap_or_default();
+    if max > report.room {
+        output::notice(&format!(
+            "{max} jobs at once, and the nodes have room for {}: the others wait",
+            report.room
+        ));
     }
     // Run one of each first to pull the image and fill caches. These do not count.
     docker::run(&args.docker, &args.image)
         .await
-        .map_err(|why| Failure::FirstJob { kind: "docker run", why })?;
-    phases::run(client, &work).await.map_err(|why| Failure::FirstJob { kind: "job", why })?;
+        .map_err(|why| Failure::WarmUpFailed { kind: "docker run", why })?;
+    phases::run(client, &work).await.map_err(|why| Failure::WarmUpFailed { kind: "job", why })?;
     for at_once in &args.at_once.0 {
         if stop.is_cancelled() {
             break;
@@ -124,17 +124,17 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
         report.stages.push(measure(client, &args, &work, *at_once, &stop).await?);
     }
     if json {
-        pretty(&report)?
+        output::print_json(&report)?
     } else {
-        show(&report)?
+        print_report(&report)?
     }
     let failed = report.stages.iter().any(|stage| stage.docker.failed + stage.troupe.failed > 0);
     Ok(u8::from(failed || stop.is_cancelled()))
 }
 
 /// Returns how many jobs of this size fit on all nodes together.
-async fn room(client: &Client, args: &Args) -> Result<usize, Failure> {
-    let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
+async fn capacity(client: &Client, args: &Args) -> Result<usize, Failure> {
+    let nodes = client.get(&ListNodes {}).await?;
     let fit = |node: &NodeView| {
         let cpu = node.cpu_millis / args.cpu_millis;
         u32::from(node.slots).min(cpu).min(node.memory_mib / args.memory_mib) as usize
@@ -150,8 +150,8 @@ async fn measure(
     stop: &CancellationToken,
 ) -> Result<Stage, Failure> {
     let jobs = args.jobs.map_or_else(|| (3 * at_once).max(10), |jobs| jobs as usize);
-    let sizes = rounds(jobs, args.rounds as usize);
-    let (mut of_docker, mut of_troupe) = (Side::default(), Side::default());
+    let sizes = split_into_rounds(jobs, args.rounds as usize);
+    let (mut docker_runs, mut troupe_jobs) = (Measurements::default(), Measurements::default());
     let mut turn = 0;
     for (round, size) in sizes.iter().enumerate() {
         for second in [false, true] {
@@ -161,22 +161,22 @@ async fn measure(
             if second == (round % 2 == 0) {
                 let one = || {
                     turn += 1;
-                    let client = client.only(turn);
+                    let client = client.pinned_to(turn);
                     async move { phases::run(&client, work).await }
                 };
-                of_troupe.round(*size, at_once, one).await;
+                troupe_jobs.round(*size, at_once, one).await;
             } else {
-                of_docker.round(*size, at_once, || docker::run(&args.docker, &args.image)).await;
+                docker_runs.round(*size, at_once, || docker::run(&args.docker, &args.image)).await;
             }
         }
     }
-    let ran: Vec<&Ran> = of_troupe.results.iter().flatten().collect();
-    let answered: Latencies = ran.iter().map(|ran| ran.answered).collect();
-    let phases = time_of(client, &ran).await?;
-    let docker = Kind::of(of_docker);
-    let troupe = Kind::of(Side {
-        elapsed: of_troupe.elapsed,
-        results: of_troupe.results.into_iter().map(|one| one.map(|ran| ran.latency)).collect(),
+    let timed: Vec<&TimedJob> = troupe_jobs.results.iter().flatten().collect();
+    let answered: Latencies = timed.iter().map(|timed| timed.answered).collect();
+    let phases = fetch_phases(client, &timed).await?;
+    let docker = JobStatistics::from_measurements(docker_runs);
+    let troupe = JobStatistics::from_measurements(Measurements {
+        elapsed: troupe_jobs.elapsed,
+        results: troupe_jobs.results.into_iter().map(|one| one.map(|timed| timed.latency)).collect(),
     });
     let latency = |figure: fn(Summary) -> f64| {
         let (troupe, docker) = troupe.latency.zip(docker.latency)?;
@@ -196,26 +196,26 @@ async fn measure(
 }
 
 /// Fetches the phases of jobs. Called after the measurement, so as not to disturb it.
-async fn time_of(client: &Client, ran: &[&Ran]) -> Result<Vec<Phase>, Failure> {
-    let mut all = phases::NAMES.map(|_| Latencies::default());
-    for one in ran {
-        for (phase, latency) in phases::of(client, one).await?.into_iter().enumerate() {
+async fn fetch_phases(client: &Client, timed: &[&TimedJob]) -> Result<Vec<Phase>, Failure> {
+    let mut all = phases::PHASE_NAMES.map(|_| Latencies::default());
+    for one in timed {
+        for (phase, latency) in phases::fetch_durations(client, one).await?.into_iter().enumerate() {
             all[phase].extend(latency.into_iter().collect());
         }
     }
     let phase = |(phase, latencies): (&'static str, Latencies)| Phase { phase, latency: latencies.summary() };
-    Ok(phases::NAMES.into_iter().zip(all).map(phase).collect())
+    Ok(phases::PHASE_NAMES.into_iter().zip(all).map(phase).collect())
 }
 
-impl Kind {
-    fn of(side: Side<Result<Duration, String>>) -> Self {
+impl JobStatistics {
+    fn from_measurements(side: Measurements<Result<Duration, String>>) -> Self {
         let (mut latencies, mut reasons, mut failed) = (Latencies::default(), Vec::new(), 0);
         for result in side.results {
             match result {
                 Ok(latency) => latencies.push(latency),
                 Err(why) => {
                     failed += 1;
-                    if reasons.len() < REASONS {
+                    if reasons.len() < MAX_REASONS {
                         reasons.push(why);
                     }
                 }
@@ -232,16 +232,16 @@ impl Kind {
     }
 }
 
-fn show(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &Report) -> Result<(), Failure> {
     let columns =
         ["at once", "kind", "succeeded", "failed", "p50 ms", "p95 ms", "p99 ms", "max ms", "jobs/s"];
-    table(&columns, report.stages.iter().flat_map(kinds))?;
+    table::print(&columns, report.stages.iter().flat_map(comparison_rows))?;
     let columns = ["at once", "phase of a job", "p50 ms", "p95 ms", "max ms"];
-    table(&columns, report.stages.iter().flat_map(phases_of))?;
+    table::print(&columns, report.stages.iter().flat_map(phase_rows))?;
     for stage in &report.stages {
         for (kind, of) in [("docker run", &stage.docker), ("job", &stage.troupe)] {
             for why in &of.reasons {
-                say(&format!("a {kind} failed: {why}"));
+                output::notice(&format!("a {kind} failed: {why}"));
             }
         }
     }
@@ -249,25 +249,26 @@ fn show(report: &Report) -> Result<(), Failure> {
 }
 
 /// Returns three rows: one for each kind, and one with their ratios.
-fn kinds(stage: &Stage) -> Vec<Vec<String>> {
-    let row = |name: &str, kind: &Kind| {
-        let of = |figure: fn(Summary) -> f64| shown(kind.latency.map(figure));
+fn comparison_rows(stage: &Stage) -> Vec<Vec<String>> {
+    let row = |name: &str, kind: &JobStatistics| {
+        let of = |figure: fn(Summary) -> f64| format_figure(kind.latency.map(figure));
         let mut row = vec![stage.at_once.to_string(), name.to_owned()];
         row.extend([kind.succeeded.to_string(), kind.failed.to_string()]);
         row.extend([of(|l| l.p50_ms), of(|l| l.p95_ms), of(|l| l.p99_ms), of(|l| l.max_ms)]);
-        row.push(shown(Some(kind.jobs_per_second)));
+        row.push(format_figure(Some(kind.jobs_per_second)));
         row
     };
-    let ratios = ["-", "-", &shown(stage.p50_ratio), &shown(stage.p95_ratio), "-", "-"].map(str::to_owned);
+    let ratios = ["-", "-", &format_figure(stage.p50_ratio), &format_figure(stage.p95_ratio), "-", "-"]
+        .map(str::to_owned);
     let mut over = vec![stage.at_once.to_string(), "troupe / docker".to_owned()];
     over.extend(ratios);
-    over.push(shown(stage.throughput_ratio));
+    over.push(format_figure(stage.throughput_ratio));
     vec![row("docker run", &stage.docker), row("troupe", &stage.troupe), over]
 }
 
-fn phases_of(stage: &Stage) -> Vec<Vec<String>> {
+fn phase_rows(stage: &Stage) -> Vec<Vec<String>> {
     let row = |name: &str, latency: Option<Summary>| {
-        let of = |figure: fn(Summary) -> f64| shown(latency.map(figure));
+        let of = |figure: fn(Summary) -> f64| format_figure(latency.map(figure));
         vec![stage.at_once.to_string(), name.to_owned(), of(|l| l.p50_ms), of(|l| l.p95_ms), of(|l| l.max_ms)]
     };
     let mut rows = vec![row("sent to answered (within what follows)", stage.answered)];

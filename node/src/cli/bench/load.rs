@@ -1,7 +1,7 @@
 //! Runs one stage of submits. Each client sends the next submit as soon as the previous one is answered.
 //!
 //! The jobs ask for a label that no node has, so that only their durable acceptance is measured. Returns
-//! every submit that was or may have been accepted, so that the caller can withdraw it.
+//! every submit that was or may have been accepted, so that the caller can cancel it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use domain::RunId;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::super::Failure;
-use super::door::{Door, Refused};
-use super::figures::Latencies;
-use super::work::{Keyed, Work};
+use super::statistics::Latencies;
+use super::submitter::{SubmitError, Submitter};
+use super::workload::{KeyedSubmit, Workload};
+use crate::cli::Failure;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Stage {
@@ -26,52 +26,57 @@ pub struct Stage {
     /// No submit starts after this time.
     pub length: Duration,
     /// Maximum number of submits.
-    pub most: usize,
+    pub max: usize,
 }
 
 #[derive(Debug, Default)]
-pub struct Done {
+pub struct StageResult {
     /// Time from the first submit to the last answer.
     pub elapsed: Duration,
     /// Latencies of accepted submits, from sending to the complete answer.
     pub latencies: Latencies,
     pub accepted: Vec<RunId>,
     /// Submits that may have been accepted.
-    pub unsure: Vec<Keyed>,
+    pub outcome_unknown: Vec<KeyedSubmit>,
     /// Number of refused submits by status and code.
     pub errors: BTreeMap<String, usize>,
 }
 
-impl Done {
+impl StageResult {
     fn add(&mut self, other: Self) {
         self.latencies.extend(other.latencies);
         self.accepted.extend(other.accepted);
-        self.unsure.extend(other.unsure);
+        self.outcome_unknown.extend(other.outcome_unknown);
         for (error, count) in other.errors {
             *self.errors.entry(error).or_default() += count;
         }
     }
 }
 
-/// Runs a stage to its end. On `stop`, only finishes the submits under way. Fails if a client cannot reach
+/// Runs a stage to its end. After `stop`, no new submit starts. Fails if a client cannot reach
 /// its node at the start.
-pub async fn run(door: &Door, work: &Work, stage: Stage, stop: &CancellationToken) -> Result<Done, Failure> {
-    connect(door, stage.clients).await?;
+pub async fn run(
+    submitter: &Submitter,
+    work: &Workload,
+    stage: Stage,
+    stop: &CancellationToken,
+) -> Result<StageResult, Failure> {
+    connect(submitter, stage.clients).await?;
     let (begun, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
     let mut clients = JoinSet::new();
     for index in 0..stage.clients {
-        let one = One {
-            door: door.only(index),
+        let one = LoadClient {
+            submitter: submitter.pinned_to(index),
             work: work.clone(),
             stage,
             until: begun + stage.length,
             next: next.clone(),
             stop: stop.clone(),
-            done: Done::default(),
+            done: StageResult::default(),
         };
         clients.spawn(one.run());
     }
-    let mut all = Done::default();
+    let mut all = StageResult::default();
     while let Some(done) = clients.join_next().await {
         all.add(done.map_err(std::io::Error::other)?);
     }
@@ -80,53 +85,53 @@ pub async fn run(door: &Door, work: &Work, stage: Stage, stop: &CancellationToke
 }
 
 /// Opens the connections in advance, so that this does not count as part of a submit.
-async fn connect(door: &Door, clients: usize) -> Result<(), Failure> {
-    let mut greetings = JoinSet::new();
+async fn connect(submitter: &Submitter, clients: usize) -> Result<(), Failure> {
+    let mut connections = JoinSet::new();
     for index in 0..clients {
-        let door = door.only(index);
-        greetings.spawn(async move { door.connect().await });
+        let submitter = submitter.pinned_to(index);
+        connections.spawn(async move { submitter.connect().await });
     }
-    while let Some(greeted) = greetings.join_next().await {
-        greeted.map_err(std::io::Error::other)??;
+    while let Some(connected) = connections.join_next().await {
+        connected.map_err(std::io::Error::other)??;
     }
     Ok(())
 }
 
-struct One {
-    door: Door,
-    work: Work,
+struct LoadClient {
+    submitter: Submitter,
+    work: Workload,
     stage: Stage,
     until: Instant,
     next: Arc<AtomicUsize>,
     stop: CancellationToken,
-    done: Done,
+    done: StageResult,
 }
 
-impl One {
-    async fn run(mut self) -> Done {
+impl LoadClient {
+    async fn run(mut self) -> StageResult {
         while Instant::now() < self.until && !self.stop.is_cancelled() {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            if number >= self.stage.most {
+            if number >= self.stage.max {
                 break;
             }
-            let keyed = self.work.keyed(self.stage.number, number);
+            let keyed = self.work.submit_with_key(self.stage.number, number);
             let since = Instant::now();
-            match self.door.submit(&keyed).await {
+            match self.submitter.submit(&keyed).await {
                 Ok(run) => {
                     self.done.latencies.push(since.elapsed());
                     self.done.accepted.push(run);
                 }
-                Err(refused) => self.refused(keyed, refused).await,
+                Err(refused) => self.record_error(keyed, refused).await,
             }
         }
         self.done
     }
 
     /// Counts the refusal and waits as long as the node asks, but not past the end of the stage.
-    async fn refused(&mut self, keyed: Keyed, refused: Refused) {
-        *self.done.errors.entry(refused.what).or_default() += 1;
-        if refused.unsure {
-            self.done.unsure.push(keyed);
+    async fn record_error(&mut self, keyed: KeyedSubmit, refused: SubmitError) {
+        *self.done.errors.entry(refused.description).or_default() += 1;
+        if refused.outcome_unknown {
+            self.done.outcome_unknown.push(keyed);
         }
         let until = (Instant::now() + refused.wait).min(self.until);
         tokio::select! {

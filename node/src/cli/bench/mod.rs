@@ -3,25 +3,25 @@
 //! Ratios are comparable between machines and absolute figures are not, so every figure is shown with its
 //! baseline. Failures are counted and printed, and are not part of any latency.
 
-mod course;
+mod cleanup;
 mod disk;
 mod docker;
-mod door;
 mod failover;
-mod figures;
 mod jobs;
 mod load;
 mod options;
 mod phases;
+mod rounds;
 mod scrape;
+mod statistics;
 mod submit;
-mod withdraw;
-mod work;
+mod submitter;
+mod workload;
 
 use clap::Subcommand;
 use tokio_util::sync::CancellationToken;
 
-use super::{Client, Failure, table};
+use super::{Client, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -52,7 +52,7 @@ async fn run_interruptible<W: Future<Output = Result<u8, Failure>>>(
         done = &mut work => return done,
         signal = tokio::signal::ctrl_c() => signal?,
     }
-    table::say(
+    output::notice(
         "interrupted: finishing what is under way, then cancelling what was submitted; again to stop at once",
     );
     stop.cancel();
@@ -60,7 +60,7 @@ async fn run_interruptible<W: Future<Output = Result<u8, Failure>>>(
         done = work => done,
         signal = tokio::signal::ctrl_c() => {
             signal?;
-            table::say("stopped at once; `troupe runs --outcome open` lists what is left");
+            output::notice("stopped at once; `troupe runs --outcome open` lists what is left");
             Ok(1)
         }
     }

@@ -1,23 +1,23 @@
 //! Parses options that are lists of numbers, such as `1,64,1024`.
 
-/// The numbers of one option: at least one, at most [`MOST`].
+/// The numbers of one option: at least one, at most [`MAX_STAGES`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct List(pub Vec<usize>);
+pub struct NumberList(pub Vec<usize>);
 
 /// Maximum number of stages.
-pub const MOST: usize = 16;
+pub const MAX_STAGES: usize = 16;
 
-/// Parses a list of numbers from `least` to `most`.
-pub fn list(text: &str, least: usize, most: usize) -> Result<List, String> {
+/// Parses a list of numbers from `min` to `max`.
+pub fn parse_list(text: &str, min: usize, max: usize) -> Result<NumberList, String> {
     let number = |part: &str| match part.trim().parse() {
-        Ok(number) if (least..=most).contains(&number) => Ok(number),
-        _ => Err(format!("{part:?} is not a number from {least} to {most}")),
+        Ok(number) if (min..=max).contains(&number) => Ok(number),
+        _ => Err(format!("{part:?} is not a number from {min} to {max}")),
     };
     let numbers: Vec<_> = text.split(',').map(number).collect::<Result<_, _>>()?;
-    if numbers.len() > MOST {
-        return Err(format!("{} numbers are too many: at most {MOST} are allowed", numbers.len()));
+    if numbers.len() > MAX_STAGES {
+        return Err(format!("{} numbers are too many: at most {MAX_STAGES} are allowed", numbers.len()));
     }
-    Ok(List(numbers))
+    Ok(NumberList(numbers))
 }
 
 #[cfg(test)]
@@ -26,11 +26,11 @@ mod tests {
 
     #[test]
     fn lists_are_within_bounds() {
-        assert_eq!(list("1, 64,4096", 1, 4096), Ok(List(vec![1, 64, 4096])));
+        assert_eq!(parse_list("1, 64,4096", 1, 4096), Ok(NumberList(vec![1, 64, 4096])));
         for bad in ["", "0", "4097", "1,,2", "-1", "1;2", "99999999999999999999"] {
-            assert!(list(bad, 1, 4096).is_err(), "{bad}");
+            assert!(parse_list(bad, 1, 4096).is_err(), "{bad}");
         }
-        let many = vec!["1"; MOST + 1].join(",");
-        assert!(list(&many, 1, 2).is_err_and(|why| why.contains("17 numbers")));
+        let many = vec!["1"; MAX_STAGES + 1].join(",");
+        assert!(parse_list(&many, 1, 2).is_err_and(|why| why.contains("17 numbers")));
     }
 }

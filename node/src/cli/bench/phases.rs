@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 
 use domain::{JobId, RunId};
 
-use super::super::events::Events;
-use super::super::follow::Patience;
-use super::super::table::now;
-use super::super::target::{attempt, path};
-use super::super::{Client, Failure};
-use crate::api::dto::{AttemptView, JobView, RunMade, Submit};
+use crate::cli::event_stream::ReconnectPolicy;
+use crate::cli::run_stream::RunStream;
+
+use crate::cli::target::select_attempt;
+use crate::cli::{Client, Failure, times};
+use api::dto::{AttemptView, JobView, Submit};
+use api::operations::jobs::GetAttempt;
+use api::operations::runs::SubmitRun;
 
 /// The names of the phases, in order.
-pub const NAMES: [&str; 7] = [
+pub const PHASE_NAMES: [&str; 7] = [
     "sent to queued",
     "queued to placed",
     "placed to container started",
@@ -27,7 +29,7 @@ pub const NAMES: [&str; 7] = [
 ];
 
 #[derive(Debug)]
-pub struct Ran {
+pub struct TimedJob {
     /// Time from sending the submit to seeing the outcome.
     pub latency: Duration,
     /// Time from sending the submit to its answer.
@@ -39,52 +41,55 @@ pub struct Ran {
 }
 
 /// Runs a job and follows its events to the end. Returns why it failed, or why its outcome is unknown.
-pub async fn run(client: &Client, work: &Submit) -> Result<Ran, String> {
-    let ran = follow(client, work).await.map_err(|failure| failure.to_string())?;
-    match ran.job.outcome.as_deref() {
-        Some("succeeded") => Ok(ran),
+pub async fn run(client: &Client, work: &Submit) -> Result<TimedJob, String> {
+    let timed = follow(client, work).await.map_err(|failure| failure.to_string())?;
+    match timed.job.outcome.as_deref() {
+        Some("succeeded") => Ok(timed),
         other => {
-            let why = fetch(client, &ran).await.map_or_else(|failure| failure.to_string(), |a| a.reason);
-            Err(format!("run {} {}: {why}", ran.run, other.unwrap_or("has no outcome")))
+            let why =
+                fetch_attempt(client, &timed).await.map_or_else(|failure| failure.to_string(), |a| a.reason);
+            Err(format!("run {} {}: {why}", timed.run, other.unwrap_or("has no outcome")))
         }
     }
 }
 
-async fn follow(client: &Client, work: &Submit) -> Result<Ran, Failure> {
-    let (sent_at, since) = (now(), Instant::now());
-    let key = format!("bench-{:032x}", rand::random::<u128>());
-    let response = client.post_once("/v1/runs", &key, |request| request.json(work)).await?;
-    let made: RunMade = client.read(response).await?;
+async fn follow(client: &Client, work: &Submit) -> Result<TimedJob, Failure> {
+    let (sent_at, since) = (times::now(), Instant::now());
+    let created = client.call_with(&SubmitRun {}, work).await?.parse()?;
     let answered = since.elapsed();
-    let run: RunId = made.id.parse().map_err(|_| client.bad(format!("{:?} is not a run's id", made.id)))?;
-    let mut events = Events::of_new(client, run, Patience::default(), Arc::new(|_| {}));
+    let run: RunId =
+        created.id.parse().map_err(|_| client.bad_answer(format!("{:?} is not a run's id", created.id)))?;
+    let mut events = RunStream::for_new_run(client, run, ReconnectPolicy::default(), Arc::new(|_| {}));
     let mut view = events.finished().await?;
-    let (latency, seen_at) = (since.elapsed(), now());
+    let (latency, seen_at) = (since.elapsed(), times::now());
     let job = view.jobs.pop().ok_or(Failure::NoJob { job: JobId { run, index: 0 } })?;
-    Ok(Ran { latency, answered, run, job, sent_at, seen_at })
+    Ok(TimedJob { latency, answered, run, job, sent_at, seen_at })
 }
 
-async fn fetch(client: &Client, ran: &Ran) -> Result<AttemptView, Failure> {
-    let id = attempt(JobId { run: ran.run, index: 0 }, &ran.job, None)?;
-    client.get(&path(id, "")).await
+async fn fetch_attempt(client: &Client, timed: &TimedJob) -> Result<AttemptView, Failure> {
+    let id = select_attempt(JobId { run: timed.run, index: 0 }, &timed.job, None)?;
+    client.get(&GetAttempt { job: id.job.to_string(), number: id.number }).await
 }
 
-/// Returns the length of each phase in [`NAMES`], or `None` where the cluster recorded no time.
-pub async fn of(client: &Client, ran: &Ran) -> Result<[Option<Duration>; NAMES.len()], Failure> {
-    Ok(between(ran, &fetch(client, ran).await?))
+/// Returns the length of each phase in [`PHASE_NAMES`], or `None` where the cluster recorded no time.
+pub async fn fetch_durations(
+    client: &Client,
+    timed: &TimedJob,
+) -> Result<[Option<Duration>; PHASE_NAMES.len()], Failure> {
+    Ok(durations(timed, &fetch_attempt(client, timed).await?))
 }
 
-fn between(ran: &Ran, attempt: &AttemptView) -> [Option<Duration>; NAMES.len()] {
-    let job = &ran.job;
+fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; PHASE_NAMES.len()] {
+    let job = &timed.job;
     let times = [
-        Some(ran.sent_at),
+        Some(timed.sent_at),
         job.queued_at,
         job.placed_at,
         job.started_at,
         attempt.steps.first().and_then(|step| step.started_at),
         attempt.steps.last().and_then(|step| step.finished_at),
         job.finished_at,
-        Some(ran.seen_at),
+        Some(timed.seen_at),
     ];
     std::array::from_fn(|phase| {
         let (from, to) = times[phase].zip(times[phase + 1])?;
@@ -95,7 +100,7 @@ fn between(ran: &Ran, attempt: &AttemptView) -> [Option<Duration>; NAMES.len()] 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::dto::StepView;
+    use api::dto::StepView;
 
     #[test]
     fn phases_follow_each_other_from_sent_to_seen() {
@@ -148,15 +153,15 @@ mod tests {
         };
         let run = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E".parse().unwrap();
         let (latency, answered) = (Duration::from_millis(110), Duration::from_millis(2));
-        let ran = Ran { latency, answered, run, job, sent_at: 100, seen_at: 210 };
-        let found = between(&ran, &attempt);
+        let timed = TimedJob { latency, answered, run, job, sent_at: 100, seen_at: 210 };
+        let found = durations(&timed, &attempt);
         assert_eq!(
             found.map(|phase| phase.map(|phase| phase.as_millis())),
             [1, 2, 4, 13, 30, 50, 10].map(Some)
         );
         assert_eq!(found.iter().flatten().sum::<Duration>(), latency);
         attempt.steps[1].finished_at = None;
-        let found = between(&ran, &attempt);
+        let found = durations(&timed, &attempt);
         assert_eq!(found.map(|phase| phase.is_some()), [true, true, true, true, false, false, true]);
     }
 }

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use reqwest::Method;
 use serde::Serialize;
 
-use super::super::{Client, Failure};
+use crate::cli::client::ApiRequest;
+use crate::cli::{Client, Failure};
 
 /// All series of a node at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -19,7 +19,7 @@ pub struct Samples {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Change {
+pub struct MetricChange {
     /// The name with its labels.
     pub series: String,
     /// The increase of a counter, or the number of new values in a histogram.
@@ -34,8 +34,8 @@ pub struct Change {
 
 pub async fn fetch(url: &str) -> Result<Samples, Failure> {
     let client = Client::new(&[url.to_owned()], "")?;
-    let answer = client.send(Method::GET, "", |request| request).await?;
-    let text = answer.text().await.map_err(|error| client.broken(&error))?;
+    let answer = client.send(&ApiRequest::for_address()).await?;
+    let text = answer.text().await.map_err(|error| client.broken_connection(&error))?;
     Ok(Samples::parse(&text))
 }
 
@@ -62,25 +62,31 @@ impl Samples {
 
     /// Returns the counters and histograms that changed since `before`, ordered by name.
     #[must_use]
-    pub fn since(&self, before: &Self) -> Vec<Change> {
+    pub fn since(&self, before: &Self) -> Vec<MetricChange> {
         let mut changes = Vec::new();
         for (name, labels) in self.values.keys() {
-            let histogram = name.strip_suffix("_count").filter(|base| self.is(base, "histogram"));
-            let count = self.grown(before, name, labels);
+            let histogram = name.strip_suffix("_count").filter(|base| self.has_kind(base, "histogram"));
+            let count = self.increase(before, name, labels);
             if count <= 0.0 {
                 continue;
             }
             if let Some(base) = histogram {
                 changes.push(self.histogram(before, base, labels, count));
-            } else if self.is(name, "counter") {
-                let series = series(name, labels);
-                changes.push(Change { series, count, mean: None, p50_at_most: None, p99_at_most: None });
+            } else if self.has_kind(name, "counter") {
+                let series = series_name(name, labels);
+                changes.push(MetricChange {
+                    series,
+                    count,
+                    mean: None,
+                    p50_at_most: None,
+                    p99_at_most: None,
+                });
             }
         }
         changes
     }
 
-    fn is(&self, name: &str, kind: &str) -> bool {
+    fn has_kind(&self, name: &str, kind: &str) -> bool {
         self.kinds.get(name).is_some_and(|found| found == kind)
     }
 
@@ -88,26 +94,27 @@ impl Samples {
         self.values.get(&(name.to_owned(), labels.to_owned())).copied().unwrap_or(0.0)
     }
 
-    fn grown(&self, before: &Self, name: &str, labels: &str) -> f64 {
+    fn increase(&self, before: &Self, name: &str, labels: &str) -> f64 {
         self.value(name, labels) - before.value(name, labels)
     }
 
-    fn histogram(&self, before: &Self, base: &str, labels: &str, count: f64) -> Change {
+    fn histogram(&self, before: &Self, base: &str, labels: &str, count: f64) -> MetricChange {
         let bucket = format!("{base}_bucket");
         let of_bucket = self.values.keys().filter(|(name, _)| *name == bucket);
         let mut buckets: Vec<(f64, f64)> = of_bucket
             .filter_map(|(name, all)| {
-                let (bound, rest) = bound(all)?;
-                (rest == labels).then(|| (bound, self.grown(before, name, all)))
+                let (bound, rest) = split_bucket_bound(all)?;
+                (rest == labels).then(|| (bound, self.increase(before, name, all)))
             })
             .collect();
         buckets.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let at_most =
-            |share: f64| buckets.iter().find(|(_, grown)| *grown >= count * share).map(|(bound, _)| *bound);
-        Change {
-            series: series(base, labels),
+        let at_most = |share: f64| {
+            buckets.iter().find(|(_, increase)| *increase >= count * share).map(|(bound, _)| *bound)
+        };
+        MetricChange {
+            series: series_name(base, labels),
             count,
-            mean: Some(self.grown(before, &format!("{base}_sum"), labels) / count),
+            mean: Some(self.increase(before, &format!("{base}_sum"), labels) / count),
             // Leave out the last bucket's bound: JSON has no infinity.
             p50_at_most: at_most(0.5).filter(|bound| bound.is_finite()),
             p99_at_most: at_most(0.99).filter(|bound| bound.is_finite()),
@@ -115,12 +122,12 @@ impl Samples {
     }
 }
 
-fn series(name: &str, labels: &str) -> String {
+fn series_name(name: &str, labels: &str) -> String {
     if labels.is_empty() { name.to_owned() } else { format!("{name}{{{labels}}}") }
 }
 
 /// Returns a bucket's bound and its other labels. Relies on `le` being the last label.
-fn bound(labels: &str) -> Option<(f64, &str)> {
+fn split_bucket_bound(labels: &str) -> Option<(f64, &str)> {
     let (rest, bound) = labels.rsplit_once("le=\"")?;
     let bound = bound.strip_suffix('"')?.parse().ok()?;
     Some((bound, rest.strip_suffix(',').unwrap_or(rest)))
@@ -141,14 +148,14 @@ mod tests {
     #[test]
     fn only_what_was_counted_in_between_is_a_change() {
         let changes = Samples::parse(AFTER).since(&Samples::parse(BEFORE));
-        let a = Change {
+        let a = MetricChange {
             series: "a_seconds".to_owned(),
             count: 4.0,
             mean: Some(1.0),
             p50_at_most: Some(0.1),
             p99_at_most: None,
         };
-        let n = Change {
+        let n = MetricChange {
             series: "n_total{class=\"4xx\"}".to_owned(),
             count: 2.0,
             mean: None,

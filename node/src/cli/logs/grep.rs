@@ -1,6 +1,5 @@
-//! Passes on only the lines that match a pattern. Must not depend on where output comes from.
+//! Passes on only the lines that match a pattern.
 
-use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -31,8 +30,9 @@ impl Grep {
 
     fn end_line(&self, line: &mut Vec<u8>) -> Result<(), Failure> {
         line.pop_if(|last| *last == b'\n');
+        // People search for what they see, and compilers put colours in the middle of `error: ...`.
         if let Some((attempt, offset, time)) = self.start.take()
-            && self.pattern.is_match(&without_colours(line.strip_suffix(b"\r").unwrap_or(line)))
+            && self.pattern.is_match(&common::ansi::strip(line.strip_suffix(b"\r").unwrap_or(line)))
         {
             self.found.set(true);
             line.push(b'\n');
@@ -62,7 +62,7 @@ impl Sink for Grep {
         self.now.set(Some(at));
     }
 
-    fn step(&self, _: AttemptId, _: &crate::api::dto::StepEvent) -> Result<(), Failure> {
+    fn step(&self, _: AttemptId, _: &api::dto::StepEvent) -> Result<(), Failure> {
         self.end()
     }
 
@@ -70,19 +70,4 @@ impl Sink for Grep {
         self.end_line(&mut self.line.borrow_mut())?;
         self.to.end()
     }
-}
-
-/// People search for what they see, and compilers put colours in the middle of `error: ...`.
-fn without_colours(line: &[u8]) -> Cow<'_, [u8]> {
-    const ESCAPE: u8 = 0x1b;
-    if !line.contains(&ESCAPE) {
-        return line.into();
-    }
-    let mut parts = line.split(|byte| *byte == ESCAPE);
-    let mut text = parts.next().unwrap_or_default().to_vec();
-    for part in parts {
-        let end = part.iter().position(u8::is_ascii_alphabetic).filter(|_| part.starts_with(b"["));
-        text.extend_from_slice(&part[end.map_or(0, |end| end + 1)..]);
-    }
-    text.into()
 }

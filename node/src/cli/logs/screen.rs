@@ -1,35 +1,30 @@
 //! Makes the output of jobs safe for a terminal: keeps colours and removes everything else that controls it.
 //!
-//! Must not depend on where output comes from. Only for terminals: files and pipes get every byte unchanged.
+//! Only for terminals: files and pipes get every byte unchanged.
 
-use super::super::table::steers;
+use common::ansi::{Scanner, Token};
+
+use super::super::table::is_terminal_control;
 
 /// Longest colour sequence to accept.
 const MAX_COLOURS: usize = 64;
 
-/// The parser's position in an escape sequence.
-#[derive(Debug, Default)]
-enum At {
-    /// Outside of any sequence.
-    #[default]
-    Text,
-    /// After ESC.
-    Escape,
-    /// In a control sequence, with its parameters so far, or `None` if it cannot set a colour.
-    Control(Option<String>),
-    /// In a string for the terminal (a title, a link, an image). BEL, ESC \ or the end of the line ends it.
-    Words,
-}
-
 /// Converts bytes, in pieces of any size, to text that is safe to write to a terminal.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Screen {
-    at: At,
+    scanner: Scanner,
     /// The first bytes of an incomplete character.
     partial: Vec<u8>,
     coloured: bool,
     /// True while the last line has no newline.
     open: bool,
+}
+
+impl Default for Screen {
+    fn default() -> Self {
+        let (partial, coloured, open) = Default::default();
+        Self { scanner: Scanner::for_terminal(), partial, coloured, open }
+    }
 }
 
 impl Screen {
@@ -61,7 +56,7 @@ impl Screen {
         if !std::mem::take(&mut self.partial).is_empty() {
             self.character('\u{fffd}', &mut out);
         }
-        self.at = At::Text;
+        self.scanner = Scanner::for_terminal();
         if std::mem::take(&mut self.coloured) {
             out.push_str("\u{1b}[0m");
         }
@@ -72,57 +67,21 @@ impl Screen {
     }
 
     fn character(&mut self, c: char, out: &mut String) {
-        match std::mem::take(&mut self.at) {
-            At::Text => self.text(c, out),
-            At::Escape => match c {
-                '[' => self.at = At::Control(Some(String::new())),
-                ']' | 'P' | 'X' | '^' | '_' => self.at = At::Words,
-                '\n' | '\u{1b}' => self.text(c, out),
-                _ => {}
-            },
-            At::Control(so_far) => self.control(so_far, c, out),
-            At::Words => match c {
-                '\u{7}' | '\u{9c}' => {}
-                '\n' | '\u{1b}' => self.text(c, out),
-                _ => self.at = At::Words,
-            },
-        }
-    }
-
-    fn control(&mut self, so_far: Option<String>, c: char, out: &mut String) {
-        match (c, so_far) {
-            ('0'..='9' | ';' | ':', Some(so_far)) if so_far.len() < MAX_COLOURS => {
-                self.at = At::Control(Some(so_far + c.encode_utf8(&mut [0; 4])));
+        self.scanner.advance(c, |token| match token {
+            Token::Char(c) => {
+                out.push(if is_terminal_control(c) && !matches!(c, '\n' | '\r' | '\t') {
+                    '\u{fffd}'
+                } else {
+                    c
+                });
+                self.open = c != '\n';
             }
-            ('m', Some(colours)) => {
+            Token::Csi { action: b'm', raw_params, .. } if raw_params.len() <= MAX_COLOURS => {
                 self.coloured = true;
-                out.push_str(&format!("\u{1b}[{colours}m"));
+                out.extend(["\u{1b}[", raw_params, "m"]);
             }
-            (' '..='?', _) => self.at = At::Control(None),
-            ('\n' | '\u{1b}', _) => self.text(c, out),
-            _ => {}
-        }
-    }
-
-    fn text(&mut self, c: char, out: &mut String) {
-        match c {
-            '\u{1b}' => {
-                self.at = At::Escape;
-                return;
-            }
-            '\u{9b}' => {
-                self.at = At::Control(Some(String::new()));
-                return;
-            }
-            '\u{90}' | '\u{98}' | '\u{9d}'..='\u{9f}' => {
-                self.at = At::Words;
-                return;
-            }
-            '\n' | '\r' | '\t' => out.push(c),
-            c if steers(c) => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-        self.open = c != '\n';
+            Token::Csi { .. } => {}
+        });
     }
 }
 

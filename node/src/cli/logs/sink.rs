@@ -1,6 +1,4 @@
 //! Where output goes: unchanged, made safe for a terminal, or as JSON.
-//!
-//! Must not depend on where output comes from.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Write as _};
@@ -8,13 +6,14 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use common::duration;
 use domain::AttemptId;
 use serde_json::json;
 
-use super::super::{Failure, table};
 use super::screen::Screen;
-use crate::api::dto::StepEvent;
-use crate::api::logs::text::{Stamps, timestamp};
+use crate::cli::{Failure, output, table};
+use api::dto::StepEvent;
+use api::logs::text::{LineTimestamper, timestamp};
 
 /// Receives the output of attempts, in order.
 pub trait Sink {
@@ -36,27 +35,27 @@ pub trait Sink {
 /// Returns the sink for the standard output: JSON objects with `json`, else bytes, made safe if it is a
 /// terminal and not `raw`. Each piece of bytes comes after the `label`.
 #[must_use]
-pub fn standard(json: bool, raw: bool, label: Rc<RefCell<String>>) -> Box<dyn Sink> {
+pub fn for_stdout(json: bool, raw: bool, label: Rc<RefCell<String>>) -> Box<dyn Sink> {
     if json {
-        return Box::<Pieces>::default();
+        return Box::<JsonSink>::default();
     }
     let terminal = std::io::stdout().is_terminal();
-    // In `troupe logs | less`, the steps would be on the screen without their output.
+    // With `troupe logs | less`, step headings would reach the terminal while the output goes to the pager.
     let shows_steps = terminal || !std::io::stderr().is_terminal();
-    Box::new(Text {
+    Box::new(TextSink {
         screen: (terminal && !raw).then(RefCell::default),
         label,
         shows_steps,
-        ..Text::default()
+        ..TextSink::default()
     })
 }
 
 #[derive(Default)]
-struct Pieces {
+struct JsonSink {
     now: Cell<Option<u64>>,
 }
 
-impl Sink for Pieces {
+impl Sink for JsonSink {
     fn put(&self, attempt: AttemptId, offset: u64, bytes: &[u8]) -> Result<(), Failure> {
         let mut piece = json!({ "attempt": attempt.to_string(), "offset": offset });
         match std::str::from_utf8(bytes) {
@@ -66,7 +65,7 @@ impl Sink for Pieces {
         if let Some(at) = self.now.get() {
             piece["at"] = at.into();
         }
-        table::line(&piece)
+        output::print_json_line(&piece)
     }
 
     fn time(&self, at: u64) {
@@ -79,18 +78,18 @@ impl Sink for Pieces {
 }
 
 #[derive(Default)]
-struct Text {
+struct TextSink {
     screen: Option<RefCell<Screen>>,
     label: Rc<RefCell<String>>,
     now: Cell<Option<u64>>,
-    stamps: RefCell<Stamps>,
+    stamps: RefCell<LineTimestamper>,
     within_line: Cell<bool>,
     shows_steps: bool,
     /// The step that started last, and when.
     started: Cell<Option<(AttemptId, u32, u64)>>,
 }
 
-impl Sink for Text {
+impl Sink for TextSink {
     fn put(&self, _: AttemptId, _: u64, bytes: &[u8]) -> Result<(), Failure> {
         let mut text = self.label.borrow().as_bytes().to_vec();
         match self.now.get() {
@@ -117,8 +116,8 @@ impl Sink for Text {
         if self.shows_steps {
             // Both streams may go to one file.
             let newline = if self.within_line.take() { "\n" } else { "" };
-            let heading = table::plain(&heading(event, started.map(|(.., at)| at)));
-            let _unread = writeln!(std::io::stderr(), "{newline}{heading}");
+            let heading = table::sanitize(&heading(event, started.map(|(.., at)| at)));
+            let _ignored = writeln!(std::io::stderr(), "{newline}{heading}");
         }
         Ok(())
     }
@@ -142,6 +141,6 @@ fn heading(event: &StepEvent, started_at: Option<u64>) -> String {
     let step = step.trim_end();
     let Some(outcome) = &event.outcome else { return format!("{step}: started at {}", timestamp(event.at)) };
     let code = event.exit_code.filter(|code| *code != 0).map(|code| format!(" with exit code {code}"));
-    let took = started_at.map(|at| format!(" after {}", table::duration(event.at.saturating_sub(at))));
+    let took = started_at.map(|at| format!(" after {}", duration::format(event.at.saturating_sub(at))));
     format!("{step}: {}{}{}", outcome.replace('_', " "), code.unwrap_or_default(), took.unwrap_or_default())
 }

@@ -4,38 +4,40 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::super::git::Git;
-use super::super::{Client, Failure, resolve, table};
-use crate::api::dto::RunView;
-use crate::api::page;
+use crate::cli::git::Git;
+use crate::cli::{Client, Failure, output, resolve, run_view};
+use api::dto::RunView;
+use api::operations::run_list::ListRuns;
+use api::page;
 
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A commit that was built on another branch may never be built on this one.
-const WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
+const MAX_WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
 
 /// Returns at least one run, oldest first. Waits up to `wait` for the forge to report a push.
-pub async fn runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, Failure> {
-    let git = Git::at(Path::new("."));
+pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, Failure> {
+    let git = Git::in_dir(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
-    let (filter, commit) = (format!("commit={head}"), super::short_commit(&head));
+    let commit = run_view::short_commit(&head);
+    let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
     let started = Instant::now();
-    let mut found = resolve::find_runs(client, &filter, page::MAX).await?;
+    let mut found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
     if found.is_empty() && is_unpushed(&git).await? {
         return Err(Failure::NotPushed { commit });
     }
-    let branch = git.ask(&["symbolic-ref", "--quiet", "HEAD"]).await?;
-    let wait = if found.is_empty() { wait } else { wait.min(WAIT_FOR_BRANCH) };
+    let branch = git.try_run(&["symbolic-ref", "--quiet", "HEAD"]).await?;
+    let wait = if found.is_empty() { wait } else { wait.min(MAX_WAIT_FOR_BRANCH) };
     if is_push_missing(&found, branch.as_deref()) {
-        table::say(&format!("waiting for a run of commit {commit}"));
+        output::notice(&format!("waiting for a run of commit {commit}"));
     }
     while is_push_missing(&found, branch.as_deref()) && started.elapsed() < wait {
-        tokio::time::sleep(POLL).await;
-        found = resolve::find_runs(client, &filter, page::MAX).await?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
     }
     if found.is_empty() {
         return Err(Failure::NotBuilt { commit, seconds: wait.as_secs() });
     }
-    Ok(current(found))
+    Ok(relevant_runs(found))
 }
 
 /// After a fast-forward, the finished runs of another branch say nothing about the push to this one.
@@ -45,7 +47,7 @@ fn is_push_missing(found: &[RunView], branch: Option<&str>) -> bool {
 
 /// True only if git would know of a push. It does not without a remote, or in a clone of a single branch.
 async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
-    let fetched = git.ask(&["config", "--get-regexp", r"^remote\..*\.fetch$"]).await?;
+    let fetched = git.try_run(&["config", "--get-regexp", r"^remote\..*\.fetch$"]).await?;
     // Git does not record which tags were pushed.
     let refs = ["for-each-ref", "--count=1", "--contains=HEAD", "refs/remotes", "refs/tags"];
     Ok(fetched.is_some_and(|specs| specs.contains('*')) && git.run(&refs).await?.is_empty())
@@ -53,7 +55,7 @@ async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
 
 /// Drops runs that a later one repeats. Also drops finished runs that merely used the commit, such as last
 /// night's schedule, unless there are no others.
-fn current(mut newest_first: Vec<RunView>) -> Vec<RunView> {
+fn relevant_runs(mut newest_first: Vec<RunView>) -> Vec<RunView> {
     let mut seen = BTreeSet::new();
     newest_first.retain(|run| {
         seen.insert((run.repo.clone(), run.path.clone(), run.event.clone(), run.git_ref.clone()))
@@ -68,8 +70,8 @@ fn current(mut newest_first: Vec<RunView>) -> Vec<RunView> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::samples::run;
     use super::*;
+    use crate::cli::samples::run;
 
     #[test]
     fn finished_run_of_another_branch_does_not_end_the_wait() {
@@ -82,7 +84,7 @@ mod tests {
 
     #[test]
     fn reruns_replace_their_runs_and_old_schedules_are_left_out() {
-        let numbers = |runs| current(runs).iter().map(|run| run.number).collect::<Vec<_>>();
+        let numbers = |runs| relevant_runs(runs).iter().map(|run| run.number).collect::<Vec<_>>();
         let nightly = RunView { event: "schedule".to_owned(), ..run(4, Some("failed")) };
         let docs = RunView { path: "docs.yml".to_owned(), ..run(2, Some("succeeded")) };
         assert_eq!(numbers(vec![nightly.clone(), run(3, None), docs, run(1, Some("failed"))]), [2, 3]);

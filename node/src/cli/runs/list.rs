@@ -2,16 +2,17 @@
 
 use std::io::IsTerminal as _;
 
-use super::super::pages::{self, Limit, Show};
-use super::super::{Client, Failure, table};
-use super::{branch, label, standing};
-use crate::api::dto::RunView;
+use crate::cli::pagination::{self, Limit, ListFormat};
+use crate::cli::run_view::{branch, label, status};
+use crate::cli::{Client, Failure, table, times};
+use api::dto::RunView;
+use api::operations::run_list::ListRuns;
 
 /// Longest title to show on a terminal, in characters.
 const MAX_TITLE: usize = 40;
 
 #[derive(Debug, clap::Args)]
-pub struct List {
+pub struct ListArgs {
     /// List only runs of this repository.
     #[arg(long)]
     repo: Option<String>,
@@ -41,26 +42,29 @@ pub struct List {
     limit: Limit,
 }
 
-pub async fn list(client: &Client, what: &List, json: bool) -> Result<u8, Failure> {
-    let filters = [
-        ("repo", what.repo.as_deref()),
-        ("outcome", what.outcome.as_deref()),
-        ("branch", what.branch.as_deref()),
-        ("event", what.event.as_deref()),
-        ("sender", what.sender.as_deref()),
-        ("workflow", what.workflow.as_deref()),
-        ("commit", what.commit.as_deref()),
-        ("search", what.search.as_deref()),
-    ];
-    let list = pages::fetch(client, "/v1/runs", &filters, what.limit).await?;
+pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
+    let page_request = |limit, cursor| ListRuns {
+        limit,
+        cursor,
+        repo: args.repo.clone(),
+        outcome: args.outcome.clone(),
+        branch: args.branch.clone(),
+        event: args.event.clone(),
+        sender: args.sender.clone(),
+        workflow: args.workflow.clone(),
+        commit: args.commit.clone(),
+        search: args.search.clone(),
+        ..ListRuns::default()
+    };
+    let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
         let columns = &["run", "outcome", "title", "workflow", "branch", "event", "took", "created"];
-        Show { noun: "runs", columns, row: &row_for_terminal }
+        ListFormat { noun: "runs", columns, row: &row_for_terminal }
     } else {
         let columns = &["id", "repo", "number", "workflow", "event", "outcome", "age", "took", "title"];
-        Show { noun: "runs", columns, row: &row_for_pipe }
+        ListFormat { noun: "runs", columns, row: &row_for_pipe }
     };
-    show.list(client, list, json)?;
+    show.print(&list, json)?;
     Ok(0)
 }
 
@@ -69,14 +73,14 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
         Some((end, _)) => format!("{}…", &run.title[..end]),
         None => table::or_dash(Some(&run.title)),
     };
-    let (took, created) = (table::took(run.created_at, run.finished_at), table::when(run.created_at));
+    let (took, created) = (times::elapsed(run.created_at, run.finished_at), times::relative(run.created_at));
     let branch = table::or_dash(Some(branch(&run)));
-    vec![label(&run), standing(&run).to_owned(), title, run.name, branch, run.event, took, created]
+    vec![label(&run), status(&run).to_owned(), title, run.name, branch, run.event, took, created]
 }
 
 /// Scripts cut these columns by position, so they must stay as they are.
 fn row_for_pipe(run: RunView) -> Vec<String> {
-    let (age, took) = (table::age(run.created_at), table::took(run.created_at, run.finished_at));
+    let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
     let outcome = run.outcome.unwrap_or_else(|| "open".to_owned());
     let (repo, title) = (table::or_dash(run.repo.as_deref()), table::or_dash(Some(&run.title)));
     vec![run.id, repo, run.number.to_string(), run.name, run.event, outcome, age, took, title]

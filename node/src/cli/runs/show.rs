@@ -1,46 +1,46 @@
 //! `troupe run show`.
 
 use domain::{JobId, RunId};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::super::nodes::Names;
-use super::super::{Client, Failure, jobs, table};
-use super::{exit_code, short_commit, suggest_next};
-use crate::api::dto::{ActionView, AnnotationView, AttemptView, RunView};
-use crate::api::page::Page;
+use crate::cli::nodes::NodeNames;
+use crate::cli::run_view::{exit_code, short_commit, suggest_next};
+use crate::cli::{Client, Failure, jobs, output, table, times};
+use api::dto::{ActionView, AnnotationView, AttemptView, RunView};
+use api::operations::jobs::ListAttempts;
+use api::operations::runs::GetRun;
 
-/// Returns the exit code.
 pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result<u8, Failure> {
-    let mut answer: Value = client.get(&format!("/v1/runs/{id}")).await?;
-    let run: RunView = client.take(answer.clone())?;
+    let answer = client.call(&GetRun { run: id.to_string() }).await?;
+    let (run, mut report) = (answer.parse()?, json!(answer));
     let mut all = Vec::new();
     for index in 0..if steps { run.jobs.len() } else { 0 } {
         let job = JobId { run: id, index: index as u16 };
-        let attempts: Page<AttemptView> = client.get(&format!("/v1/jobs/{job}/attempts")).await?;
-        answer["jobs"][index]["history"] = json!(attempts.items);
+        let attempts = client.get(&ListAttempts { job: job.to_string() }).await?;
+        report["jobs"][index]["history"] = json!(attempts.items);
         all.extend(attempts.items);
     }
     if json {
-        table::pretty(&answer)?;
+        output::print_json(&report)?;
         return Ok(exit_code(run.outcome.as_deref()));
     }
-    describe(&run, client.addr())?;
-    let names = if run.jobs.is_empty() { Names::default() } else { Names::fetch(client).await? };
+    print_details(&run, client.addr())?;
+    let names = if run.jobs.is_empty() { NodeNames::default() } else { NodeNames::fetch(client).await? };
     if !run.jobs.is_empty() {
-        table::print("")?;
-        table::table(&jobs::COLUMNS, run.jobs.iter().map(|job| jobs::row(job, &names)))?;
+        output::print("")?;
+        table::print(&jobs::COLUMNS, run.jobs.iter().map(|job| jobs::row(job, &names)))?;
     }
     if !run.annotations.is_empty() {
-        table::print("")?;
-        table::table(
+        output::print("")?;
+        table::print(
             &["said", "job", "place", "message"],
             run.annotations.iter().map(|one| annotation_row(&run, one)),
         )?;
     }
     if !all.is_empty() {
-        table::print("")?;
+        output::print("")?;
         let columns = ["attempt", "step", "outcome", "exit", "signal", "node", "took", "reason"];
-        table::table(&columns, all.iter().flat_map(|attempt| attempt_rows(attempt, &names)))?;
+        table::print(&columns, all.iter().flat_map(|attempt| attempt_rows(attempt, &names)))?;
     }
     suggest_next(&run);
     Ok(exit_code(run.outcome.as_deref()))
@@ -61,7 +61,7 @@ pub fn annotation_row(run: &RunView, one: &AnnotationView) -> Vec<String> {
 }
 
 /// Prints everything about a run except its jobs.
-fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
+fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
     let joined = |parts: &[(&str, &str)]| {
         let shown = parts.iter().filter(|(_, text)| !text.is_empty());
         shown.map(|(before, text)| format!("{before}{text}")).collect::<String>()
@@ -69,7 +69,7 @@ fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
     let merged =
         run.merge_commit.as_ref().map(|merge| format!(", built as the merge {}", short_commit(merge)));
     let commit = format!("{}{}", short_commit(&run.commit), merged.unwrap_or_default());
-    table::fields(&[
+    table::print_fields(&[
         ("run", run.id.clone()),
         ("repo", run.repo.clone().unwrap_or_default()),
         ("number", run.number.to_string()),
@@ -85,36 +85,36 @@ fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("trust", run.trust.as_deref().unwrap_or_default().replace('_', " ")),
         ("commit", joined(&[("", &commit), (" ", &run.title)])),
         ("delivery", run.delivery.clone().unwrap_or_default()),
-        ("rerun of", rerun(run)),
-        ("outcome", outcome(run)),
-        ("paused", paused(run)),
-        ("approval", approval(run)),
-        ("age", table::age(run.created_at)),
-        ("took", table::took(run.created_at, run.finished_at)),
+        ("rerun of", format_rerun(run)),
+        ("outcome", format_outcome(run)),
+        ("paused", format_pause(run)),
+        ("approval", format_approval(run)),
+        ("age", times::age(run.created_at)),
+        ("took", times::elapsed(run.created_at, run.finished_at)),
         ("error", run.error.clone().unwrap_or_default()),
         ("warnings", run.warnings.join("\n")),
-        ("actions", run.actions.iter().map(action).collect::<Vec<_>>().join("\n")),
+        ("actions", run.actions.iter().map(format_action).collect::<Vec<_>>().join("\n")),
         ("page", format!("{addr}/runs/{}", run.id)),
     ])
 }
 
 /// An action with the beginning of its commit.
-fn action(action: &ActionView) -> String {
+fn format_action(action: &ActionView) -> String {
     format!("{} at {}", action.uses, short_commit(&action.commit))
 }
 
-fn rerun(run: &RunView) -> String {
+fn format_rerun(run: &RunView) -> String {
     let by = run.rerun_by.as_ref().map(|by| format!(" by {by}")).unwrap_or_default();
     run.rerun_of.as_ref().map(|of| format!("{of}{by}")).unwrap_or_default()
 }
 
-fn outcome(run: &RunView) -> String {
+fn format_outcome(run: &RunView) -> String {
     let open = if run.cancel_requested { "open, cancelling" } else { "open" };
     run.outcome.clone().unwrap_or_else(|| open.to_owned())
 }
 
 /// Says whether the run waits for approval, or who approved it.
-fn approval(run: &RunView) -> String {
+fn format_approval(run: &RunView) -> String {
     match (&run.approved_by, run.needs_approval) {
         (Some(by), _) => format!("by {by}"),
         (None, true) => format!("needed, it comes from a fork: troupe run approve {}", run.id),
@@ -123,26 +123,26 @@ fn approval(run: &RunView) -> String {
 }
 
 /// Says for how long the run has been paused, and by whom; empty if it is not.
-fn paused(run: &RunView) -> String {
+fn format_pause(run: &RunView) -> String {
     let by =
         run.paused_by.as_ref().filter(|by| !by.is_empty()).map(|by| format!(" by {by}")).unwrap_or_default();
-    run.paused_at.map(|at| format!("for {}{by}", table::age(Some(at)))).unwrap_or_default()
+    run.paused_at.map(|at| format!("for {}{by}", times::age(Some(at)))).unwrap_or_default()
 }
 
 /// Longest step name to show, in characters.
-const MAX_STEP: usize = 48;
+const MAX_STEP_NAME: usize = 48;
 
 /// Returns a row for the attempt, and one for each of its steps.
-fn attempt_rows(attempt: &AttemptView, names: &Names) -> Vec<Vec<String>> {
-    fn shown(value: Option<impl ToString>) -> String {
+fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {
+    fn or_dash(value: Option<impl ToString>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
     let dash = || "-".to_owned();
-    let node = names.of(Some(&attempt.node)).to_owned();
-    let took = table::took(attempt.started_at, attempt.finished_at);
+    let node = names.display(Some(&attempt.node)).to_owned();
+    let took = times::elapsed(attempt.started_at, attempt.finished_at);
     let reason = table::or_dash(Some(&attempt.reason));
     let whole =
-        [attempt.id.clone(), dash(), shown(attempt.outcome.as_ref()), dash(), dash(), node, took, reason];
+        [attempt.id.clone(), dash(), or_dash(attempt.outcome.as_ref()), dash(), dash(), node, took, reason];
     let mut rows = vec![whole.to_vec()];
     // A step that ran when the attempt was lost has no end time.
     let end = attempt.finished_at;
@@ -150,12 +150,16 @@ fn attempt_rows(attempt: &AttemptView, names: &Names) -> Vec<Vec<String>> {
         rows.push(vec![
             attempt.id.clone(),
             // Numbered from 1, as in reasons.
-            format!("{} {}", index + 1, table::plain(&step.name)).trim_end().chars().take(MAX_STEP).collect(),
-            shown(step.outcome.as_ref()),
-            shown(step.exit_code),
-            shown(step.signal),
+            format!("{} {}", index + 1, table::sanitize(&step.name))
+                .trim_end()
+                .chars()
+                .take(MAX_STEP_NAME)
+                .collect(),
+            or_dash(step.outcome.as_ref()),
+            or_dash(step.exit_code),
+            or_dash(step.signal),
             dash(),
-            table::took(step.started_at, step.finished_at.or(end)),
+            times::elapsed(step.started_at, step.finished_at.or(end)),
             dash(),
         ]);
     }

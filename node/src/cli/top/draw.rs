@@ -1,5 +1,6 @@
 //! Draws a view. All text passes through [`text`], so that none of it can control the terminal.
 
+use common::duration;
 use ratatui::Frame;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
@@ -7,14 +8,14 @@ use ratatui::style::{Color, Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Borders, Paragraph, Row, Table, Wrap};
 
-use super::super::nodes::{self, Names};
-use super::super::{colour, jobs, runs, table};
 use super::snapshot::Snapshot;
 use super::view::{Pane, View, run_id};
-use crate::api::dto::{JobView, NodeView, RunView};
+use crate::cli::nodes::{self, NodeNames};
+use crate::cli::{colour, jobs, run_view, table, times};
+use api::dto::{JobView, NodeView, RunView};
 
 /// With fewer lines for the panes, only the one with the focus is drawn.
-const MIN_LINES_FOR_ALL: u16 = 14;
+const MIN_LINES_FOR_ALL_PANES: u16 = 14;
 /// Widest column but the last, which gets the rest.
 const MAX_COLUMN: usize = 26;
 const COLUMN_GAP: u16 = 2;
@@ -22,7 +23,7 @@ const COLUMN_GAP: u16 = 2;
 const MAX_BAR: usize = 16;
 
 /// The content of a pane. A narrow terminal loses the columns on the right.
-struct List {
+struct PaneContent {
     pane: Pane,
     title: String,
     columns: &'static [&'static str],
@@ -49,7 +50,9 @@ pub fn draw(frame: &mut Frame<'_>, view: &mut View, now: u64, has_colours: bool)
 fn draw_overview(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
     let lists = [node_list(&view.snapshot), queue_list(&view.snapshot, now), run_list(&view.snapshot, now)];
     let heights = lists.each_ref().map(|list| match list.pane {
-        pane if area.height < MIN_LINES_FOR_ALL => Length(if pane == view.focus() { area.height } else { 0 }),
+        pane if area.height < MIN_LINES_FOR_ALL_PANES => {
+            Length(if pane == view.focus() { area.height } else { 0 })
+        }
         Pane::Runs => Fill(1),
         _ => Length((list.rows.len() + 2).min(usize::from(area.height / 3)) as u16),
     });
@@ -67,11 +70,11 @@ fn draw_run(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
     let notes: Vec<Line<'_>> = notes.iter().flatten().map(|note| text(note).into()).collect();
     let [above, below] = Layout::vertical([Fill(1), Length((area.height / 4).min(5))]).areas(area);
     frame.render_widget(Paragraph::new(notes).wrap(Wrap { trim: true }), below);
-    let list = job_list(run, &Names::of_nodes(&view.snapshot.nodes), now);
+    let list = job_list(run, &NodeNames::from_nodes(&view.snapshot.nodes), now);
     draw_list(frame, above, view, list);
 }
 
-fn draw_list(frame: &mut Frame<'_>, area: Rect, view: &mut View, list: List) {
+fn draw_list(frame: &mut Frame<'_>, area: Rect, view: &mut View, list: PaneContent) {
     let has_focus = list.pane == view.focus();
     let title = text(&format!("{} ", list.title)).not_dim();
     let block = Block::new().borders(Borders::TOP).border_style(Style::new().dim());
@@ -90,17 +93,17 @@ fn draw_list(frame: &mut Frame<'_>, area: Rect, view: &mut View, list: List) {
 }
 
 /// Returns the widths of the columns that fit.
-fn column_widths(list: &List, mut room: u16) -> Vec<u16> {
+fn column_widths(list: &PaneContent, mut space: u16) -> Vec<u16> {
     let mut widths = Vec::new();
     for (index, name) in list.columns.iter().enumerate() {
-        if usize::from(room) < name.len() {
+        if usize::from(space) < name.len() {
             break;
         }
         let widest = list.rows.iter().map(|row| row[index].width()).fold(name.len(), usize::max);
         let width =
-            if index + 1 == list.columns.len() { room } else { room.min(widest.min(MAX_COLUMN) as u16) };
+            if index + 1 == list.columns.len() { space } else { space.min(widest.min(MAX_COLUMN) as u16) };
         widths.push(width);
-        room = (room - width).saturating_sub(COLUMN_GAP);
+        space = (space - width).saturating_sub(COLUMN_GAP);
     }
     widths
 }
@@ -108,31 +111,31 @@ fn column_widths(list: &List, mut room: u16) -> Vec<u16> {
 fn headline(view: &View, now: u64) -> Line<'static> {
     let Snapshot { addr, at, leader, nodes, .. } = &view.snapshot;
     if let Some(error) = &view.error {
-        let age = table::duration(now.saturating_sub(*at));
+        let age = duration::format(now.saturating_sub(*at));
         return text(&format!("no answer for {age}, trying again: {error}")).red().bold().into();
     }
     let leader = match leader {
-        Some(id) => text(&format!("leader {}", Names::of_nodes(nodes).of(Some(id)))),
+        Some(id) => text(&format!("leader {}", NodeNames::from_nodes(nodes).display(Some(id)))),
         None => text("no leader").red().bold(),
     };
     Line::from(vec![text("troupe  ").bold(), leader, text(&format!("  {addr}")).dim()])
 }
 
-fn node_list(snapshot: &Snapshot) -> List {
+fn node_list(snapshot: &Snapshot) -> PaneContent {
     let live = || snapshot.nodes.iter().filter(|node| !node.lost && !node.unreachable);
     let busy: usize = live().map(|node| node.busy).sum();
     let slots: usize = live().map(|node| usize::from(node.slots)).sum();
     let row = |node: &NodeView| {
         vec![
             text(&node.name),
-            state(nodes::state(node)),
+            state_cell(nodes::state(node)),
             text(&format!("{}/{}", node.busy, node.slots)),
-            text(&bar(node.busy, node.slots.into())).cyan(),
+            text(&slot_bar(node.busy, node.slots.into())).cyan(),
             text(if snapshot.leader.as_ref() == Some(&node.id) { "leader" } else { "" }),
             text(&node.labels.join(",")),
         ]
     };
-    List {
+    PaneContent {
         pane: Pane::Nodes,
         title: format!("Nodes: {}, {busy} of {slots} slots busy", snapshot.nodes.len()),
         columns: &["NAME", "STATE", "JOBS", "SLOTS", "ROLE", "LABELS"],
@@ -140,82 +143,83 @@ fn node_list(snapshot: &Snapshot) -> List {
     }
 }
 
-fn queue_list(snapshot: &Snapshot, now: u64) -> List {
+fn queue_list(snapshot: &Snapshot, now: u64) -> PaneContent {
     let row = |job: &JobView| {
         let id = run_id(&job.id);
-        let run = snapshot.runs.iter().find(|run| run.id == id).map_or_else(|| id.to_owned(), runs::label);
+        let run =
+            snapshot.runs.iter().find(|run| run.id == id).map_or_else(|| id.to_owned(), run_view::label);
         vec![
             text(&run),
             text(&job.key),
-            elapsed(job.queued_at, now),
+            elapsed_cell(job.queued_at, now),
             text(job.reason.as_ref().unwrap_or(&job.state)),
         ]
     };
-    List {
+    PaneContent {
         pane: Pane::Queue,
-        title: format!("Queue: {}", count(snapshot.queue.len(), snapshot.has_more_queued)),
+        title: format!("Queue: {}", format_count(snapshot.queue.len(), snapshot.has_more_queued)),
         columns: &["RUN", "JOB", "WAITS", "REASON"],
         rows: snapshot.queue.iter().map(row).collect(),
     }
 }
 
-fn run_list(snapshot: &Snapshot, now: u64) -> List {
+fn run_list(snapshot: &Snapshot, now: u64) -> PaneContent {
     let row = |run: &RunView| {
         vec![
-            text(&runs::label(run)),
-            state(runs::standing(run)),
+            text(&run_view::label(run)),
+            state_cell(run_view::status(run)),
             text(&run.name),
-            text(runs::branch(run)),
-            elapsed(run.created_at, run.finished_at.unwrap_or(now)),
-            elapsed(run.created_at, now),
+            text(run_view::branch(run)),
+            elapsed_cell(run.created_at, run.finished_at.unwrap_or(now)),
+            elapsed_cell(run.created_at, now),
             text(&run.title),
         ]
     };
     let open = snapshot.runs.iter().filter(|run| run.outcome.is_none()).count();
-    List {
+    PaneContent {
         pane: Pane::Runs,
-        title: format!("Runs: {} open", count(open, snapshot.has_more_open)),
+        title: format!("Runs: {} open", format_count(open, snapshot.has_more_open)),
         columns: &["RUN", "STATE", "WORKFLOW", "BRANCH", "TOOK", "AGE", "TITLE"],
         rows: snapshot.runs.iter().map(row).collect(),
     }
 }
 
-fn job_list(run: &RunView, names: &Names, now: u64) -> List {
+fn job_list(run: &RunView, names: &NodeNames, now: u64) -> PaneContent {
     let row = |job: &JobView| {
-        let node = jobs::node(job);
+        let node = jobs::current_node(job);
         vec![
             text(&job.key),
-            state(&jobs::state(job)),
-            text(names.of(node)),
-            elapsed(node.and(job.started_at), job.finished_at.unwrap_or(now)),
+            state_cell(&jobs::format_state(job)),
+            text(names.display(node)),
+            elapsed_cell(node.and(job.started_at), job.finished_at.unwrap_or(now)),
             text(&jobs::reason(job).unwrap_or_default()),
         ]
     };
-    List {
+    PaneContent {
         pane: Pane::Jobs,
-        title: runs::summary(run),
+        title: run_view::summary(run),
         columns: &["JOB", "STATE", "NODE", "TOOK", "REASON"],
         rows: run.jobs.iter().map(row).collect(),
     }
 }
 
 fn text(text: &str) -> Span<'static> {
-    Span::raw(table::plain(text))
+    Span::raw(table::sanitize(text))
 }
 
-fn state(word: &str) -> Span<'static> {
-    text(word).fg(colour::of_state(word).map_or(Color::Reset, |colour| Color::Indexed(colour as u8)))
+fn state_cell(word: &str) -> Span<'static> {
+    text(word).fg(colour::for_state(word).map_or(Color::Reset, |colour| Color::Indexed(colour as u8)))
 }
 
-fn elapsed(from: Option<u64>, to: u64) -> Span<'static> {
-    text(&table::took(from, Some(to)))
+fn elapsed_cell(from: Option<u64>, to: u64) -> Span<'static> {
+    text(&times::elapsed(from, Some(to)))
 }
 
-fn count(shown: usize, has_more: bool) -> String {
+fn format_count(shown: usize, has_more: bool) -> String {
     format!("{shown}{}", if has_more { "+" } else { "" })
 }
 
-fn bar(busy: usize, slots: usize) -> String {
+fn slot_bar(busy: usize, slots: usize) -> String {
     let width = slots.min(MAX_BAR);
     let filled = (busy.min(slots) * width).div_ceil(slots.max(1));
     "■".repeat(filled) + &"·".repeat(width - filled)

@@ -16,15 +16,14 @@ use std::time::Duration;
 use ratatui::crossterm::event::Event;
 
 use super::interrupts::Interrupts;
-use super::{Client, Failure, colour, table};
+use super::{Client, Failure, colour, times};
 use snapshot::Snapshot;
 use terminal::Terminal;
-use view::{Next, View};
+use view::{KeyAction, View};
 
 /// Pause between an answer and the next request.
-const REFRESH: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the exit code.
 pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     if json || is_dumb || !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
@@ -38,17 +37,17 @@ pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
         tokio::time::sleep(delay).await;
         Snapshot::fetch(client, run.as_deref()).await
     };
-    let mut answer = pin!(refresh(REFRESH, None));
+    let mut answer = pin!(refresh(REFRESH_INTERVAL, None));
     loop {
-        terminal.draw(|frame| draw::draw(frame, &mut view, table::now(), colour::is_allowed()))?;
+        terminal.draw(|frame| draw::draw(frame, &mut view, times::now(), colour::is_allowed()))?;
         tokio::select! {
-            () = interrupts.reach(1) => return Ok(0),
+            () = interrupts.wait_for(1) => return Ok(0),
             event = terminal.event() => {
                 let Event::Key(key) = event? else { continue };
                 match view.press(key) {
-                    Next::Draw => {}
-                    Next::Fetch => answer.set(refresh(Duration::ZERO, view.opened.clone())),
-                    Next::Quit => return Ok(0),
+                    KeyAction::Draw => {}
+                    KeyAction::Fetch => answer.set(refresh(Duration::ZERO, view.opened.clone())),
+                    KeyAction::Quit => return Ok(0),
                 }
             }
             fetched = &mut answer => {
@@ -57,7 +56,7 @@ pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
                     Err(failure) if failure.is_temporary() => view.error = Some(failure.to_string()),
                     Err(failure) => return Err(failure),
                 }
-                answer.set(refresh(REFRESH, view.opened.clone()));
+                answer.set(refresh(REFRESH_INTERVAL, view.opened.clone()));
             }
         }
     }

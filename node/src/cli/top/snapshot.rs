@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
-use super::super::{Client, Failure, table};
-use crate::api::Code;
-use crate::api::dto::{JobView, MemberRole, MemberView, NodeView, QueueView, RunView};
-use crate::api::page::Page;
+use crate::cli::{Client, Failure, times};
+use api::Code;
+use api::dto::{JobView, MemberRole, MemberView, NodeView, RunView};
+use api::operations::jobs::ListJobs;
+use api::operations::members::ListMembers;
+use api::operations::nodes::ListNodes;
+use api::operations::queue::GetQueue;
+use api::operations::run_list::ListRuns;
+use api::operations::runs::GetRun;
 
-/// Most entries to fetch of each list.
-const LIMIT: usize = 100;
+/// Maximum number of entries to fetch from each list.
+const MAX_ENTRIES: usize = 100;
 /// A node that takes longer to answer all requests counts as gone.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// The part of that time in which the node must reach the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,8 +41,8 @@ impl Snapshot {
     pub async fn fetch(client: &Client, run: Option<&str>) -> Result<Self, Failure> {
         let mut untried = client.addr_count();
         loop {
-            let node = client.only_present();
-            let fetched = tokio::time::timeout(TIMEOUT, Self::fetch_from(&node, run)).await;
+            let node = client.pinned_to_current();
+            let fetched = tokio::time::timeout(FETCH_TIMEOUT, Self::fetch_from(&node, run)).await;
             let timed_out = |_| Err(Failure::Unreachable { tried: format!("{} (timed out)", node.addr()) });
             let fetched = fetched.unwrap_or_else(timed_out);
             // A node without a leader may be cut off, so ask another one next time.
@@ -52,30 +57,31 @@ impl Snapshot {
     }
 
     async fn fetch_from(client: &Client, run: Option<&str>) -> Result<Self, Failure> {
-        let leader = leader(client).await?;
-        let mut nodes = client.get::<Page<NodeView>>("/v1/nodes").await?.items;
+        let leader = fetch_leader(client).await?;
+        let mut nodes = client.get(&ListNodes {}).await?.items;
         nodes.sort_by(|a, b| (!a.lost, &a.name).cmp(&(!b.lost, &b.name)));
 
-        let (mut queue, has_more_queued) = queued(client).await?;
-        let (held, has_more_held) = newest(client, "held").await?;
+        let (mut queue, has_more_queued) = fetch_queued(client).await?;
+        let (held, has_more_held) = fetch_newest_jobs(client, "held").await?;
         queue.extend(held);
 
-        let open: Page<RunView> = client.get(&format!("/v1/runs?outcome=open&limit={LIMIT}")).await?;
-        let mut runs = client.get::<Page<RunView>>(&format!("/v1/runs?limit={LIMIT}")).await?.items;
+        let newest = ListRuns { limit: Some(MAX_ENTRIES), ..ListRuns::default() };
+        let open = client.get(&ListRuns { outcome: Some("open".to_owned()), ..newest.clone() }).await?;
+        let mut runs = client.get(&newest).await?.items;
         let oldest = runs.last().map(|run| run.id.clone()).unwrap_or_default();
         runs.extend(open.items.into_iter().filter(|run| run.id < oldest));
         runs.sort_by_key(|run| run.outcome.is_some());
 
         let run = match run {
-            Some(id) => match client.get(&format!("/v1/runs/{id}")).await {
-                Err(failure) if failure.is_absent() => None,
+            Some(id) => match client.get(&GetRun { run: id.to_owned() }).await {
+                Err(failure) if failure.is_not_found() => None,
                 run => Some(run?),
             },
             None => None,
         };
         Ok(Self {
             addr: client.addr().to_owned(),
-            at: table::now(),
+            at: times::now(),
             leader,
             nodes,
             queue,
@@ -88,25 +94,28 @@ impl Snapshot {
 }
 
 /// Returns the queued jobs that are due first, and whether there are more.
-async fn queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
-    match client.get::<QueueView>(&format!("/v1/queue?limit={LIMIT}")).await {
+async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
+    match client.get(&GetQueue { limit: Some(MAX_ENTRIES) }).await {
         // The node runs release 0.1.
-        Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => newest(client, "queued").await,
-        queue => {
-            queue.map(|queue| (queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > LIMIT))
+        Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => {
+            fetch_newest_jobs(client, "queued").await
         }
+        queue => queue
+            .map(|queue| (queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > MAX_ENTRIES)),
     }
 }
 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.
-async fn newest(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
-    let page: Page<JobView> = client.get(&format!("/v1/jobs?state={state}&limit={LIMIT}")).await?;
+async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
+    let page = client
+        .get(&ListJobs { limit: Some(MAX_ENTRIES), cursor: None, state: Some(state.to_owned()) })
+        .await?;
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }
 
-/// Returns the leader's id if the node reaches it. `/v1/cluster` would name the last known one, even if it is dead.
-async fn leader(client: &Client) -> Result<Option<String>, Failure> {
-    let asked = client.get::<Page<MemberView>>("/v1/cluster/members");
+/// Returns the leader's id if the node reaches it. `GetCluster` would name the last known one, even if it is dead.
+async fn fetch_leader(client: &Client) -> Result<Option<String>, Failure> {
+    let asked = client.get(&ListMembers {});
     let Ok(members) = tokio::time::timeout(LEADER_TIMEOUT, asked).await else { return Ok(None) };
     // Only an answer from the leader says how far behind members are.
     let leads = |member: &MemberView| member.role == MemberRole::Leader && member.behind.is_some();

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 /// How soon the reader of keys notices that it should end.
-const POLL: Duration = Duration::from_millis(50);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Terminal {
     /// The library's destructor prints its errors, which panics once the terminal is closed.
@@ -26,7 +26,8 @@ impl Terminal {
         let mut reader = JoinSet::new();
         reader.spawn_blocking(move || {
             while !sender.is_closed() {
-                let event = event::poll(POLL).and_then(|ready| ready.then(event::read).transpose());
+                let event =
+                    event::poll(KEY_POLL_INTERVAL).and_then(|ready| ready.then(event::read).transpose());
                 if let Some(event) = event.transpose() {
                     let _closed = sender.blocking_send(event);
                 }

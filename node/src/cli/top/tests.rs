@@ -6,10 +6,10 @@ use ratatui::crossterm::event::KeyCode;
 use ratatui::style::Color;
 use serde_json::json;
 
-use super::super::samples::{job, run};
 use super::view::Pane;
-use super::{Next, Snapshot, View, draw};
-use crate::api::dto::{JobView, RunView};
+use super::{KeyAction, Snapshot, View, draw};
+use crate::cli::samples::{job, run};
+use api::dto::{JobView, RunView};
 
 fn snapshot() -> Snapshot {
     let node = |name: &str, busy: u16, slots: u16, lost: bool| {
@@ -86,11 +86,11 @@ fn selection_follows_its_run_and_a_removed_run_closes() {
     let mut view = View::new(snapshot());
     view.press(KeyCode::Down.into());
     view.update(Snapshot { runs: vec![run(3, None), run(1, None), run(2, None)], ..snapshot() });
-    assert_eq!(view.press(KeyCode::Enter.into()), Next::Fetch);
+    assert_eq!(view.press(KeyCode::Enter.into()), KeyAction::Fetch);
     assert_eq!(view.opened, Some(run(2, None).id));
     assert_eq!(lines(&mut view, (80, 24))[1], "loading", "the snapshot has the jobs of another run");
     view.update(Snapshot::default());
-    assert_eq!((view.focus(), view.press(KeyCode::Enter.into())), (Pane::Runs, Next::Draw));
+    assert_eq!((view.focus(), view.press(KeyCode::Enter.into())), (Pane::Runs, KeyAction::Draw));
     assert_eq!(lines(&mut view, (80, 24))[0], "troupe  no leader");
 }
 

@@ -4,10 +4,10 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::widgets::TableState;
 
 use super::snapshot::Snapshot;
-use crate::api::dto::RunView;
+use api::dto::RunView;
 
 /// Rows to move for Page Up and Page Down.
-const PAGE: isize = 10;
+const PAGE_ROWS: isize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pane {
@@ -19,7 +19,7 @@ pub enum Pane {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum KeyAction {
     Draw,
     Fetch,
     Quit,
@@ -77,16 +77,16 @@ impl View {
         }
     }
 
-    pub fn press(&mut self, key: KeyEvent) -> Next {
+    pub fn press(&mut self, key: KeyEvent) -> KeyAction {
         match key.code {
-            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Next::Quit,
-            KeyCode::Char('q' | 'Q') => return Next::Quit,
+            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return KeyAction::Quit,
+            KeyCode::Char('q' | 'Q') => return KeyAction::Quit,
             KeyCode::Enter | KeyCode::Right | KeyCode::Char('l') => return self.open(),
             KeyCode::Esc | KeyCode::Left | KeyCode::Char('h') => self.opened = None,
             KeyCode::Up | KeyCode::Char('k') => self.select_by(-1),
             KeyCode::Down | KeyCode::Char('j') => self.select_by(1),
-            KeyCode::PageUp => self.select_by(-PAGE),
-            KeyCode::PageDown => self.select_by(PAGE),
+            KeyCode::PageUp => self.select_by(-PAGE_ROWS),
+            KeyCode::PageDown => self.select_by(PAGE_ROWS),
             KeyCode::Home | KeyCode::Char('g') => self.select_by(isize::MIN),
             KeyCode::End | KeyCode::Char('G') => self.select_by(isize::MAX),
             KeyCode::Tab => {
@@ -99,16 +99,16 @@ impl View {
             }
             _ => {}
         }
-        Next::Draw
+        KeyAction::Draw
     }
 
-    fn open(&mut self) -> Next {
+    fn open(&mut self) -> KeyAction {
         let (Pane::Runs | Pane::Queue, Some(id)) = (self.focus(), self.selected_id(self.focus())) else {
-            return Next::Draw;
+            return KeyAction::Draw;
         };
         self.opened = Some(run_id(&id).to_owned());
         *self.table(Pane::Jobs) = TableState::default();
-        Next::Fetch
+        KeyAction::Fetch
     }
 
     fn select_by(&mut self, rows: isize) {

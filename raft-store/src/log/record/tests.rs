@@ -1,19 +1,19 @@
 //! Tests that the bytes of the log's records never change.
 
 use super::*;
-use crate::forms::tests::{assert_as_ever, entries, log_id, vote};
+use crate::encoding::tests::{assert_as_ever, entries, log_id, vote};
 
 #[test]
 fn records_are_stored_as_ever() -> Result<(), Error> {
-    let standing = Standing {
+    let summary = LogSummary {
         vote: Some(vote()),
         committed: Some(log_id(3, 8)),
         purged: Some(log_id(1, 4)),
         last: Some(log_id(3, 9)),
     };
     let others = [
-        ("Log.Standing", Record::Standing(standing)),
-        ("Log.Standing.Empty", Record::Standing(Standing::default())),
+        ("Log.Standing", Record::LogSummary(summary)),
+        ("Log.Standing.Empty", Record::LogSummary(LogSummary::default())),
         ("Log.Vote", Record::Vote(vote())),
         ("Log.Committed", Record::Committed(log_id(3, 8))),
         ("Log.Truncate", Record::Truncate(Some(log_id(3, 8)))),

@@ -3,7 +3,7 @@
 
 use domain::TokenId;
 use domain::limits::MAX_ADDRESS_BYTES;
-use links::ca;
+use transport::ca;
 
 use super::*;
 use crate::server::alone::{Alone, Result};
@@ -15,25 +15,31 @@ async fn member(dir: &std::path::Path) -> Result<Alone> {
     Alone::begun(dir).await
 }
 
-async fn ticket(alone: &Alone, number: u8) -> Result<Ticket> {
-    let ticket = Ticket::new([number; 32], alone.mine.ca_fingerprint(), [alone.addr.clone()]);
+async fn ticket(alone: &Alone, number: u8) -> Result<JoinTicket> {
+    let ticket = JoinTicket::new([number; 32], alone.mine.ca_fingerprint(), [alone.addr.clone()]);
     let expires_at = alone.store.state().now.plus_millis(60_000);
     let id = TokenId(u128::from(number));
-    let made = Command::CreateJoinToken { id, name: "t".to_owned(), hash: ticket.hash(), expires_at };
+    let made =
+        Command::from(domain::CreateJoinToken { id, name: "t".to_owned(), hash: ticket.hash(), expires_at });
     alone.store.propose(made).await?.accepted()?;
     Ok(ticket)
 }
 
-fn newcomer(node: u64, name: &str) -> Result<Newcomer> {
+fn newcomer(node: u64, name: &str) -> Result<JoiningNode> {
     let csr_pem = ca::request(&name.parse()?)?.csr_pem;
-    Ok(Newcomer { node: NodeId(node), name: name.parse()?, cluster_addr: "127.0.0.1:1".to_owned(), csr_pem })
+    Ok(JoiningNode {
+        node: NodeId(node),
+        name: name.parse()?,
+        cluster_addr: "127.0.0.1:1".to_owned(),
+        csr_pem,
+    })
 }
 
 /// Sends the bytes of one frame as they are.
-async fn say(alone: &Alone, frame: &[u8]) -> Result<Heard> {
-    let mut talk = links::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
-    talk.send(frame).await?;
-    Ok(codec::decode(&talk.receive().await?, links::join::MAX_FRAME)?)
+async fn say(alone: &Alone, frame: &[u8]) -> Result<JoinReply> {
+    let mut connection = transport::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
+    connection.send(frame).await?;
+    Ok(codec::decode(&connection.receive().await?, transport::join::MAX_FRAME)?)
 }
 
 #[tokio::test]
@@ -44,21 +50,21 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
     let good = newcomer(1, "one")?;
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
     let large = "x".repeat(ca::MAX_REQUEST_BYTES + 1);
-    let knock = |name: &str, cluster_addr: &str, csr_pem: &str| {
+    let join_request = |name: &str, cluster_addr: &str, csr_pem: &str| {
         let (secret, node) = (ticket.secret().to_owned(), NodeId(1));
         let (name, cluster_addr, csr_pem) = (name.to_owned(), cluster_addr.to_owned(), csr_pem.to_owned());
-        codec::encode(&Knock { secret, node, name, cluster_addr, csr_pem })
+        codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem })
     };
-    for (frame, words) in [
+    for (frame, expected_text) in [
         (b"no frame of ours".to_vec(), "cannot decode"),
         (Vec::new(), "it is empty"),
-        (knock("Not A Name", "h:1", &good.csr_pem)?, "node.name"),
-        (knock("one", "h:1", &large)?, "the limit is 16384"),
-        (knock("one", &long, &good.csr_pem)?, "cluster.advertise"),
-        (knock("one", "", &good.csr_pem)?, "cluster.advertise"),
+        (join_request("Not A Name", "h:1", &good.csr_pem)?, "node.name"),
+        (join_request("one", "h:1", &large)?, "the limit is 16384"),
+        (join_request("one", &long, &good.csr_pem)?, "cluster.advertise"),
+        (join_request("one", "", &good.csr_pem)?, "cluster.advertise"),
     ] {
         match say(&alone, &frame).await? {
-            Heard::Refused(why) => assert!(why.contains(words), "{words} in {why}"),
+            JoinReply::Refused(why) => assert!(why.contains(expected_text), "{expected_text} in {why}"),
             other => return Err(format!("{other:?}").into()),
         }
     }
@@ -79,7 +85,7 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
     ticket.join(&first).await?;
     // Repeat the join, as after a lost reply.
     ticket.join(&first).await?;
-    let other_key = Newcomer { csr_pem: second.csr_pem.clone(), ..first.clone() };
+    let other_key = JoiningNode { csr_pem: second.csr_pem.clone(), ..first.clone() };
     for refused in [&second, &other_key] {
         match ticket.join(refused).await {
             Err(JoinError::Refused(why)) => assert!(why.contains("used already"), "{why}"),
@@ -93,7 +99,7 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
     }
     // An invalid request admits nobody and does not use up the token.
     let ticket = self::ticket(&alone, 2).await?;
-    let none = Newcomer { csr_pem: "no request".to_owned(), ..second.clone() };
+    let none = JoiningNode { csr_pem: "no request".to_owned(), ..second.clone() };
     assert!(matches!(ticket.join(&none).await, Err(JoinError::Refused(_))));
     assert!(!alone.store.state().admitted.contains(&none.node));
     ticket.join(&second).await?;
@@ -105,8 +111,8 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
 async fn join_reports_a_foreign_ca_and_an_unreachable_member() -> Result {
     let (here, there) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (alone, other) = (member(here.path()).await?, member(there.path()).await?);
-    let foreign = Ticket::new([1; 32], other.mine.ca_fingerprint(), [alone.addr.clone()]);
-    let nobody = Ticket::new([1; 32], alone.mine.ca_fingerprint(), ["127.0.0.1:1".to_owned()]);
+    let foreign = JoinTicket::new([1; 32], other.mine.ca_fingerprint(), [alone.addr.clone()]);
+    let nobody = JoinTicket::new([1; 32], alone.mine.ca_fingerprint(), ["127.0.0.1:1".to_owned()]);
     for ticket in [foreign, nobody] {
         match ticket.join(&newcomer(1, "one")?).await {
             Err(JoinError::Unavailable(why)) => assert!(why.contains("127.0.0.1"), "{why}"),

@@ -4,8 +4,11 @@ use super::*;
 
 const ME: u64 = 1;
 
-fn rules() -> Rules {
-    Rules::new(Voting { max_voters: 5, dead_after: Duration::from_secs(60) }, Duration::from_millis(100))
+fn rules() -> VotingRules {
+    VotingRules::new(
+        Voting { max_voters: 5, dead_after: Duration::from_secs(60) },
+        Duration::from_millis(100),
+    )
 }
 
 /// The health of a member.
@@ -20,22 +23,22 @@ fn peer(id: u64, is: Is) -> Peer {
     let rules = rules();
     let silent = match is {
         Is::Well => Duration::ZERO,
-        Is::Silent => rules.heard_within * 2,
+        Is::Silent => rules.reachable_within * 2,
         Is::Dead => rules.dead_after,
     };
-    let steady = if is == Is::Well { rules.settle } else { Duration::ZERO };
+    let caught_up_for = if is == Is::Well { rules.settle } else { Duration::ZERO };
     let address = NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
-    Peer { address, silent, behind: 0, steady, told: is == Is::Well }
+    Peer { address, silent, behind: 0, caught_up_for, knows_removal: is == Is::Well }
 }
 
-fn seen(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> Seen {
-    Seen {
+fn observed(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> LeaderView {
+    LeaderView {
         me: ME,
         configs: vec![voters.iter().map(|(id, _)| *id).collect()],
         peers: voters.iter().chain(learners).map(|(id, is)| (*id, peer(*id, *is))).collect(),
         settled: true,
         admitted: BTreeMap::new(),
-        moved: BTreeMap::new(),
+        announced_addresses: BTreeMap::new(),
         removed: BTreeSet::new(),
     }
 }
@@ -50,7 +53,7 @@ fn voters(ids: &[u64]) -> Option<Change> {
 
 #[test]
 fn one_change_at_a_time_and_a_half_done_one_first() {
-    let mut half = seen(&well(&[1, 2, 3]), &well(&[4, 5]));
+    let mut half = observed(&well(&[1, 2, 3]), &well(&[4, 5]));
     half.configs.push(BTreeSet::from([1, 2, 3, 4, 5]));
     assert_eq!(decide(&half, &rules()), Some(Change::Flatten));
     half.settled = false;
@@ -60,26 +63,26 @@ fn one_change_at_a_time_and_a_half_done_one_first() {
 #[test]
 fn learners_vote_in_odd_numbers_up_to_the_cap() {
     let rules = rules();
-    assert_eq!(decide(&seen(&well(&[1]), &well(&[2])), &rules), None);
-    assert_eq!(decide(&seen(&well(&[1]), &well(&[2, 3])), &rules), voters(&[1, 2, 3]));
-    assert_eq!(decide(&seen(&well(&[1, 2]), &well(&[3])), &rules), voters(&[1, 2, 3]));
-    assert_eq!(decide(&seen(&well(&[1, 2, 3]), &well(&[4])), &rules), None);
-    assert_eq!(decide(&seen(&well(&[1, 2, 3]), &well(&[4, 5, 6])), &rules), voters(&[1, 2, 3, 4, 5]));
-    assert_eq!(decide(&seen(&well(&[1, 2, 3, 4, 5]), &well(&[6, 7])), &rules), None);
+    assert_eq!(decide(&observed(&well(&[1]), &well(&[2])), &rules), None);
+    assert_eq!(decide(&observed(&well(&[1]), &well(&[2, 3])), &rules), voters(&[1, 2, 3]));
+    assert_eq!(decide(&observed(&well(&[1, 2]), &well(&[3])), &rules), voters(&[1, 2, 3]));
+    assert_eq!(decide(&observed(&well(&[1, 2, 3]), &well(&[4])), &rules), None);
+    assert_eq!(decide(&observed(&well(&[1, 2, 3]), &well(&[4, 5, 6])), &rules), voters(&[1, 2, 3, 4, 5]));
+    assert_eq!(decide(&observed(&well(&[1, 2, 3, 4, 5]), &well(&[6, 7])), &rules), None);
 }
 
 #[test]
 fn a_learner_votes_only_when_it_was_there_and_near_for_a_while() {
     let rules = rules();
-    let good = seen(&well(&[1, 2]), &well(&[3]));
+    let good = observed(&well(&[1, 2]), &well(&[3]));
     for spoil in [
-        (|peer: &mut Peer| peer.steady = Duration::ZERO) as fn(&mut Peer),
-        |peer| peer.behind = NEAR + 1,
+        (|peer: &mut Peer| peer.caught_up_for = Duration::ZERO) as fn(&mut Peer),
+        |peer| peer.behind = MAX_CAUGHT_UP_LAG + 1,
         |peer| peer.silent = Duration::from_secs(1),
     ] {
-        let mut seen = good.clone();
-        seen.peers.entry(3).and_modify(spoil);
-        assert_eq!(decide(&seen, &rules), None);
+        let mut observed = good.clone();
+        observed.peers.entry(3).and_modify(spoil);
+        assert_eq!(decide(&observed, &rules), None);
     }
 }
 
@@ -87,45 +90,45 @@ fn a_learner_votes_only_when_it_was_there_and_near_for_a_while() {
 fn dead_voter_is_replaced_by_a_learner_in_one_change() {
     let rules = rules();
     let dead = [(1, Is::Well), (2, Is::Well), (3, Is::Dead)];
-    assert_eq!(decide(&seen(&dead, &well(&[4])), &rules), voters(&[1, 2, 4]));
+    assert_eq!(decide(&observed(&dead, &well(&[4])), &rules), voters(&[1, 2, 4]));
     // Demoting one of three voters without a replacement gains nothing. Demoting one of four does.
-    assert_eq!(decide(&seen(&dead, &[]), &rules), None);
+    assert_eq!(decide(&observed(&dead, &[]), &rules), None);
     let four = [(1, Is::Well), (2, Is::Well), (3, Is::Dead), (4, Is::Well)];
-    assert_eq!(decide(&seen(&four, &[]), &rules), voters(&[1, 2, 4]));
+    assert_eq!(decide(&observed(&four, &[]), &rules), voters(&[1, 2, 4]));
     // Two of five are dead. They are demoted one after the other.
     let five = [(1, Is::Well), (2, Is::Well), (3, Is::Well), (4, Is::Dead), (5, Is::Dead)];
-    assert_eq!(decide(&seen(&five, &[]), &rules), voters(&[1, 2, 3, 4]));
+    assert_eq!(decide(&observed(&five, &[]), &rules), voters(&[1, 2, 3, 4]));
     // The silence was too short to count as dead.
     let silent = [(1, Is::Well), (2, Is::Well), (3, Is::Silent)];
-    assert_eq!(decide(&seen(&silent, &well(&[4])), &rules), None);
+    assert_eq!(decide(&observed(&silent, &well(&[4])), &rules), None);
 }
 
 #[test]
 fn without_a_safe_quorum_nobody_is_demoted() {
     let rules = rules();
     let two_dead = [(1, Is::Well), (2, Is::Dead), (3, Is::Dead)];
-    assert_eq!(decide(&seen(&two_dead, &well(&[4, 5])), &rules), None);
+    assert_eq!(decide(&observed(&two_dead, &well(&[4, 5])), &rules), None);
     let dead_and_silent = [(1, Is::Well), (2, Is::Silent), (3, Is::Dead), (4, Is::Well), (5, Is::Silent)];
-    assert_eq!(decide(&seen(&dead_and_silent, &[]), &rules), None);
+    assert_eq!(decide(&observed(&dead_and_silent, &[]), &rules), None);
 }
 
 #[test]
 fn a_removed_voter_is_demoted_then_dropped_and_the_leader_hands_over_first() {
     let rules = rules();
-    let mut leaving = seen(&well(&[1, 2, 3]), &[]);
+    let mut leaving = observed(&well(&[1, 2, 3]), &[]);
     leaving.removed = BTreeSet::from([3]);
     assert_eq!(decide(&leaving, &rules), voters(&[1, 2]));
-    let mut demoted = seen(&well(&[1, 2]), &well(&[3]));
+    let mut demoted = observed(&well(&[1, 2]), &well(&[3]));
     demoted.removed = BTreeSet::from([3]);
     assert_eq!(decide(&demoted, &rules), Some(Change::Drop(3)));
-    demoted.peers.entry(3).and_modify(|peer| peer.told = false);
+    demoted.peers.entry(3).and_modify(|peer| peer.knows_removal = false);
     assert_eq!(decide(&demoted, &rules), None);
     demoted.peers.entry(3).and_modify(|peer| peer.silent = rules.dead_after);
     assert_eq!(decide(&demoted, &rules), Some(Change::Drop(3)));
-    let mut leader = seen(&well(&[1, 2, 3]), &[]);
+    let mut leader = observed(&well(&[1, 2, 3]), &[]);
     leader.removed = BTreeSet::from([ME]);
     assert_eq!(decide(&leader, &rules), Some(Change::HandOver));
-    let mut alone = seen(&well(&[1]), &well(&[2]));
+    let mut alone = observed(&well(&[1]), &well(&[2]));
     alone.removed = BTreeSet::from([ME]);
     assert_eq!(decide(&alone, &rules), voters(&[1, 2]));
 }
@@ -133,62 +136,62 @@ fn a_removed_voter_is_demoted_then_dropped_and_the_leader_hands_over_first() {
 #[test]
 fn admitted_node_is_added_and_moved_member_is_readdressed() {
     let rules = rules();
-    let mut seen = seen(&well(&[1, 2, 3]), &[]);
+    let mut observed = observed(&well(&[1, 2, 3]), &[]);
     let new = NodeAddress { name: "n9".to_owned(), cluster_addr: "h9:1".to_owned() };
-    seen.admitted.insert(9, new.clone());
-    assert_eq!(decide(&seen, &rules), Some(Change::Add(9, new)));
-    seen.removed.insert(9);
-    assert_eq!(decide(&seen, &rules), None);
-    seen.moved.insert(2, "h2:2".to_owned());
-    let moved = NodeAddress { name: "n2".to_owned(), cluster_addr: "h2:2".to_owned() };
-    assert_eq!(decide(&seen, &rules), Some(Change::Readdress(2, moved)));
-    seen.moved.insert(2, "h2:1".to_owned());
-    assert_eq!(decide(&seen, &rules), None);
+    observed.admitted.insert(9, new.clone());
+    assert_eq!(decide(&observed, &rules), Some(Change::Add(9, new)));
+    observed.removed.insert(9);
+    assert_eq!(decide(&observed, &rules), None);
+    observed.announced_addresses.insert(2, "h2:2".to_owned());
+    let announced_addresses = NodeAddress { name: "n2".to_owned(), cluster_addr: "h2:2".to_owned() };
+    assert_eq!(decide(&observed, &rules), Some(Change::Readdress(2, announced_addresses)));
+    observed.announced_addresses.insert(2, "h2:1".to_owned());
+    assert_eq!(decide(&observed, &rules), None);
 }
 
 #[test]
 fn surplus_voters_are_demoted_silent_ones_first() {
-    let rules = Rules { max_voters: 3, ..rules() };
+    let rules = VotingRules { max_voters: 3, ..rules() };
     let five = [(1, Is::Well), (2, Is::Silent), (3, Is::Well), (4, Is::Well), (5, Is::Well)];
-    assert_eq!(decide(&seen(&five, &[]), &rules), voters(&[1, 3, 4, 5]));
-    assert_eq!(decide(&seen(&well(&[1, 3, 4, 5]), &[]), &rules), voters(&[1, 3, 4]));
-    assert_eq!(decide(&seen(&well(&[1, 3, 4]), &well(&[2])), &rules), None);
+    assert_eq!(decide(&observed(&five, &[]), &rules), voters(&[1, 3, 4, 5]));
+    assert_eq!(decide(&observed(&well(&[1, 3, 4, 5]), &[]), &rules), voters(&[1, 3, 4]));
+    assert_eq!(decide(&observed(&well(&[1, 3, 4]), &well(&[2])), &rules), None);
 }
 
 #[test]
 fn voters_are_demoted_only_when_all_members_ask_for_fewer() {
-    let own = Rules { max_voters: 1, ..rules() };
-    let three = seen(&well(&[1, 2, 3]), &[]);
+    let own = VotingRules { max_voters: 1, ..rules() };
+    let three = observed(&well(&[1, 2, 3]), &[]);
     let mut state = ClusterState::default();
-    assert_eq!(decide(&three, &own.in_force(&state)), None, "nothing is adopted yet");
+    assert_eq!(decide(&three, &own.with_cluster_settings(&state)), None, "nothing is adopted yet");
     let (name, one) = MAX_VOTERS.with(1);
     state.settings.insert(name, one);
     state.announced_settings.insert(domain::NodeId(4), std::sync::Arc::new([MAX_VOTERS.with(3)].into()));
-    assert_eq!(decide(&three, &own.in_force(&state)), None, "one member asks for three");
+    assert_eq!(decide(&three, &own.with_cluster_settings(&state)), None, "one member asks for three");
     state.announced_settings.remove(&domain::NodeId(4));
-    assert_eq!(decide(&three, &own.in_force(&state)), voters(&[1, 2]));
+    assert_eq!(decide(&three, &own.with_cluster_settings(&state)), voters(&[1, 2]));
 }
 
 #[test]
 fn a_removal_that_would_cost_the_quorum_is_refused_with_what_to_do() {
     let rules = rules();
     let one_dead = [(1, Is::Well), (2, Is::Well), (3, Is::Dead)];
-    let why = why_not_remove(&seen(&one_dead, &[]), &rules, 2).expect("refused");
+    let why = removal_objection(&observed(&one_dead, &[]), &rules, 2).expect("refused");
     assert!(why.contains("bring n3 back"), "{why}");
-    assert_eq!(why_not_remove(&seen(&one_dead, &[]), &rules, 3), None);
-    assert_eq!(why_not_remove(&seen(&one_dead, &well(&[4])), &rules, 4), None);
-    let why = why_not_remove(&seen(&well(&[1]), &[]), &rules, 1).expect("refused");
+    assert_eq!(removal_objection(&observed(&one_dead, &[]), &rules, 3), None);
+    assert_eq!(removal_objection(&observed(&one_dead, &well(&[4])), &rules, 4), None);
+    let why = removal_objection(&observed(&well(&[1]), &[]), &rules, 1).expect("refused");
     assert!(why.contains("the only voter"), "{why}");
 }
 
 /// Applies a change to the members. Nobody's health changes.
-fn carry_out(seen: &mut Seen, change: Change) {
+fn apply_change(observed: &mut LeaderView, change: Change) {
     match change {
-        Change::Voters(new) => seen.configs = vec![new],
+        Change::Voters(new) => observed.configs = vec![new],
         Change::Drop(id) => {
-            seen.peers.remove(&id);
+            observed.peers.remove(&id);
         }
-        Change::HandOver => seen.me = successor(seen, &rules()).expect("there is one"),
+        Change::HandOver => observed.me = successor(observed, &rules()).expect("there is one"),
         other => panic!("{other:?} without a reason"),
     }
 }
@@ -202,7 +205,7 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
     const KINDS: u32 = 13;
     let (rules, mut changes) = (rules(), 0_u32);
     for number in 0..2 * KINDS.pow(4) {
-        let mut now = seen(&well(&[ME]), &[]);
+        let mut now = observed(&well(&[ME]), &[]);
         if number % 2 == 1 {
             now.removed.insert(ME);
         }
@@ -225,7 +228,7 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
         let mut steps = 0;
         while let Some(change) = decide(&now, &rules) {
             let before = now.clone();
-            carry_out(&mut now, change);
+            apply_change(&mut now, change);
             check_step(&before, &now, &rules);
             (steps, changes) = (steps + 1, changes + 1);
             assert!(steps <= 12, "no end: {now:?}");
@@ -236,13 +239,13 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
         // Removed voters may stay only where the others would not be a majority.
         if quorum && voters.iter().any(stuck) {
             let rest: Vec<_> = voters.iter().filter(|id| stuck(id)).collect();
-            assert!(rest.iter().all(|id| why_not_remove(&now, &rules, **id).is_some()), "{now:?}");
+            assert!(rest.iter().all(|id| removal_objection(&now, &rules, **id).is_some()), "{now:?}");
         }
     }
     assert!(changes > 10_000, "only {changes} changes");
 }
 
-fn check_step(before: &Seen, after: &Seen, rules: &Rules) {
+fn check_step(before: &LeaderView, after: &LeaderView, rules: &VotingRules) {
     let (old, new) = (&before.configs[0], &after.configs[0]);
     assert!(old.difference(new).count() <= 1, "{old:?} -> {new:?}");
     if old != new {
@@ -251,7 +254,7 @@ fn check_step(before: &Seen, after: &Seen, rules: &Rules) {
             assert!(has_quorum(before, rules, voters), "{old:?} -> {new:?} of {before:?}");
         }
         for id in new.difference(old) {
-            assert!(!before.removed.contains(id) && is_there(before, rules, *id), "{id} was promoted");
+            assert!(!before.removed.contains(id) && is_reachable(before, rules, *id), "{id} was promoted");
         }
         assert!(new.len() <= rules.max_voters.max(old.len()));
     }

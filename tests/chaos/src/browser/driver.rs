@@ -1,4 +1,4 @@
-//! Drives Chromium through chromedriver, with the WebDriver protocol. Must not depend on Troupe's pages.
+//! Drives Chromium through chromedriver, with the WebDriver protocol.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crash::fault::FaultyDisk;
-use crash::killing::Killing;
+use crash::killing::KillFault;
 use crash::seen::{self, Result};
-use crash::workload::{self, Tell};
+use crash::workload::{self, Reporter};
 use raft_store::disk::{LocalDisk, SharedDisk};
 
 /// More changes than any number of operations allows.
@@ -21,9 +21,9 @@ async fn main() -> Result {
     let mut next = || arguments.next().ok_or("usage: crash-child DIR SEED OPERATIONS");
     let dir = PathBuf::from(next()?);
     let (seed, operations) = (next()?.parse()?, next()?.parse()?);
-    let fault = Arc::new(Killing::at(operations, seed));
+    let fault = Arc::new(KillFault::at(operations, seed));
     let disk: SharedDisk = Arc::new(FaultyDisk::over(Arc::new(LocalDisk), fault));
-    let tell: Tell = Arc::new(|said| {
+    let tell: Reporter = Arc::new(|said| {
         let mut line = serde_json::to_vec(&said).expect("plain data");
         line.push(b'\n');
         // One write: what was told is in the pipe, whatever becomes of this process.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use rand::RngExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{After, Parcel, SimNetwork};
+use super::{After, Packet, SimNetwork};
 
 /// The maximum number of bytes sent before the receiver reads any.
 const WINDOW: usize = 256 * 1024;
@@ -140,7 +140,7 @@ impl AsyncWrite for SimStream {
         }
         let count = part.min(room).min(bytes.len());
         conn.ends[other].unread += count;
-        state.send(self.conn, other, Parcel::Data(bytes[..count].to_vec()));
+        state.send(self.conn, other, Packet::Data(bytes[..count].to_vec()));
         Poll::Ready(Ok(count))
     }
 
@@ -149,7 +149,7 @@ impl AsyncWrite for SimStream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.network.lock().send(self.conn, 1 - self.end, Parcel::Close);
+        self.network.lock().send(self.conn, 1 - self.end, Packet::Close);
         Poll::Ready(Ok(()))
     }
 }

@@ -1,0 +1,202 @@
+//! Asks forges for webhooks that did not arrive because no node accepted them, and requests them again. A
+//! webhook that did arrive is recognized by its delivery key.
+//!
+//! Works only for forges with an API for this, and uses the token for commit statuses if it may manage
+//! webhooks. Forges limit requests, so a repository that misses little is checked less often.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use attempt::forge_client::ForgeClient;
+use common::Backoff;
+use domain::{Fence, Repo, RepoId, StatusApi};
+use expansion::contexts::urls::name_at_forge;
+use forge::Forge;
+use forge::missed::{DeliveryHistory, Hooks, find_own_hook, next_page};
+use forge::status::{Request, RetryDecision};
+use ractor::ActorProcessingErr;
+use secrets::Purpose;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_util::sync::CancellationToken;
+
+use super::QueueContext;
+
+/// Pause before the next check of a repository whose token may not manage webhooks, and before an event is
+/// requested that the forge refused to send.
+const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
+/// The first check comes this many times earlier than later ones, because there was no leader until now.
+const FIRST_CHECK_DIVISOR: u32 = 10;
+/// A repository that misses nothing is checked up to this many times less often.
+const MAX_INTERVAL_FACTOR: u32 = 12;
+/// Maximum pages of attempts read, and events requested again, in one check.
+const MAX_PAGES: usize = 20;
+const MAX_RESENT: usize = 100;
+/// The longest delay between two requests for the same event, as a multiple of the check interval.
+const MAX_RESEND_FACTOR: u32 = 32;
+
+/// The schedule and progress of the checks of one repository.
+struct RepoCheck {
+    next: Instant,
+    pause: Duration,
+    /// When each event may be requested again.
+    due: HashMap<String, Instant>,
+    /// The newest attempt at a check that found nothing missed. Older ones need not be read again.
+    checked_up_to: u64,
+    /// The version of the repository's settings that this is about.
+    version: Fence,
+}
+
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let client = ForgeClient::new(queue.options.outbox.timeout)?;
+    let interval = queue.options.missed_every;
+    // Frequent enough for a forge that asks for a short pause, as GitLab does after five requests in a
+    // minute.
+    let mut tick =
+        interval_at(Instant::now() + interval / FIRST_CHECK_DIVISOR, interval / FIRST_CHECK_DIVISOR);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut checks = HashMap::<RepoId, RepoCheck>::new();
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            _ = tick.tick() => {}
+        }
+        let state = queue.replica.state();
+        checks.retain(|repo, _| state.repos.contains(repo));
+        let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| repo.access.status.is_some()).collect();
+        for (id, repo) in repos {
+            let now = Instant::now();
+            let version = repo.version;
+            let first =
+                || RepoCheck { next: now, pause: interval, due: HashMap::new(), checked_up_to: 0, version };
+            let check = checks.entry(*id).or_insert_with(first);
+            if check.version != version {
+                // The token may have changed.
+                *check = first();
+            }
+            if check.next > now {
+                continue;
+            }
+            let Some(result) = stop.run_until_cancelled(resend_missed(&queue, &client, repo, check)).await
+            else {
+                return Ok(());
+            };
+            check.pause = match result {
+                Ok(0) => Backoff::new(interval, interval * MAX_INTERVAL_FACTOR).next(Some(check.pause)),
+                Ok(count) => {
+                    tracing::info!(repository = %repo.name, count, "asked the forge to resend webhooks");
+                    interval
+                }
+                Err(CheckError::Temporary(why, pause)) => {
+                    tracing::debug!(repository = %repo.name, why, "failed to check for missed webhooks");
+                    if pause.is_zero() { interval } else { pause }
+                }
+                Err(CheckError::Permanent(why)) => {
+                    tracing::info!(repository = %repo.name, why, "not checking for missed webhooks today");
+                    REFUSED_DELAY
+                }
+            };
+            check.next = Instant::now() + check.pause;
+        }
+    }
+}
+
+enum CheckError {
+    /// Worth trying again after this time.
+    Temporary(String, Duration),
+    /// Fails until somebody changes the settings.
+    Permanent(String),
+}
+
+/// Requests the missed webhooks of a repository again. Returns how many.
+async fn resend_missed(
+    queue: &QueueContext,
+    client: &ForgeClient,
+    repo: &Repo,
+    check: &mut RepoCheck,
+) -> Result<usize, CheckError> {
+    let options = queue.notify_settings();
+    let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
+    let Some(forge) = Forge::ALL.into_iter().find(|known| known.as_str() == forge) else { return Ok(0) };
+    let token = options.vault.open(repo.name.as_str(), Purpose::Statuses, &token.0);
+    let token = token.map_err(|error| CheckError::Temporary(error.to_string(), Duration::ZERO))?;
+    let repository = name_at_forge(repo, forge);
+    let hooks = Hooks { forge, api_url, repository: &repository, token: &token };
+    let Some(list) = hooks.list() else { return Ok(0) };
+    let interval = queue.options.missed_every;
+    // The webhook is often added after the repository is registered, so keep checking.
+    let none = || {
+        CheckError::Temporary(
+            "no webhook of the repository points to this cluster".to_owned(),
+            interval * MAX_INTERVAL_FACTOR,
+        )
+    };
+    let (list, _) = fetch(client, &hooks, list).await?;
+    let hook = find_own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
+    let attempts = fetch_attempts(client, &hooks, hook, check.checked_up_to).await?;
+    let newest = attempts.range().map_or(0, |(_, newest)| newest);
+    let missed = attempts.missed();
+    if missed.is_empty() {
+        check.checked_up_to = newest.max(check.checked_up_to);
+    }
+    check.due.retain(|event, _| missed.iter().any(|one| one.event == *event));
+    let now = Instant::now();
+    let due: Vec<_> =
+        missed.iter().filter(|one| check.due.get(&one.event).is_none_or(|due| *due <= now)).collect();
+    let mut count = 0;
+    for one in due.into_iter().take(MAX_RESENT) {
+        let Some(resend) = hooks.resend(hook, one.attempt) else { continue };
+        let pause =
+            Backoff::new(interval / 2, interval * MAX_RESEND_FACTOR).delay(one.tries.saturating_sub(1));
+        let pause = match fetch(client, &hooks, resend).await {
+            Ok(_) => {
+                count += 1;
+                pause
+            }
+            // This refusal concerns one webhook only: it is too old or was for another address.
+            Err(CheckError::Permanent(why)) => {
+                tracing::debug!(repository = %repo.name, why, "forge refused to send a webhook again");
+                REFUSED_DELAY
+            }
+            Err(later) => return Err(later),
+        };
+        check.due.insert(one.event.clone(), now + pause);
+    }
+    Ok(count)
+}
+
+/// Fetches pages of delivery attempts back to the one with the id `settled`.
+async fn fetch_attempts(
+    client: &ForgeClient,
+    hooks: &Hooks<'_>,
+    hook: u64,
+    settled: u64,
+) -> Result<DeliveryHistory, CheckError> {
+    let (mut attempts, mut page) = (DeliveryHistory::default(), None);
+    for _ in 0..MAX_PAGES {
+        let Some(request) = hooks.attempts(hook, page.as_deref()) else { break };
+        let (body, link) = fetch(client, hooks, request).await?;
+        attempts.read(&body);
+        page = link.as_deref().and_then(next_page);
+        if page.is_none() || attempts.range().is_none_or(|(oldest, _)| oldest <= settled) {
+            break;
+        }
+    }
+    Ok(attempts)
+}
+
+/// The body of the answer and its `Link` header.
+async fn fetch(
+    client: &ForgeClient,
+    hooks: &Hooks<'_>,
+    request: Request,
+) -> Result<(Vec<u8>, Option<String>), CheckError> {
+    let (answer, body) = client.fetch(hooks.forge, request).await;
+    match answer.next {
+        RetryDecision::Done => Ok((body, answer.link)),
+        RetryDecision::Retry { after_seconds } => {
+            Err(CheckError::Temporary(answer.why, Duration::from_secs(after_seconds)))
+        }
+        // A server may echo the token.
+        RetryDecision::GiveUp { why } => Err(CheckError::Permanent(why.replace(hooks.token, "***"))),
+    }
+}

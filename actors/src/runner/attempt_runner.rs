@@ -1,0 +1,128 @@
+//! Owns one attempt on this node, from its start or adoption until its end is reported and it is cleaned up.
+
+use std::sync::Arc;
+
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
+use domain::{AttemptId, AttemptReport, Fence};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument, Span, error_span};
+
+use super::context::RunnerContext;
+use super::execution;
+use super::messages::RunnerMessage;
+use crate::mailbox::{Address, Backlog, Mail, Tasks};
+
+/// Runs one attempt. If this actor stops before the attempt ends, the container keeps running and the next
+/// runner adopts it.
+pub(super) struct Runner;
+
+/// What the runner does for the attempt.
+pub(super) enum Duty {
+    Run {
+        slot: u16,
+        adopted: bool,
+    },
+    /// Report this end without running anything.
+    ReportEnd(AttemptResult),
+    /// Report a result that was stored before a restart.
+    Report(AttemptReport),
+    /// Remove what is left of the attempt.
+    Clean,
+}
+
+pub(super) struct Arguments {
+    pub context: RunnerContext,
+    pub attempt: AttemptId,
+    pub fence: Fence,
+    pub paused: bool,
+    pub kill: CancellationToken,
+    pub duty: Duty,
+    pub backlog: Backlog,
+}
+
+pub(super) struct State {
+    tasks: Tasks<RunnerMessage>,
+    /// Has the level of errors, so that the id is in the log whatever its level.
+    span: Span,
+    paused: watch::Sender<bool>,
+    cancel: CancellationToken,
+}
+
+impl Actor for Runner {
+    type Msg = Mail<RunnerMessage>;
+    type State = State;
+    type Arguments = Arguments;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        arguments: Arguments,
+    ) -> Result<State, ActorProcessingErr> {
+        let Arguments { context, attempt, fence, paused, kill, duty, backlog } = arguments;
+        let mut state = State {
+            tasks: Tasks::new("runner", Address::new(myself, backlog)),
+            span: error_span!(parent: None, "attempt", id = %attempt),
+            paused: watch::channel(paused).0,
+            cancel: CancellationToken::new(),
+        };
+        let (progress, progress_updates) = watch::channel(AttemptProgress::default());
+        let task = |slot, adopted| Task {
+            attempt,
+            fence,
+            slot,
+            adopted,
+            start: StartRequest {
+                replica: Arc::clone(&context.replica),
+                node: context.options.facts.node,
+                attempt,
+                fence,
+            },
+            lease: context.deadline.subscribe(),
+            paused: state.paused.subscribe(),
+            cancel: state.cancel.clone(),
+            kill,
+            progress,
+        };
+        match duty {
+            Duty::Run { slot, adopted } => {
+                let task = task(slot, adopted);
+                state.run(execution::run_attempt(context, task, progress_updates));
+            }
+            Duty::ReportEnd(finished) => state.run(execution::report_end(context, attempt, fence, finished)),
+            Duty::Report(end) => state.run(execution::report_and_clean(context, end)),
+            Duty::Clean => state.run(async move { context.work.clean(attempt, fence).await }),
+        }
+        Ok(state)
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        mail: Self::Msg,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        match mail.open() {
+            RunnerMessage::Cancel => state.cancel.cancel(),
+            RunnerMessage::Pause(paused) => drop(state.paused.send_replace(paused)),
+            RunnerMessage::Done => myself.stop(None),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<Self::Msg>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        state.tasks.cancel().await;
+        Ok(())
+    }
+}
+
+impl State {
+    fn run(&mut self, duty: impl Future<Output = ()> + Send + 'static) {
+        let duty = duty.instrument(self.span.clone());
+        self.tasks.spawn(async move {
+            duty.await;
+            Ok(RunnerMessage::Done)
+        });
+    }
+}

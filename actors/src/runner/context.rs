@@ -1,0 +1,155 @@
+//! The state that the runners and their supervisor and tasks share.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use attempt::work::{AttemptResult, Work};
+use domain::{AttemptId, ClusterState, Command, Fence, JobId, JobState, NodeId, Outcome, Release, Timestamp};
+use expansion::clock;
+use ractor::ActorProcessingErr;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::margin::Margin;
+use super::messages::{RunnerMessage, SupervisorMessage};
+use super::options::Options;
+use crate::mailbox::{Address, AddressSlot};
+use crate::replica::SharedReplica;
+
+/// A drain deadline counts as reached this long after it by the local clock, because the clock of the node
+/// that timestamps the reports may be slower.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
+
+/// State shared by all actors and tasks of this module.
+#[derive(Clone)]
+pub(super) struct RunnerContext {
+    pub(super) replica: SharedReplica,
+    pub(super) work: Arc<dyn Work>,
+    pub(super) options: Arc<Options>,
+    pub(super) held: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
+    /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
+    pub(super) deadline: watch::Sender<Option<Instant>>,
+    /// How much earlier `deadline` is than the end of the lease that the leader granted.
+    pub(super) margin: Margin,
+    /// Whether this process has registered. The local state then includes the registration.
+    pub(super) registered: watch::Sender<bool>,
+    /// Whether this process has ended attempts at its drain deadline.
+    pub(super) drained: Arc<AtomicBool>,
+    /// Wakes the heartbeat task, which can then offer slots.
+    pub(super) traits_announced: Arc<Notify>,
+    /// Notified when an attempt ends, because it may have pulled an image or fetched sources.
+    pub(super) attempt_ended: Arc<Notify>,
+    pub(super) supervisor: AddressSlot<SupervisorMessage>,
+}
+
+/// The runner of an attempt, with the orders already sent to it, so that none is sent twice.
+#[derive(Debug)]
+pub(super) struct ActiveRunner {
+    pub(super) fence: Fence,
+    /// None if the attempt has ended and has no containers.
+    pub(super) slot: Option<u16>,
+    pub(super) since: Timestamp,
+    pub(super) runner: Address<RunnerMessage>,
+    pub(super) paused: bool,
+    pub(super) cancelled: bool,
+    /// Kills the attempt at once. A message could arrive after this node has a new lease, which must not let the
+    /// attempt go on.
+    pub(super) kill: CancellationToken,
+}
+
+impl ActiveRunner {
+    pub(super) fn cancel(&mut self) {
+        if !std::mem::replace(&mut self.cancelled, true) {
+            self.runner.send(RunnerMessage::Cancel);
+        }
+    }
+
+    pub(super) fn pause(&mut self, paused: bool) {
+        if std::mem::replace(&mut self.paused, paused) != paused {
+            self.runner.send(RunnerMessage::Pause(paused));
+        }
+    }
+}
+
+/// The state of the attempt's job, if the job's current attempt is this one, on this node, with this fence.
+pub(super) fn current_job_state(
+    state: &ClusterState,
+    node: NodeId,
+    attempt: AttemptId,
+    fence: Fence,
+) -> Option<JobState> {
+    let job = state.jobs.get(&attempt.job)?;
+    let mine = job.node == node && job.fence == fence && job.attempts == attempt.number;
+    (mine && matches!(job.state, JobState::Placed | JobState::Running)).then_some(job.state)
+}
+
+impl RunnerContext {
+    pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, ActiveRunner>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Corrects the outcome of an attempt that this node cancelled at its drain deadline: it counts as lost,
+    /// so that its job is queued again, unless the job was cancelled or preempted.
+    pub(super) fn adjust_for_drain(&self, attempt: AttemptId, finished: AttemptResult) -> AttemptResult {
+        let was_drained = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
+        match was_drained && !self.replica.state().must_stop(attempt.job) {
+            true => {
+                AttemptResult { outcome: Outcome::Lost, reason: "its node drains".to_owned(), ..finished }
+            }
+            false => finished,
+        }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        let (state, mine) = (self.replica.state(), clock::now());
+        let now = state.now.max(Timestamp(mine.0.saturating_sub(CLOCK_TOLERANCE.as_millis() as u64)));
+        state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_drained_by(now))
+    }
+
+    pub(super) async fn until_announcements_are_accepted(&self) -> Result<(), ActorProcessingErr> {
+        self.registered.subscribe().wait_for(|registered| *registered).await?;
+        let mut applied = self.replica.applied();
+        if !self.may_offer_slots() {
+            tracing::info!(
+                "taking no jobs until the cluster has this node's traits; all nodes need release 0.2 for that"
+            );
+        }
+        while self.replica.state().release < Release::SECOND {
+            applied.changed().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the announcement was applied.
+    pub(super) async fn announce(&self, what: &str, command: Command) -> bool {
+        crate::announce::announce(&*self.replica, what, command).await
+    }
+
+    /// Whether the planner knows enough about this node.
+    pub(super) fn may_offer_slots(&self) -> bool {
+        let (state, traits) = (self.replica.state(), &self.options.traits);
+        // No job can have requirements yet, so only taints matter.
+        if state.release < Release::SECOND {
+            return traits.taints.is_empty();
+        }
+        state.node_properties(self.options.facts.node) == traits
+    }
+
+    /// Why a job that is placed here must not start. A job that has started may go on.
+    pub(super) fn start_obstacle(&self, state: &ClusterState, job: JobId) -> Option<String> {
+        state.jobs.get(&job).filter(|job| job.state == JobState::Placed)?;
+        if let Some(obstacle) = self.options.fitness.obstacles().first() {
+            return Some(obstacle.to_string());
+        }
+        let traits = &self.options.traits;
+        state.property_mismatch(job, traits).or_else(|| {
+            let mut assigned = state.devices.get(&job)?.iter();
+            let (kind, id) =
+                assigned.find(|(kind, id)| traits.devices.get(kind).is_none_or(|ids| !ids.contains(id)))?;
+            Some(format!("it no longer has the {kind} device {id:?}"))
+        })
+    }
+}

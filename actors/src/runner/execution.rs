@@ -1,0 +1,201 @@
+//! Runs one attempt, stores its result on disk, reports it until it is applied, and cleans up.
+//!
+//! A panic in the attempt's work fails the attempt, never the node.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use attempt::report::{ReportOutcome, propose, remove_stored, report, store};
+use attempt::work::{AttemptProgress, AttemptResult, Task};
+use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progress, Refusal};
+use faults::{Bug, Point};
+use futures::FutureExt;
+use metrics::counter;
+use storage::traced::spawn_blocking;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::context::RunnerContext;
+use super::messages::SupervisorMessage;
+use crate::metrics::ATTEMPTS;
+use crate::supervisor::panic_message;
+
+/// Most output is replicated within this time. Freeing the slot earlier would only cost an extra log entry.
+const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
+
+/// Runs an attempt, reports its end and cleans up.
+pub(super) async fn run_attempt(
+    context: RunnerContext,
+    task: Task,
+    progress_updates: watch::Receiver<AttemptProgress>,
+) {
+    let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let work = Arc::clone(&context.work);
+    // The call itself may panic, not only the future that it returns.
+    let work = AssertUnwindSafe(async move {
+        faults::at(Point::Life).await;
+        work.run(task).await
+    })
+    .catch_unwind();
+    let finished = tokio::select! {
+        finished = work => finished,
+        // This never returns. It only reports progress while the work runs.
+        never = report_progress(&context, attempt, fence, progress_updates, &kill) => match never {},
+    };
+    let panicked = finished.is_err();
+    let finished = finished.unwrap_or_else(|panic| {
+        let message = panic_message(&*panic).unwrap_or_default();
+        AttemptResult::new(Outcome::Failed, format!("the runner panicked: {message}"))
+    });
+    if panicked {
+        // Nothing watches a container that it may have started. Remove that before the end is reported.
+        context.work.clean(attempt, fence).await;
+    }
+    context.attempt_ended.notify_one();
+    let finished = context.adjust_for_drain(attempt, finished);
+    report_end(context, attempt, fence, finished).await;
+}
+
+/// Stores an end on disk, reports it and cleans up.
+pub(super) async fn report_end(
+    context: RunnerContext,
+    attempt: AttemptId,
+    fence: Fence,
+    finished: AttemptResult,
+) {
+    tracing::info!(%attempt, outcome = finished.outcome.as_str(), reason = finished.reason, "an attempt is over");
+    counter!(ATTEMPTS, "outcome" => finished.outcome.as_str()).increment(1);
+    let what = final_progress(finished);
+    let end = AttemptReport { attempt, fence, node: context.options.facts.node, what };
+    let (root, copy) = (context.options.attempts.clone(), end.clone());
+    let written = spawn_blocking(move || store(&root, &copy)).await;
+    if !matches!(written, Ok(Ok(()))) {
+        // Report it anyway. If the node crashes before that, it finds the container again when it restarts.
+        tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
+    }
+    faults::at(Point::Kept).await;
+    report_and_clean(context, end).await;
+}
+
+/// Reports a stored result until it is applied, then cleans up.
+pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
+    let (attempt, fence) = (end.attempt, end.fence);
+    let finish = copy_output(&context, &end).await;
+    let mut reported = propose(&context.replica, attempt, finish).await;
+    if let Some(why) = permanent_rejection(&reported) {
+        tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
+        reported = report(&context.replica, failure_report(end.clone(), &why)).await;
+    }
+    if faults::is(Bug::DoubleReport) {
+        reported = report(&context.replica, end).await;
+    }
+    match reported {
+        ReportOutcome::Applied => {}
+        ReportOutcome::Refused(refusal) => {
+            tracing::warn!(%attempt, %refusal, "the end of an attempt was refused: it came too late")
+        }
+        ReportOutcome::TooLarge(why) => {
+            tracing::error!(%attempt, why, "cannot report the end of an attempt")
+        }
+        ReportOutcome::Stopped => return,
+    }
+    faults::at(Point::Reported).await;
+    context.work.clean(attempt, fence).await;
+    faults::at(Point::Cleaned).await;
+    let root = context.options.attempts.clone();
+    if let Err(join) = spawn_blocking(move || remove_stored(&root, attempt)).await {
+        tracing::error!(%attempt, %join, "removing a stored result panicked");
+    }
+}
+
+/// Waits for the copies of an attempt's output, and frees its slot meanwhile. Returns the command that ends it.
+async fn copy_output(context: &RunnerContext, end: &AttemptReport) -> Command {
+    let AttemptReport { attempt, fence, node, .. } = *end;
+    let mut finish = Box::pin(context.options.storage.finish(end.clone()));
+    if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
+        return command;
+    }
+    let free_slot = async {
+        context.work.clean(attempt, fence).await;
+        if let Some(supervisor) = context.supervisor.find() {
+            supervisor.send(SupervisorMessage::FreeSlot(attempt));
+        }
+        propose(&context.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
+    };
+    // The end must not wait for an engine that hangs. Its cleanup is repeated after the report.
+    tokio::select! {
+        command = &mut finish => command,
+        _ = free_slot => finish.await,
+    }
+}
+
+/// Why a report will never be accepted although the attempt still belongs to this node. The caller must
+/// report a different end, or the job would never end, or would run again and end in the same way.
+fn permanent_rejection(reported: &ReportOutcome) -> Option<String> {
+    use Refusal::{NotFound, StaleFence, WrongState};
+    match reported {
+        ReportOutcome::TooLarge(why) => Some(why.clone()),
+        // Too late: the attempt has ended or belongs to another node.
+        ReportOutcome::Refused(NotFound { .. } | StaleFence { .. } | WrongState { .. }) => None,
+        ReportOutcome::Refused(refusal) => Some(refusal.to_string()),
+        ReportOutcome::Applied | ReportOutcome::Stopped => None,
+    }
+}
+
+/// Replaces an end that was not accepted with a failure that is small enough to propose.
+fn failure_report(end: AttemptReport, why: &str) -> AttemptReport {
+    let (was, log_bytes) = match &end.what {
+        Progress::Finished { outcome, log_bytes, .. } => (outcome.as_str(), *log_bytes),
+        _ => ("not over", 0),
+    };
+    let reason = format!("its end ({was}) could not be reported: {why}");
+    let finished = AttemptResult { log_bytes, ..AttemptResult::new(Outcome::Failed, reason) };
+    AttemptReport { what: final_progress(finished), ..end }
+}
+
+fn final_progress(finished: AttemptResult) -> Progress {
+    let AttemptResult { outcome, reason, steps, artifacts, log_bytes, outputs, annotations } = finished;
+    Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations }
+}
+
+/// Reports progress while the attempt runs. Changes that arrive during a proposal are combined, and only the
+/// latest is sent. If a report is refused because the attempt no longer belongs to this node, kills it.
+async fn report_progress(
+    context: &RunnerContext,
+    attempt: AttemptId,
+    fence: Fence,
+    mut progress_updates: watch::Receiver<AttemptProgress>,
+    kill: &CancellationToken,
+) -> std::convert::Infallible {
+    let node = context.options.facts.node;
+    let mut last = AttemptProgress::default();
+    loop {
+        let now = progress_updates.borrow_and_update().clone();
+        let mut changes = Vec::new();
+        if now.steps != last.steps {
+            changes.push(Progress::Steps { steps: now.steps.clone() });
+        }
+        if let Some(since) = now.paused
+            && since.is_some() != context.replica.state().paused_attempts.contains(&attempt)
+        {
+            changes.push(since.map_or(Progress::Resumed, |at| Progress::Paused { at }));
+        }
+        for what in changes {
+            let sent = report(&context.replica, AttemptReport { attempt, fence, node, what }).await;
+            match sent {
+                ReportOutcome::Applied => continue,
+                // For example too many steps. The attempt's end will say so.
+                ReportOutcome::Refused(Refusal::Invalid { .. }) => {}
+                ReportOutcome::Refused(_) => kill.cancel(),
+                ReportOutcome::TooLarge(_) | ReportOutcome::Stopped => {}
+            }
+            tracing::debug!(%attempt, ?sent, "progress report was not accepted");
+        }
+        last = now;
+        if progress_updates.changed().await.is_err() {
+            // The work has ended and dropped its sender. The caller reports the end.
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Passes orders to this node's runners, and tells what they hold.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use attempt::work::{Survivor, Work};
+use domain::{AttemptId, DeliveryId, Fence, HeldAttempt, Timestamp};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::context::{ActiveRunner, RunnerContext, current_job_state};
+use super::margin::Margin;
+use super::messages::SupervisorMessage;
+use super::options::Options;
+use crate::gateway::{Answer, Outcome as Reply, Rejection};
+use crate::mailbox::AddressSlot;
+use crate::replica::SharedReplica;
+
+/// The runner supervisor refuses new orders while this many messages wait for it.
+const MAX_WAITING: usize = 1024;
+
+/// Time between two checks of what still runs.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A runner as operators see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunnerStatus {
+    pub attempt: AttemptId,
+    pub since: Timestamp,
+    /// Messages in its mailbox.
+    pub waiting: usize,
+}
+
+/// Sends orders to this node's runner supervisor. Clones share their state.
+#[derive(Clone)]
+pub struct Runners {
+    pub(super) context: RunnerContext,
+    pub(super) ready: watch::Sender<bool>,
+    pub(super) busy: watch::Sender<usize>,
+}
+
+impl std::fmt::Debug for Runners {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Runners").field("holds", &self.holdings()).finish_non_exhaustive()
+    }
+}
+
+impl Runners {
+    #[must_use]
+    pub fn new(replica: SharedReplica, work: Arc<dyn Work>, options: Options) -> Self {
+        let context = RunnerContext {
+            replica,
+            work,
+            margin: Margin::new(options.margin),
+            options: Arc::new(options),
+            held: Arc::default(),
+            deadline: watch::channel(None).0,
+            registered: watch::channel(false).0,
+            drained: Arc::default(),
+            traits_announced: Arc::default(),
+            attempt_ended: Arc::default(),
+            supervisor: AddressSlot::default(),
+        };
+        Self { context, ready: watch::channel(false).0, busy: watch::channel(0).0 }
+    }
+
+    /// Attempts that have a runner here, including those that have ended but are not reported yet.
+    #[must_use]
+    pub fn holdings(&self) -> Vec<HeldAttempt> {
+        let held = self.context.active_runners();
+        held.iter().map(|(id, h)| HeldAttempt { job: id.job, number: id.number, fence: h.fence }).collect()
+    }
+
+    #[must_use]
+    pub fn statuses(&self) -> Vec<RunnerStatus> {
+        let status = |(attempt, held): (&AttemptId, &ActiveRunner)| RunnerStatus {
+            attempt: *attempt,
+            since: held.since,
+            waiting: held.runner.backlog().count(),
+        };
+        let mut all: Vec<_> = self.context.active_runners().iter().map(status).collect();
+        all.sort_by_key(|runner| runner.attempt);
+        all
+    }
+
+    /// Orders the start of an attempt. Returns when the order is accepted, not when it is carried out.
+    ///
+    /// # Errors
+    /// [`Rejection::Unavailable`] while this node starts, [`Rejection::Busy`] while too many orders wait.
+    pub async fn start(&self, attempt: AttemptId, fence: Fence) -> Reply {
+        self.order(fence, SupervisorMessage::Start(attempt, fence)).await
+    }
+
+    /// Orders the end of an attempt. Returns when the order is accepted.
+    ///
+    /// # Errors
+    /// As [`Runners::start`].
+    pub async fn cancel(&self, attempt: AttemptId, fence: Fence) -> Reply {
+        self.order(fence, SupervisorMessage::Cancel(attempt, fence)).await
+    }
+
+    /// Orders the expansion of a delivery. Returns when the order is accepted.
+    ///
+    /// # Errors
+    /// As [`Runners::start`].
+    pub async fn expand(&self, delivery: DeliveryId, fence: Fence) -> Reply {
+        self.order(fence, SupervisorMessage::Expand(delivery, fence)).await
+    }
+
+    /// Waits until the entry at the fence (a log index) is applied here, because only then does the local
+    /// state contain what the order refers to.
+    async fn order(&self, fence: Fence, order: SupervisorMessage) -> Reply {
+        if !*self.ready.borrow() {
+            return Err(Rejection::Unavailable);
+        }
+        let mut applied = self.context.replica.applied();
+        applied.wait_for(|index| *index >= fence.0).await.map_err(|_| Rejection::Unavailable)?;
+        self.send(order)?;
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn send(&self, order: SupervisorMessage) -> Result<(), Rejection> {
+        let supervisor = self.context.supervisor.find().ok_or(Rejection::Unavailable)?;
+        if supervisor.backlog().count() >= MAX_WAITING {
+            return Err(Rejection::Busy);
+        }
+        supervisor.send(order).then_some(()).ok_or(Rejection::Unavailable)
+    }
+
+    /// Tells every runner what the local state says now. Safe to repeat.
+    pub(super) fn sync_with_state(&self) {
+        let (state, node) = (self.context.replica.state(), self.context.options.facts.node);
+        for (attempt, held) in self.context.active_runners().iter_mut() {
+            if current_job_state(&state, node, *attempt, held.fence).is_none() {
+                held.kill.cancel();
+            }
+            if state.must_stop(attempt.job) {
+                held.cancel();
+            }
+            held.pause(state.paused_runs.contains(&attempt.job.run));
+        }
+    }
+
+    /// Cancels all attempts once this node's drain deadline is over.
+    pub(super) fn cancel_if_drained(&self) {
+        if !self.context.is_drained() {
+            return;
+        }
+        let mut held = self.context.active_runners();
+        let mut running = held.values_mut().filter(|held| !held.cancelled).peekable();
+        if running.peek().is_some() {
+            // `adjust_for_drain` reads this when they end.
+            self.context.drained.store(true, Ordering::Relaxed);
+        }
+        let ended = running.map(ActiveRunner::cancel).count();
+        if ended > 0 {
+            tracing::info!(attempts = ended, "drain deadline reached: cancelling all attempts");
+        }
+    }
+
+    /// Waits until no attempt has a runner here and no job is placed on this node. New ones may come unless
+    /// the node drains.
+    pub async fn wait_until_idle(&self) {
+        let (mut busy, mut applied) = (self.busy.subscribe(), self.context.replica.applied());
+        let node = self.context.options.facts.node;
+        loop {
+            let given = self.context.replica.state().held_jobs(node).next().is_some();
+            if *busy.borrow_and_update() == 0 && !given {
+                return;
+            }
+            tokio::select! {
+                // The first sender is owned by `self`. The second is dropped with the store, and then no more
+                // jobs come.
+                changed = busy.changed() => if changed.is_err() { return },
+                changed = applied.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Forgets all runners. Called when the runner supervisor stops, and again when it starts, in case it
+    /// crashed.
+    pub(super) fn forget_runners(&self) {
+        self.ready.send_replace(false);
+        self.context.active_runners().clear();
+    }
+
+    /// Kills all attempts and removes the networks of all slots, because this node is no longer a member of
+    /// the cluster. Returns when nothing is left. The ends cannot be reported to anyone.
+    pub async fn end_all(&self) {
+        self.context.deadline.send_replace(Some(Instant::now()));
+        loop {
+            match self.context.work.survivors().await {
+                Ok(survivors) if survivors.is_empty() => break,
+                Ok(survivors) => {
+                    for Survivor { attempt, fence, .. } in survivors {
+                        self.context.work.clean(attempt, fence).await;
+                    }
+                }
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+        self.context.work.tidy(0).await;
+    }
+}

@@ -1,0 +1,175 @@
+//! Registers this process with the cluster, then sends heartbeats to the leader that name the attempts it
+//! holds.
+//!
+//! The lease starts when a heartbeat is sent and is shortened by a margin ([`super::margin`]), so that it
+//! ends here before it ends for the leader. Before each heartbeat, attempts that the local state no longer
+//! places on this node are killed, whatever lease the leader then grants.
+
+use std::time::Duration;
+
+use domain::{Command, NodeId, Reply};
+use faults::Point;
+use ractor::ActorProcessingErr;
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use super::handle::Runners;
+use super::margin::ClockReading;
+use crate::gateway::{Answer, CallError, Gateway, Rejection, Request};
+use crate::replica::{Leadership, ProposeError};
+
+/// After [`HeartbeatOutcome::RetrySoon`] and [`HeartbeatOutcome::NotRegistered`], the pause before the next
+/// heartbeat is divided by this.
+const RETRY_DIVISOR: u32 = 8;
+
+/// The result of a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HeartbeatOutcome {
+    /// The lease was renewed, or there is no leader.
+    Done,
+    /// The leader did not answer or has changed, or this was the first lease after a time without one.
+    RetrySoon,
+    /// The leader does not know this process, which must register again.
+    NotRegistered,
+}
+
+pub(super) async fn run(
+    runners: Runners,
+    gateway: Gateway,
+    stop: CancellationToken,
+) -> Result<(), ActorProcessingErr> {
+    let mut tick = tokio::time::interval(runners.context.options.heartbeat);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut leadership = runners.context.replica.leadership();
+    // Register again after each restart of this task. Registration is idempotent.
+    let (mut registered, mut pending_since) = (false, None);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            never = faults::near(Point::Heart) => match never {},
+            _ = tick.tick() => {}
+            // Send a heartbeat to a new leader at once.
+            changed = leadership.changed() => changed?,
+            () = runners.context.traits_announced.notified() => {}
+        }
+        let beat = async {
+            if !registered {
+                registered = register(&runners, &mut pending_since).await;
+            }
+            if !registered {
+                return HeartbeatOutcome::Done;
+            }
+            runners.sync_with_state();
+            runners.cancel_if_drained();
+            let beat = send_heartbeat(&runners, &gateway).await;
+            registered = beat != HeartbeatOutcome::NotRegistered;
+            beat
+        };
+        match stop.run_until_cancelled(beat).await {
+            None => return Ok(()),
+            Some(HeartbeatOutcome::Done) => {}
+            Some(HeartbeatOutcome::RetrySoon | HeartbeatOutcome::NotRegistered) => {
+                tick.reset_after(runners.context.options.heartbeat / RETRY_DIVISOR);
+            }
+        }
+    }
+}
+
+/// Registers this node, so that it can get jobs, once its executor answers. `pending_since` is when the first
+/// registration with an unknown result was sent.
+async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> bool {
+    if let Err(error) = runners.context.work.survivors().await {
+        tracing::warn!(%error, "cannot take jobs yet: the executor does not answer");
+        return false;
+    }
+    if !runners.context.margin.leaves_half(runners.context.options.first_lease, Instant::now()) {
+        tracing::warn!("cannot take jobs yet: this machine was stalled recently, or its clock is slow");
+        return false;
+    }
+    let (facts, sent) = (runners.context.options.facts.clone(), pending_since.unwrap_or_else(Instant::now));
+    match runners.context.replica.propose(Command::RegisterNode(facts)).await {
+        Ok(Reply::Refused(refusal)) => {
+            tracing::error!(%refusal, "the cluster refused to register this node");
+            false
+        }
+        Ok(_) => {
+            *pending_since = None;
+            runners.context.margin.restart_comparison();
+            // The leader grants a lease with the first registration of a process, and only then. Adopted
+            // attempts run on this lease at first.
+            if !*runners.context.registered.borrow() {
+                extend_lease(runners, sent, runners.context.options.first_lease);
+            }
+            runners.context.registered.send_replace(true);
+            true
+        }
+        Err(error) => {
+            if error == ProposeError::Unknown {
+                *pending_since = Some(sent);
+            }
+            tracing::debug!(%error, "cannot register this node yet");
+            false
+        }
+    }
+}
+
+/// Extends the deadline by a lease that was requested at `sent`. The deadline never moves back, because an
+/// earlier grant stays valid.
+fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
+    let margin = runners.context.margin.for_lease(lease, Instant::now());
+    let left = lease.saturating_sub(margin);
+    if left.is_zero() {
+        // Either the leader granted very little, because it may no longer lead, or the margin is too large.
+        tracing::warn!(
+            ?lease,
+            ?margin,
+            "ignoring a lease shorter than its margin: this machine may be stalled or its clock slow"
+        );
+        return;
+    }
+    let deadline = sent + faults::lease(left);
+    runners.context.deadline.send_modify(|d| *d = Some(d.map_or(deadline, |d| d.max(deadline))));
+}
+
+/// Sends one heartbeat to the current leader. Gives up when the leader changes.
+async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcome {
+    let context = &runners.context;
+    let mut leadership = context.replica.leadership();
+    let now = |l: &Leadership| l.leader.as_ref().map(|(id, _)| NodeId(*id));
+    let leader = now(&leadership.borrow_and_update());
+    let Some(leader) = leader else { return HeartbeatOutcome::Done };
+    let (facts, holdings) = (&context.options.facts, runners.holdings());
+    let sent = Instant::now();
+    let has_lease = || context.deadline.borrow().is_some_and(|until| until > sent);
+    // Without a lease this node cannot start attempts, so it offers no slots.
+    let offers = has_lease();
+    let free = usize::from(facts.capacity.slots).saturating_sub(holdings.len()) as u16;
+    let can_work = context.may_offer_slots() && context.options.fitness.obstacles().is_empty();
+    let slots = if offers && can_work { free } else { 0 };
+    let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };
+    let answer = tokio::select! {
+        answer = gateway.call(leader, request) => answer,
+        _ = leadership.wait_for(|l| now(l) != Some(leader)) => return HeartbeatOutcome::RetrySoon,
+    };
+    match answer {
+        Ok(Answer::Lease { granted_millis, term, clock_micros }) => {
+            let leader = Duration::from_micros(clock_micros);
+            context.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
+            extend_lease(runners, sent, Duration::from_millis(granted_millis));
+            // After a time without a lease, send another heartbeat soon to offer the slots again.
+            if offers || !has_lease() { HeartbeatOutcome::Done } else { HeartbeatOutcome::RetrySoon }
+        }
+        Ok(answer) => {
+            tracing::warn!(?answer, "unexpected answer to a heartbeat");
+            HeartbeatOutcome::Done
+        }
+        Err(CallError::Rejected { rejection: Rejection::NotRegistered, .. }) => {
+            tracing::warn!("the leader does not know this process: registering again");
+            HeartbeatOutcome::NotRegistered
+        }
+        Err(error) => {
+            tracing::debug!(%leader, %error, "heartbeat failed");
+            HeartbeatOutcome::RetrySoon
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Adds logs, artifacts and caches of all nodes to a backup, and restores them to a data directory.
+//!
+//! Parts are `logs/ATTEMPT` with the frames of a log, `logs/ATTEMPT.sealed` and `files/SHA256` with a blob,
+//! and `missing.json`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use domain::{AttemptId, ClusterState, CopyLocation, JobId};
+use futures::StreamExt;
+use raft_store::backup::{Backup, Contents, Writer};
+use replication::ClusterStorage;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use storage::blobs::{Blobs, ByteStream, Source};
+use storage::logs::LogStore;
+use tokio::runtime::Handle;
+
+use crate::surviving::AvailableOutput;
+
+const LOG_PREFIX: &str = "logs/";
+const SEALED_SUFFIX: &str = ".sealed";
+const FILE_PREFIX: &str = "files/";
+const MISSING_PART: &str = "missing.json";
+/// An empty part that stands for data that no node has any more.
+const GONE_PART: &str = "gone";
+/// Places that fail this often in a row are not asked for a while, because each try may take seconds.
+const MAX_FAILURES: u32 = 3;
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Size of the write buffer, in bytes.
+const BUFFER_BYTES: usize = 256 * 1024;
+
+/// Data of a node that could not be fetched, but may be available later.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct MissingData {
+    /// Name of the node.
+    pub node: String,
+    /// Why its data could not be fetched.
+    pub why: String,
+    /// Number of logs.
+    pub logs: u64,
+    /// Number of artifacts and caches.
+    pub files: u64,
+}
+
+/// The logs and files in a backup.
+#[derive(Debug, Clone, Serialize)]
+pub struct BackupBlobs {
+    /// Number of logs.
+    pub logs: u64,
+    /// Number of blobs of artifacts and caches.
+    pub files: u64,
+    /// What could not be fetched.
+    pub missing: Vec<MissingData>,
+}
+
+impl BackupBlobs {
+    /// None if the backup has only the state.
+    #[must_use]
+    pub fn from_contents(contents: &Contents) -> Option<Self> {
+        let missing = serde_json::from_slice(contents.text(MISSING_PART)?).ok()?;
+        let count = |kind| contents.parts.iter().filter(|part| part.name.starts_with(kind)).count() as u64;
+        Some(Self { logs: count(LOG_PREFIX), files: count(FILE_PREFIX), missing })
+    }
+}
+
+/// Writes the logs, artifacts and caches that the state refers to, from whichever node has them. Data that no
+/// node has any more is left out. Blocking.
+///
+/// # Errors
+/// Those of `out`.
+pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
+    let mut packer = Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
+    let origin = |node| [CopyLocation::Node(node)];
+    let mut sealed = BTreeSet::new();
+    for (id, attempt) in state.attempts.iter() {
+        match state.logs.get(id).map(|log| log.blob) {
+            Some(blob) if sealed.contains(&blob) && state.reused.contains(&id.job) => {}
+            Some(blob) => {
+                sealed.insert(blob);
+                packer.add(
+                    &format!("{LOG_PREFIX}{id}{SEALED_SUFFIX}"),
+                    state.copy_locations(&blob.digest),
+                    storage.read(blob, 0..blob.size),
+                )?;
+            }
+            None => {
+                let second = state.open_logs.get(id).copied().flatten().map(CopyLocation::Node);
+                let places: Vec<_> = origin(attempt.node).into_iter().chain(second).collect();
+                packer.add(&format!("{LOG_PREFIX}{id}"), &places, storage.log(*id, 0, false))?;
+            }
+        }
+    }
+    let origins: BTreeMap<_, _> = state.legacy_blobs().map(|(blob, node)| (blob, origin(node))).collect();
+    for blob in state.used_blobs().collect::<BTreeSet<_>>().difference(&sealed) {
+        let places = match (state.copy_locations(&blob.digest), origins.get(blob)) {
+            ([], Some(maker)) => maker,
+            (places, _) => places,
+        };
+        packer.add(
+            &format!("{FILE_PREFIX}{}", hex::encode(blob.digest)),
+            places,
+            storage.read(*blob, 0..blob.size),
+        )?;
+    }
+    let missing: Vec<_> = packer.missing.into_values().collect();
+    out.part(MISSING_PART)?;
+    out.write_all(&serde_json::to_vec(&missing)?)
+}
+
+struct Packer<'a, W> {
+    state: &'a ClusterState,
+    out: &'a mut Writer<W>,
+    /// For each set of places, how many reads in a row have failed, and when the last one did.
+    failures: BTreeMap<Vec<CopyLocation>, (u32, Instant)>,
+    missing: BTreeMap<Option<CopyLocation>, MissingData>,
+}
+
+impl<W: Write> Packer<'_, W> {
+    fn add(
+        &mut self,
+        name: &str,
+        places: &[CopyLocation],
+        open: impl Future<Output = io::Result<ByteStream>>,
+    ) -> io::Result<()> {
+        let is_log = name.starts_with(LOG_PREFIX);
+        let (failures, failed_at) = self.failures.remove(places).unwrap_or((0, Instant::now()));
+        let should_try = failures < MAX_FAILURES || failed_at.elapsed() > RETRY_DELAY;
+        let why = match should_try.then(|| Handle::current().block_on(open)) {
+            // The reason was recorded at the first failure.
+            None => String::new(),
+            Some(Ok(bytes)) => match self.copy(name, bytes)? {
+                Ok(()) => return Ok(()),
+                Err(error) => error.to_string(),
+            },
+            Some(Err(error)) => {
+                // The reader times out if nothing arrives, and many files may be gone: send something for each.
+                self.out.part(GONE_PART)?;
+                self.out.flush()?;
+                // A wrong setting on this node makes the objects of the bucket look gone.
+                if error.kind() == io::ErrorKind::NotFound && !places.contains(&CopyLocation::Bucket) {
+                    return Ok(());
+                }
+                error.to_string()
+            }
+        };
+        self.failures
+            .insert(places.to_vec(), (failures + 1, if should_try { Instant::now() } else { failed_at }));
+        let name = || {
+            let node = match places.first() {
+                Some(CopyLocation::Node(node)) => *node,
+                Some(CopyLocation::Bucket) => return "the bucket".to_owned(),
+                None => return "a removed node".to_owned(),
+            };
+            let removed = || self.state.removed.get(&node).map(|removed| &removed.name);
+            self.state
+                .member_name(node)
+                .or_else(removed)
+                .map_or_else(|| node.to_string(), ToString::to_string)
+        };
+        let missing = self.missing.entry(places.first().copied());
+        let missing = missing.or_insert_with(|| MissingData { node: name(), why, logs: 0, files: 0 });
+        *if is_log { &mut missing.logs } else { &mut missing.files } += 1;
+        Ok(())
+    }
+
+    /// The inner error comes from the node; by then, part of the bytes may have been written.
+    fn copy(&mut self, name: &str, mut bytes: ByteStream) -> io::Result<io::Result<()>> {
+        self.out.part(name)?;
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, &mut *self.out);
+        while let Some(piece) = Handle::current().block_on(bytes.next()) {
+            match piece {
+                Ok(piece) => out.write_all(&piece)?,
+                Err(error) => return out.flush().map(|()| Err(error)),
+            }
+        }
+        out.flush().map(Ok)
+    }
+}
+
+/// The logs and the complete blobs in a backup. Blocking.
+pub fn list_output(backup: &Backup) -> io::Result<AvailableOutput> {
+    let (mut found, mut piece) = (AvailableOutput::default(), vec![0; BUFFER_BYTES]);
+    for part in &backup.contents().parts {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
+            found.logs.insert(attempt);
+        } else if let Some(digest) = expected_digest(backup.state(), &part.name) {
+            let (mut bytes, mut sum) = (backup.bytes(part), Sha256::new());
+            while let count @ 1.. = bytes.read(&mut piece)? {
+                sum.update(&piece[..count]);
+            }
+            // The backup has only part of a file whose node became unreachable.
+            found.blobs.extend((sum.finalize()[..] == digest).then_some(digest));
+        }
+    }
+    Ok(found)
+}
+
+/// Adds the logs and the `complete` blobs of a backup to those in a data directory. Returns the digests of all
+/// undamaged blobs there. Blocking.
+pub fn unpack(
+    backup: &Backup,
+    complete: &BTreeSet<[u8; 32]>,
+    data_dir: &Path,
+) -> io::Result<BTreeSet<[u8; 32]>> {
+    let logs = LogStore::new(data_dir.join("attempts"), 0);
+    let blobs = Blobs::new(data_dir.join("blobs"));
+    let mut files = BTreeSet::new();
+    for part in &backup.contents().parts {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
+            let directory = logs.attempt_dir(attempt);
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+            // The log may have grown on this disk after the backup.
+            let path = directory.join("log");
+            if !fs::metadata(&path).is_ok_and(|here| here.len() >= part.size) {
+                io::copy(&mut backup.bytes(part), &mut File::create(path)?)?;
+            }
+        } else if expected_digest(backup.state(), &part.name).is_some_and(|digest| complete.contains(&digest))
+        {
+            files.insert(blobs.put(backup.bytes(part))?.digest);
+        }
+    }
+    for blob in backup.state().used_blobs() {
+        if !files.contains(&blob.digest) && blobs.has(blob)? {
+            files.insert(blob.digest);
+        }
+    }
+    // Sync once for all files: there may be very many logs.
+    rustix::fs::syncfs(File::open(data_dir)?)?;
+    Ok(files)
+}
+
+fn attempt(name: &str) -> Option<AttemptId> {
+    let (job, number) = name.rsplit_once('/')?;
+    Some(AttemptId { job: job.parse::<JobId>().ok()?, number: number.parse().ok()? })
+}
+
+/// The digest that a part must have, if it is a blob.
+fn expected_digest(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
+    match part.strip_prefix(LOG_PREFIX) {
+        Some(log) => Some(state.logs.get(&attempt(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
+        None => hex::FromHex::from_hex(part.strip_prefix(FILE_PREFIX)?).ok(),
+    }
+}

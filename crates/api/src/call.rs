@@ -1,0 +1,57 @@
+//! The argument of a handler.
+
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use serde::de::DeserializeOwned;
+
+use crate::context::Context;
+use crate::declaration::Operation;
+use crate::problem::Problem;
+use crate::request;
+
+/// One call of the operation `O`. The handler decides when the body is read, so it can refuse a call before that.
+pub(crate) struct Call<'a, O> {
+    context: Context<'a>,
+    operation: PhantomData<fn() -> O>,
+}
+
+impl<'a, O: Operation> Call<'a, O> {
+    pub(crate) fn new(context: Context<'a>) -> Self {
+        Self { context, operation: PhantomData }
+    }
+
+    /// Reads the body as the declared type.
+    pub(crate) async fn body(&mut self) -> Result<O::Body, Problem>
+    where
+        O::Body: DeserializeOwned,
+    {
+        self.unparsed_body().await?.parse()
+    }
+
+    /// Reads the body for a handler that also needs its bytes.
+    pub(crate) async fn unparsed_body(&mut self) -> Result<UnparsedBody<O::Body>, Problem> {
+        let http = &self.context.api.http;
+        let bytes = self.context.request.bytes(http.max_body_bytes, http.body_timeout()).await?;
+        Ok(UnparsedBody { bytes, parsed: PhantomData })
+    }
+}
+
+impl<'a, O> Deref for Call<'a, O> {
+    type Target = Context<'a>;
+
+    fn deref(&self) -> &Context<'a> {
+        &self.context
+    }
+}
+
+pub(crate) struct UnparsedBody<T> {
+    pub(crate) bytes: Vec<u8>,
+    parsed: PhantomData<fn() -> T>,
+}
+
+impl<T: DeserializeOwned> UnparsedBody<T> {
+    pub(crate) fn parse(&self) -> Result<T, Problem> {
+        request::json(&self.bytes)
+    }
+}

@@ -1,0 +1,170 @@
+//! How an operation is declared. The router, the OpenAPI document, the command line and the pages all work from
+//! that one declaration.
+
+mod macros;
+pub(crate) mod parameters;
+mod payload;
+
+use std::sync::Arc;
+
+use domain::Right;
+use futures::future::BoxFuture;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use warp::http::{Method, StatusCode};
+
+use crate::context::Context;
+use crate::problem::Code;
+use crate::request::Request;
+use crate::response::Answer;
+use crate::services::Api;
+pub(crate) use macros::operation;
+use parameters::{IDEMPOTENCY_KEY, Parameter};
+pub use payload::{Media, Payload, Raw};
+pub(crate) use payload::{SchemaFn, any_object, schema};
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+
+/// An operation of the API. A value holds the parameters of the path and the query.
+pub trait Operation {
+    /// `()` if the operation takes no body.
+    type Body;
+    /// [`Raw`] if the answer is not one JSON value.
+    type Answer: Payload;
+    const DECLARATION: &'static Declaration;
+
+    fn path_values(&self) -> Vec<(&'static str, String)>;
+
+    /// The parameters of the query that are set, not encoded.
+    fn query(&self) -> Vec<(&'static str, String)>;
+
+    fn status(answer: &Self::Answer) -> StatusCode;
+
+    /// The path with its parameters filled in, percent-encoded.
+    fn path(&self) -> String {
+        let mut path = Self::DECLARATION.path.to_owned();
+        for (name, value) in self.path_values() {
+            path = path.replace(&format!("{{{name}}}"), &percent_encode(&value));
+        }
+        path
+    }
+
+    fn path_and_query(&self) -> String {
+        let mut target = self.path();
+        for (index, (name, value)) in self.query().into_iter().enumerate() {
+            target.extend([if index == 0 { "?" } else { "&" }, name, "=", &percent_encode(&value)]);
+        }
+        target
+    }
+}
+
+fn percent_encode(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Answer>;
+type OpenHandler = for<'a> fn(&'a Arc<Api>, &'a mut Request) -> BoxFuture<'a, Answer>;
+
+/// Who may use an operation, and what handles it.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    Anyone(OpenHandler),
+    /// The handler checks the signature of a webhook.
+    Signature(OpenHandler),
+    /// Needs a token with this right or a higher one.
+    Token(Right, TokenHandler),
+}
+
+/// A response that is not an error.
+pub(crate) struct Success {
+    pub(crate) status: u16,
+    pub(crate) description: &'static str,
+    /// Headers in addition to those of every response.
+    pub(crate) headers: &'static [Parameter],
+}
+
+/// Everything that is declared about an operation, without its types.
+pub struct Declaration {
+    pub method: Method,
+    /// In OpenAPI's notation: `/v1/runs/{run}`.
+    pub path: &'static str,
+    pub(crate) type_name: &'static str,
+    /// The lines of the doc comment: the summary, an empty line and the description.
+    pub(crate) doc: &'static [&'static str],
+    pub(crate) access: Access,
+    pub(crate) tag: &'static str,
+    /// True if a node answers it even after a long time without a leader.
+    pub(crate) is_about_health: bool,
+    pub(crate) query: &'static [Parameter],
+    pub(crate) headers: &'static [Parameter],
+    /// Empty if the operation takes no body.
+    pub(crate) body: &'static [Media],
+    pub(crate) answer: &'static [Media],
+    pub(crate) successes: &'static [Success],
+    /// Errors in addition to those that [`Self::errors`] derives.
+    pub(crate) extra_errors: &'static [Code],
+}
+
+impl Declaration {
+    /// The `operationId`: `cancelRun` for the type `CancelRun`.
+    #[must_use]
+    pub fn id(&self) -> String {
+        let (first, rest) = self.type_name.split_at(1);
+        first.to_ascii_lowercase() + rest
+    }
+
+    #[must_use]
+    pub fn takes_body(&self) -> bool {
+        !self.body.is_empty()
+    }
+
+    /// Whether a request with an `Idempotency-Key` is safe to send again.
+    #[must_use]
+    pub fn takes_idempotency_key(&self) -> bool {
+        self.headers.iter().any(|header| header.name == IDEMPOTENCY_KEY.name)
+    }
+
+    /// Paragraph 0 of the doc comment is the summary, and 1 the description.
+    pub(crate) fn doc_paragraph(&self, index: usize) -> Option<String> {
+        let lines = self.doc.split(|line| line.is_empty()).nth(index)?;
+        Some(lines.concat().trim().to_owned())
+    }
+
+    /// Names of the query parameters. The router refuses all others.
+    pub(crate) fn query_names(&self) -> Vec<&'static str> {
+        self.query.iter().map(|parameter| parameter.name).collect()
+    }
+
+    /// Every error that the operation can return.
+    pub(crate) fn errors(&self) -> Vec<Code> {
+        // Every operation refuses paths that are not UTF-8 and unknown parameters.
+        let mut codes = vec![Code::Invalid];
+        if matches!(self.answer, [Media::Json(_), ..]) {
+            codes.push(Code::Internal);
+        }
+        if let Access::Token(right, _) = self.access {
+            codes.push(Code::Unauthorized);
+            let needs_leader = self.method == Method::GET && !self.is_about_health;
+            if needs_leader && !self.extra_errors.contains(&Code::Unavailable) {
+                codes.push(Code::Unavailable);
+            }
+            // Every token has at least the right `read`.
+            if right > Right::Read {
+                codes.push(Code::Forbidden);
+            }
+        }
+        if self.takes_body() {
+            codes.extend([Code::RequestTimeout, Code::TooLarge, Code::UnsupportedEncoding]);
+        }
+        if self.method != Method::GET {
+            codes.extend([Code::Unavailable, Code::OutcomeUnknown, Code::NoSpace]);
+        }
+        codes.extend_from_slice(self.extra_errors);
+        codes
+    }
+}
+
+/// Turns the result of a handler into a response. This call makes the compiler check the handler's return type.
+pub(crate) fn respond<O: Operation>(answer: O::Answer) -> Answer {
+    let status = O::status(&answer);
+    answer.into_response(status)
+}

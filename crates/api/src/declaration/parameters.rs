@@ -1,0 +1,157 @@
+//! How parameters are described, and those that several operations share.
+
+use crate::dto::names::{JOB_KEY, REPO_NAME, RULE_NAME, RUN_KEY, ULID};
+use crate::page;
+
+/// The values that a parameter accepts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Values {
+    /// Integers from `min` to `max`. `default` applies if the parameter is omitted.
+    Integer { min: u64, max: u64, default: Option<u64> },
+    /// `true` or `false`; `false` if the parameter is omitted.
+    Flag,
+    /// One of these names.
+    Name(&'static [&'static str]),
+    /// Text that matches the pattern.
+    Text { pattern: &'static str, example: &'static str },
+}
+
+/// A parameter in the path, the query or the headers.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Parameter {
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    pub(crate) values: Values,
+}
+
+impl Parameter {
+    /// The name is still empty. A parameter of the query gets that of its field.
+    pub(crate) const fn new(description: &'static str, values: Values) -> Self {
+        Self { name: "", description, values }
+    }
+
+    pub(crate) const fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+}
+
+pub(crate) const fn flag(description: &'static str) -> Parameter {
+    Parameter::new(description, Values::Flag)
+}
+
+pub(crate) const fn one_of(description: &'static str, names: &'static [&'static str]) -> Parameter {
+    Parameter::new(description, Values::Name(names))
+}
+
+pub(crate) const fn text(
+    description: &'static str,
+    pattern: &'static str,
+    example: &'static str,
+) -> Parameter {
+    Parameter::new(description, Values::Text { pattern, example })
+}
+
+pub(crate) const fn any_text(description: &'static str, example: &'static str) -> Parameter {
+    text(description, "^.*$", example)
+}
+
+pub(crate) const RUN: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E";
+pub(crate) const JOB: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0";
+pub(crate) const NODE: Values =
+    Values::Text { pattern: "^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", example: "node-1" };
+
+pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
+    name: "Idempotency-Key",
+    description: "1 to 200 visible characters. If the same token sends the same request with the same key again \
+            within 24 hours, the answer is what the first request created. A different request with that \
+            key is answered with 409.",
+    values: Values::Text { pattern: "^[ -~]{1,200}$", example: "nightly-2026-01-31" },
+};
+
+/// The names in paths.
+pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
+    Parameter {
+        name: "repo",
+        description: "Name of the repository: one to four parts separated by `/`, at most 200 characters. The `/` \
+                may be written as it is or as `%2F`. A name needs `%2F` if its last part is `caches`, \
+                `dispatch`, `events`, `secrets`, `variables` or `environments`, or if the part before the \
+                last is one of the last three.",
+        values: Values::Text { pattern: REPO_NAME, example: "team/app" },
+    },
+    Parameter {
+        name: "delivery",
+        description: "ID of the delivery.",
+        values: Values::Text { pattern: ULID, example: RUN },
+    },
+    Parameter {
+        name: "run",
+        description: "ID of the run, or the number that its jobs see as `github.run_id`. That names its latest rerun.",
+        values: Values::Text { pattern: RUN_KEY, example: RUN },
+    },
+    Parameter {
+        name: "job",
+        description: "ID of the job: `RUN.INDEX`.",
+        values: Values::Text { pattern: JOB_KEY, example: JOB },
+    },
+    Parameter {
+        name: "number",
+        description: "Number of the attempt within its job, from 1.",
+        values: Values::Integer { min: 0, max: u16::MAX as u64, default: None },
+    },
+    Parameter {
+        name: "path",
+        description: "Path of the file in its artifact. Each `/` may be written as it is or as `%2F`.",
+        values: Values::Text { pattern: "^.+$", example: "target/report.txt" },
+    },
+    Parameter { name: "node", description: "Name or ID of the node.", values: NODE },
+    Parameter { name: "member", description: "Name or ID of the member.", values: NODE },
+    Parameter {
+        name: "secret",
+        description: "Name of the secret: 1 to 255 upper-case letters, digits and `_`. It must not begin with a \
+                digit or with `GITHUB_`, except for `GITHUB_TOKEN`.",
+        values: Values::Text { pattern: "^[A-Z_][A-Z0-9_]*$", example: "DEPLOY_TOKEN" },
+    },
+    Parameter {
+        name: "variable",
+        description: "Name of the variable. The rules are those for names of secrets.",
+        values: Values::Text { pattern: "^[A-Z_][A-Z0-9_]*$", example: "TEAM" },
+    },
+    Parameter {
+        name: "environment",
+        description: "Name of the environment: 1 to 255 bytes without control characters. Upper and lower case \
+                are the same.",
+        values: Values::Text { pattern: "^.+$", example: "production" },
+    },
+    Parameter {
+        name: "name",
+        description: "Name of the notification rule.",
+        values: Values::Text { pattern: RULE_NAME, example: "nightly" },
+    },
+    Parameter {
+        name: "token",
+        description: "ID of the token.",
+        values: Values::Text { pattern: ULID, example: RUN },
+    },
+];
+
+/// Names in paths that can span several segments.
+pub(crate) const MULTI_SEGMENT: [&str; 2] = ["repo", "path"];
+
+pub(crate) const LIMIT: Parameter = Parameter {
+    name: "limit",
+    description: "Maximum number of entries in the page.",
+    values: Values::Integer {
+        min: 1,
+        max: page::MAX_LIMIT as u64,
+        default: Some(page::DEFAULT_LIMIT as u64),
+    },
+};
+
+/// The cursor of a list whose ids match this pattern.
+pub(crate) const fn cursor(pattern: &'static str, example: &'static str) -> Parameter {
+    text("Value of `next` in the previous page.", pattern, example)
+}
+
+pub(crate) const RUN_CURSOR: Parameter = cursor(ULID, RUN);
+pub(crate) const JOB_CURSOR: Parameter = cursor(JOB_KEY, JOB);
+pub(crate) const REPO_CURSOR: Parameter = cursor(REPO_NAME, "team/app");

@@ -1,0 +1,326 @@
+//! Nodes, the cluster and its tokens as the API shows them.
+
+use std::collections::BTreeMap;
+
+use domain::{ClusterState, JoinToken, Node, NodeId, Right, Token, TokenId};
+use raft_store::Status;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::names::{NODE_ID, ULID};
+use super::{SecretKeyView, by_name};
+use crate::health::Condition;
+
+/// A node of the cluster.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct NodeView {
+    /// ID of the node.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub id: String,
+    /// Name of the node.
+    pub name: String,
+    /// Address of its HTTP API, `host:port`.
+    pub http_addr: String,
+    /// Address of its cluster port, `host:port`.
+    pub cluster_addr: String,
+    /// Labels that jobs can ask for in `runs-on`.
+    pub labels: Vec<String>,
+    /// CPU for jobs, in thousandths of a CPU.
+    pub cpu_millis: u32,
+    /// Memory for jobs, in MiB.
+    pub memory_mib: u32,
+    /// Maximum number of attempts at the same time.
+    pub slots: u16,
+    /// Number of jobs that are placed on the node now.
+    pub busy: usize,
+    /// True if the node gets no new jobs until someone ends the drain.
+    pub drain: bool,
+    /// Time when a draining node ends the jobs it still runs; null if they may finish.
+    pub drain_until: Option<u64>,
+    /// True if the process is about to stop. The node gets no new jobs until it is started again.
+    pub leaving: bool,
+    /// True if the node's lease has expired.
+    pub lost: bool,
+    /// True if the node does not answer the one that answers this request.
+    #[serde(default)]
+    pub unreachable: bool,
+    /// Why the node takes no work, for people; empty if it can work.
+    #[serde(default)]
+    pub obstacles: Vec<String>,
+    /// Version of the `troupe` binary.
+    pub version: String,
+    /// Pool that the node belongs to.
+    #[serde(default)]
+    pub pool: String,
+    /// Attributes that the expressions of jobs can test.
+    #[serde(default)]
+    pub attributes: BTreeMap<String, String>,
+    /// The node takes only jobs that tolerate all of these.
+    #[serde(default)]
+    pub taints: Vec<String>,
+    /// Disk space for jobs, in MiB.
+    #[serde(default)]
+    pub disk_mib: u32,
+    /// Disk space that jobs have reserved now, in MiB.
+    #[serde(default)]
+    pub reserved_disk_mib: u32,
+    /// IDs of its devices, by kind.
+    #[serde(default)]
+    pub devices: BTreeMap<String, Vec<String>>,
+    /// Number of devices that jobs have now, by kind.
+    #[serde(default)]
+    pub busy_devices: BTreeMap<String, u32>,
+}
+
+impl NodeView {
+    pub fn from_state(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
+        let (traits, used) = (state.node_properties(id), state.tally.used(id));
+        Self {
+            id: id.to_string(),
+            name: node.name.to_string(),
+            http_addr: node.http_addr.clone(),
+            cluster_addr: node.cluster_addr.clone(),
+            labels: node.labels.iter().map(str::to_owned).collect(),
+            cpu_millis: node.capacity.resources.cpu_millis,
+            memory_mib: node.capacity.resources.memory_mib,
+            slots: node.capacity.slots,
+            busy: state.held_jobs(id).count(),
+            drain: node.drain,
+            drain_until: node.drain_until.map(|until| until.0),
+            leaving: node.leave.is_some(),
+            lost: node.lost,
+            unreachable: condition.is_some_and(|condition| condition.is_unreachable),
+            obstacles: condition.iter().flat_map(|it| &it.obstacles).map(ToString::to_string).collect(),
+            version: node.version.clone(),
+            pool: traits.pool.clone(),
+            attributes: traits.attributes.clone(),
+            taints: traits.taints.iter().cloned().collect(),
+            disk_mib: traits.disk_mib,
+            reserved_disk_mib: used.disk_mib as u32,
+            devices: by_name(&traits.devices, |ids| ids.iter().map(ToString::to_string).collect()),
+            busy_devices: by_name(&used.devices, |count| *count as u32),
+        }
+    }
+}
+
+/// Whether a node gets new jobs.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Drain {
+    /// True to stop new placements on the node; false to allow them again.
+    pub drain: bool,
+    /// Seconds until the node ends the jobs it still runs, which are then queued again: 0 (at once) to 604800
+    /// (7 days). If omitted, they may finish. Allowed only if `drain` is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 604_800))]
+    pub deadline_seconds: Option<u32>,
+}
+
+/// How far a member's log is behind the leader's.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Lag {
+    /// ID of the member.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub node: String,
+    /// Number of log entries that the member lacks.
+    pub entries: u64,
+}
+
+/// The cluster as the answering node sees it.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterView {
+    /// ID of the cluster; null until it has formed.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: Option<String>,
+    /// ID of the leader; null during an election.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub leader: Option<String>,
+    /// True if the answering node is the leader.
+    pub is_me: bool,
+    /// Raft term.
+    pub term: u64,
+    /// Index of the last entry in the answering node's log.
+    pub last_log: u64,
+    /// Index of the last entry that the answering node has applied.
+    pub applied: u64,
+    /// Hash of the replicated state after that entry. It is the same on every node that has applied the same
+    /// entries.
+    #[serde(default)]
+    #[schemars(extend("pattern" = "^([0-9a-f]{16})?$"))]
+    pub state_hash: String,
+    /// Index of the last entry in the latest snapshot.
+    pub snapshot: u64,
+    /// IDs of the members that vote.
+    #[schemars(inner(regex(pattern = NODE_ID)))]
+    pub voters: Vec<String>,
+    /// IDs of the members that receive the log but do not vote.
+    #[schemars(inner(regex(pattern = NODE_ID)))]
+    pub learners: Vec<String>,
+    /// How far each member is behind; empty unless the answering node is the leader.
+    pub lag: Vec<Lag>,
+    /// Release that all members have agreed on, as `MAJOR.MINOR`. Members cannot go back to an earlier one.
+    #[serde(default)]
+    pub release: String,
+    /// Keys that seal secrets or are in a node's `secrets.key_file`; the current key first.
+    #[serde(default)]
+    pub secret_keys: Vec<SecretKeyView>,
+}
+
+impl ClusterView {
+    #[must_use]
+    pub fn from_state(state: &ClusterState, index: u64, status: &Status, has_leader: bool) -> Self {
+        let leader = status.leadership.leader.as_ref().filter(|_| has_leader).map(|(id, _)| NodeId(*id));
+        let names = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect();
+        Self {
+            id: state.cluster.map(|id| id.to_string()),
+            leader: leader.map(|id| id.to_string()),
+            is_me: status.leadership.is_me && has_leader,
+            term: status.leadership.term,
+            last_log: status.last_log,
+            applied: index,
+            state_hash: format!("{:016x}", state.hash()),
+            snapshot: status.snapshot,
+            voters: names(&status.voters),
+            learners: names(&status.learners),
+            lag: status
+                .lag
+                .iter()
+                .filter(|_| has_leader)
+                .map(|(id, entries)| Lag { node: id.to_string(), entries: *entries })
+                .collect(),
+            release: state.release.to_string(),
+            secret_keys: SecretKeyView::all(state, leader),
+        }
+    }
+}
+
+/// What a token may do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum TokenRight {
+    /// Read everything except secrets.
+    Read,
+    /// Also submit, cancel and rerun.
+    Submit,
+    /// Also manage repositories, nodes and tokens.
+    Admin,
+    /// Let one node join the cluster, once; no use of the API.
+    Join,
+}
+
+impl TokenRight {
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        self.api_right().map_or("join", Right::as_str)
+    }
+
+    /// The right in the API; none for a join token.
+    #[must_use]
+    pub fn api_right(self) -> Option<Right> {
+        match self {
+            Self::Read => Some(Right::Read),
+            Self::Submit => Some(Right::Submit),
+            Self::Admin => Some(Right::Admin),
+            Self::Join => None,
+        }
+    }
+}
+
+impl From<Right> for TokenRight {
+    fn from(right: Right) -> Self {
+        match right {
+            Right::Read => Self::Read,
+            Right::Submit => Self::Submit,
+            Right::Admin => Self::Admin,
+        }
+    }
+}
+
+/// A token to create.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewToken {
+    /// Name that says what the token is for; 1 to 100 bytes without control characters.
+    #[schemars(length(min = 1, max = 100))]
+    pub name: String,
+    /// What the token may do.
+    pub right: TokenRight,
+    /// Seconds until the token expires, at least 1; if omitted, it never does. A join token lasts 3600 by
+    /// default and 604800 (7 days) at most.
+    #[serde(default)]
+    #[schemars(range(min = 1))]
+    pub expires_in_seconds: Option<u64>,
+}
+
+/// A new token. This answer is the only one that contains its secret.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TokenMade")]
+pub struct CreatedToken {
+    /// ID of the token.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Secret of the token, to be sent as `Authorization: Bearer TOKEN`, or used with
+    /// `troupe node --join TOKEN`.
+    pub token: String,
+}
+
+/// Answer to revoking a token.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct TokenRevoked {
+    /// ID of the token that was revoked.
+    #[schemars(extend("pattern" = ULID))]
+    pub revoked: String,
+}
+
+/// Answer of a node that is ready.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Ready {
+    /// Always true; a node that is not ready answers with an error.
+    #[schemars(extend("const" = true))]
+    pub ready: bool,
+}
+
+/// A token, without its secret.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct TokenView {
+    /// ID of the token.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Name that says what the token is for.
+    pub name: String,
+    /// What the token may do.
+    pub right: TokenRight,
+    /// Time when the token was created.
+    pub created_at: u64,
+    /// Time when the token expires; null if it never does.
+    pub expires_at: Option<u64>,
+    /// ID of the node that joined with this token; only for a join token that was used.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub used_by: Option<String>,
+}
+
+impl TokenView {
+    #[must_use]
+    pub fn from_token(id: TokenId, token: &Token) -> Self {
+        Self {
+            id: id.to_string(),
+            name: token.name.clone(),
+            right: token.right.into(),
+            created_at: token.created_at.0,
+            expires_at: token.expires_at.map(|at| at.0),
+            used_by: None,
+        }
+    }
+
+    #[must_use]
+    pub fn from_join_token(id: TokenId, token: &JoinToken) -> Self {
+        Self {
+            id: id.to_string(),
+            name: token.name.clone(),
+            right: TokenRight::Join,
+            created_at: token.created_at.0,
+            expires_at: Some(token.expires_at.0),
+            used_by: token.used.as_ref().map(|used| used.node.to_string()),
+        }
+    }
+}

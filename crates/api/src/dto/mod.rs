@@ -1,0 +1,88 @@
+//! The JSON types of the API, used by the server and the CLI. Times are milliseconds since 1970-01-01 UTC.
+//!
+//! Domain types are never exposed directly, so that the core can change without changing the API.
+
+mod actors;
+mod attempts;
+mod caches;
+mod cluster;
+mod dispatches;
+mod events;
+mod health;
+mod logs;
+mod members;
+pub mod names;
+mod notifications;
+mod policy;
+mod queue;
+mod reasons;
+mod repos;
+mod requirements;
+mod runs;
+mod secret_keys;
+mod sessions;
+mod settings;
+mod storage;
+mod why;
+mod words;
+mod workflows;
+
+pub use actors::{ActorState, ActorView};
+pub(crate) use attempts::step_specs;
+pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
+pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
+pub use cluster::{
+    ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
+};
+pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
+pub use events::EventView;
+pub use health::{FindingView, HealthView};
+pub use logs::StepEvent;
+pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
+pub use notifications::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+pub use policy::{
+    GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
+};
+pub use queue::{QueueView, ScopeView, TurnView};
+pub use repos::{
+    DeliveryCancelled, DeliveryReceipt, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutRepoReply, PutSecret,
+    PutSecretReply, PutStatuses, RepoRemoved, RepoView, STATUS_FORGES, SecretLimitsView, SecretNames,
+    SecretRemoved, StatusesView,
+};
+pub use requirements::RequirementsView;
+pub use runs::{
+    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, MAX_CPU_MILLIS, MAX_IMAGE_BYTES,
+    MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB,
+    PauseReply, ResumeReply, ReviewReply, RunView, Submit,
+};
+pub use secret_keys::SecretKeyView;
+pub use sessions::SignInLink;
+pub use settings::{
+    EnvironmentRemoved, EnvironmentView, PutEnvironment, PutEnvironmentReply, PutVariable, PutVariableReply,
+    VariableRemoved, VariableView,
+};
+pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
+pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
+pub use workflows::{InputView, ScheduleView, WorkflowView};
+
+use std::collections::BTreeMap;
+
+use domain::{Outcome, Timestamp};
+
+/// None for the timestamp 0, which means "not yet".
+fn time(at: Timestamp) -> Option<u64> {
+    (at.0 != 0).then_some(at.0)
+}
+
+pub(super) fn outcome(outcome: Outcome) -> String {
+    outcome.as_str().to_owned()
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Converts the keys of a map to text, and its values with `convert`.
+fn by_name<K: ToString, V, T>(map: &BTreeMap<K, V>, convert: impl Fn(&V) -> T) -> BTreeMap<String, T> {
+    map.iter().map(|(name, value)| (name.to_string(), convert(value))).collect()
+}

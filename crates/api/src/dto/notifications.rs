@@ -1,0 +1,131 @@
+//! Notification rules as the API shows them. No answer contains the URL of a webhook or a stored secret.
+
+use domain::limits::MAX_RULE_ITEMS;
+use domain::{ClusterState, NotificationTarget, RuleRecord};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::names::{REPO_NAME, RULE_NAME};
+
+/// When a rule sends a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NotifyOn {
+    /// A run failed, timed out or was lost.
+    Failure,
+    /// A run succeeded after the one before it had failed.
+    Recovery,
+}
+
+/// A notification rule to add or to replace. It has either `url` or `mail`.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PutRule {
+    /// Names of registered repositories; empty for all.
+    #[schemars(length(max = MAX_RULE_ITEMS), inner(regex(pattern = REPO_NAME)))]
+    pub repos: Vec<String>,
+    /// Branches, or patterns with `*`, `**` and a leading `!`; empty for all branches and tags.
+    #[schemars(length(max = MAX_RULE_ITEMS))]
+    pub branches: Vec<String>,
+    /// True if runs of pull requests count, too. `branches` then applies to their target branch.
+    pub pull_requests: bool,
+    /// When to send a message. Default: on failure and on recovery.
+    #[schemars(length(min = 1))]
+    pub on: Option<Vec<NotifyOn>>,
+    /// URL to send webhooks to. Only its server is shown again.
+    pub url: Option<String>,
+    /// Secret that signs the webhooks: `whsec_` and base64. If omitted, a rule that already sends to this server
+    /// keeps its secret; any other gets a new one.
+    pub secret: Option<String>,
+    /// Addresses to send mail to.
+    #[schemars(length(max = MAX_RULE_ITEMS))]
+    pub mail: Vec<String>,
+}
+
+/// A notification rule, and how its messages fared.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RuleView {
+    /// Name of the rule.
+    #[schemars(extend("pattern" = RULE_NAME))]
+    pub name: String,
+    /// Names of repositories; empty for all.
+    pub repos: Vec<String>,
+    /// Patterns of branches; empty for all branches and tags.
+    pub branches: Vec<String>,
+    /// True if runs of pull requests count, too.
+    pub pull_requests: bool,
+    /// When it sends a message.
+    pub on: Vec<NotifyOn>,
+    /// Scheme, host and port that webhooks go to; null for mail.
+    pub server: Option<String>,
+    /// Addresses that mail goes to; empty for webhooks.
+    pub mail: Vec<String>,
+    /// Number of messages that wait to be sent.
+    pub pending: u64,
+    /// Number of messages that were given up.
+    pub dropped: u64,
+    /// Time when the receiver last accepted a message.
+    pub last_sent_at: Option<u64>,
+    /// Why sending last failed. It stays after later successes, until the rule is replaced.
+    pub last_error: Option<String>,
+    /// Time of that error.
+    pub last_error_at: Option<u64>,
+}
+
+impl RuleView {
+    #[must_use]
+    pub fn from_state(state: &ClusterState, name: &str, record: &RuleRecord) -> Self {
+        let rule = &record.rule;
+        let (server, mail) = match &rule.target {
+            NotificationTarget::Webhook { server, .. } => (Some(server.clone()), Vec::new()),
+            NotificationTarget::Mail { to } => (None, to.clone()),
+        };
+        let on =
+            [rule.on_failure.then_some(NotifyOn::Failure), rule.on_recovery.then_some(NotifyOn::Recovery)];
+        let (last_error_at, last_error) =
+            record.last_error.as_ref().map(|(at, why)| (at.0, why.to_string())).unzip();
+        Self {
+            name: name.to_owned(),
+            repos: rule.repos.iter().map(ToString::to_string).collect(),
+            branches: rule.branches.clone(),
+            pull_requests: rule.pull_requests,
+            on: on.into_iter().flatten().collect(),
+            server,
+            mail,
+            pending: state.notifications_of(name).count() as u64,
+            dropped: record.dropped,
+            last_sent_at: record.last_sent_at.map(|at| at.0),
+            last_error,
+            last_error_at,
+        }
+    }
+}
+
+/// Answer to adding or replacing a notification rule.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RulePut")]
+pub struct PutRuleReply {
+    /// Name of the rule.
+    pub name: String,
+    /// True if the rule existed before.
+    pub existed: bool,
+    /// The secret that signs the webhooks, if this request created it. It is never shown again.
+    pub secret: Option<String>,
+}
+
+/// Answer to removing a notification rule.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RuleRemoved {
+    /// Name of the rule.
+    pub removed: String,
+}
+
+/// Answer to testing a notification rule.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RuleTested")]
+pub struct RuleTestResult {
+    /// True if the receiver accepted the message.
+    pub sent: bool,
+    /// Why it did not.
+    pub error: Option<String>,
+}

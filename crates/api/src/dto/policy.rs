@@ -1,0 +1,273 @@
+//! The queue's policy as people write it. JSON and TOML have the same keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use domain::{Allowance, Limits, Machine, MissingLabels, Policy, RepoGroup, RepoName, Strategy};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::names::check_labels;
+use super::{by_name, is_default};
+
+/// The settings of the queue. A key that is left out has its default, and no limit applies by default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct QueuePolicy {
+    /// Seconds of waiting that are worth one point of priority, 1 to 86400. Default: 60.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1, max = 86_400))]
+    pub aging_seconds: Option<u32>,
+    /// Most jobs to preempt within any hour, up to 100000. Default: 0, which turns preemption off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(range(max = 100_000))]
+    pub preemptions_per_hour: Option<u32>,
+    /// Limits for all jobs together.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cluster: QueueLimits,
+    /// Applies to each repository and to `ad_hoc`, where they leave a key out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub defaults: RepoPolicy,
+    /// All ad hoc jobs together count as one repository.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ad_hoc: RepoPolicy,
+    /// By the repository's name. A repository in a group can have limits, but no weight.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repos: BTreeMap<String, RepoPolicy>,
+    /// Repositories with one share and common limits, by the group's name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub groups: BTreeMap<String, GroupPolicy>,
+    /// Limits, size and image of the jobs that ask for a label. `open_jobs` is not allowed here.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, LabelPolicy>,
+    /// Labels that the cluster will never have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_labels: MissingLabelsPolicy,
+    /// By the name of a pool of nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pools: BTreeMap<String, PoolPolicy>,
+}
+
+/// Defines a table that also has the three limits. With `serde(flatten)`, errors would lose their line and the
+/// list of allowed keys.
+macro_rules! with_limits {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $field:ident: $kind:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields, expecting = "a table of settings")]
+        pub struct $name {
+            $($(#[$about])* #[serde(default, skip_serializing_if = "is_default")] pub $field: $kind,)*
+            /// Most jobs that are placed or running. 0 lets none start.
+            #[serde(default, skip_serializing_if = "is_default")]
+            pub jobs_at_once: Option<u32>,
+            /// Most placements within any 60 seconds, 1 to 100000.
+            #[serde(default, skip_serializing_if = "is_default")]
+            #[schemars(range(min = 1, max = 100_000))]
+            pub starts_per_minute: Option<u32>,
+            /// Most jobs that are not finished. Further ones are refused.
+            #[serde(default, skip_serializing_if = "is_default")]
+            pub open_jobs: Option<u32>,
+        }
+
+        impl $name {
+            pub(super) fn new($($field: $kind,)* limits: Limits) -> Self {
+                let Limits { jobs_at_once, starts_per_minute, open_jobs } = limits;
+                Self { $($field,)* jobs_at_once, starts_per_minute, open_jobs }
+            }
+
+            fn limits(&self) -> Limits {
+                let Self { jobs_at_once, starts_per_minute, open_jobs, .. } = *self;
+                Limits { jobs_at_once, starts_per_minute, open_jobs }
+            }
+        }
+    };
+}
+
+with_limits! {
+    /// Limits of the queue. One that is left out does not apply.
+    QueueLimits {}
+}
+
+/// Defines a table that also has the limits, and the size and image of jobs.
+macro_rules! with_machine {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $field:ident: $kind:ty,)* }) => {
+        with_limits! {
+            $(#[$doc])*
+            $name {
+                $($(#[$about])* $field: $kind,)*
+                /// Thousandths of a CPU for workflow jobs that name no CPUs and no memory, 100 to 256000. Default: one
+                /// CPU, and those that are idle.
+                #[schemars(range(min = 100, max = 256_000))]
+                cpu_millis: Option<u32>,
+                /// MiB of memory for such jobs, 16 to 4194304. Default: a fair part of their node's.
+                #[schemars(range(min = 16, max = 4_194_304))]
+                memory_mib: Option<u32>,
+                /// Image for workflow jobs that name no container. Default: as their node's configuration says.
+                image: Option<String>,
+            }
+        }
+
+        impl $name {
+            fn with($($field: $kind,)* limits: Limits, machine: Option<&Machine>) -> Self {
+                let Machine { cpu_millis, memory_mib, image } = machine.cloned().unwrap_or_default();
+                Self::new($($field,)* cpu_millis, memory_mib, image.as_deref().map(str::to_owned), limits)
+            }
+
+            /// None if the table says nothing about it.
+            fn machine(&self) -> Option<Machine> {
+                let image = self.image.as_deref().map(Into::into);
+                let machine = Machine { cpu_millis: self.cpu_millis, memory_mib: self.memory_mib, image };
+                Some(machine).filter(|machine| *machine != Machine::default())
+            }
+        }
+    };
+}
+
+with_machine! {
+    /// The limits, the size and the image of the jobs that ask for a label.
+    LabelPolicy {}
+}
+
+with_machine! {
+    /// The share and the limits of a repository, and the size and image of its jobs.
+    RepoPolicy {
+        /// Size of the fair share, 1 to 10000. Default: 1.
+        #[schemars(range(min = 1, max = 10_000))]
+        weight: Option<u32>,
+    }
+}
+
+with_machine! {
+    /// The members, the share and the limits of a group of repositories, and the size and image of their jobs.
+    GroupPolicy {
+        /// Names, or beginnings of names followed by `*`; at least one. The most exact match of all groups wins.
+        repos: Vec<String>,
+        /// Size of the fair share, 1 to 10000. Default: 1.
+        #[schemars(range(min = 1, max = 10_000))]
+        weight: Option<u32>,
+    }
+}
+
+/// What becomes of workflow jobs that ask for a label which no node has. Each entry is a label, or the beginning of
+/// one followed by `*`. Jobs with other such labels fail after 24 hours.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table with the lists `skip` and `fail`")]
+pub struct MissingLabelsPolicy {
+    /// Jobs with these labels are skipped, and their run gets a warning.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skip: BTreeSet<String>,
+    /// Jobs with these labels fail at once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fail: BTreeSet<String>,
+}
+
+/// The settings of a pool of nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table with the key `strategy`")]
+pub struct PoolPolicy {
+    /// Default: `spread`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub strategy: Option<PoolStrategy>,
+}
+
+/// Which nodes of a pool get jobs first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PoolStrategy {
+    /// The emptiest.
+    Spread,
+    /// The fullest, so that others stay idle.
+    Pack,
+}
+
+/// Answer to replacing the queue's policy.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PolicyPut")]
+pub struct PutPolicyReply {
+    /// Names that match nothing now, and limits of 0. The policy applies nevertheless.
+    pub warnings: Vec<String>,
+}
+
+impl QueuePolicy {
+    #[must_use]
+    pub fn from_policy(policy: &Policy) -> Self {
+        let machines = &policy.machines;
+        let repo = |it: &Allowance, machine| RepoPolicy::with(it.weight, it.limits, machine);
+        let group = |(name, it): (&Arc<str>, &RepoGroup)| {
+            let Allowance { weight, limits } = it.allowance;
+            (name.to_string(), GroupPolicy::with(it.repos.clone(), weight, limits, machines.groups.get(name)))
+        };
+        let label = |(name, limits): (&Arc<str>, &Limits)| {
+            (name.to_string(), LabelPolicy::with(*limits, machines.labels.get(name)))
+        };
+        let MissingLabels { skip, fail } = (*policy.missing_labels).clone();
+        let pool = |it: &Strategy| PoolPolicy {
+            strategy: Some(match it {
+                Strategy::Spread => PoolStrategy::Spread,
+                Strategy::Pack => PoolStrategy::Pack,
+            }),
+        };
+        Self {
+            aging_seconds: Some(policy.aging_seconds),
+            preemptions_per_hour: Some(policy.preemptions_per_hour),
+            cluster: QueueLimits::new(policy.cluster),
+            defaults: repo(&policy.defaults, Some(&machines.defaults)),
+            ad_hoc: repo(&policy.ad_hoc, None),
+            repos: policy
+                .repos
+                .iter()
+                .map(|(name, it)| (name.to_string(), repo(it, machines.repos.get(name))))
+                .collect(),
+            groups: policy.groups.iter().map(group).collect(),
+            labels: policy.labels.iter().map(label).collect(),
+            missing_labels: MissingLabelsPolicy { skip, fail },
+            pools: by_name(&policy.pools, pool),
+        }
+    }
+
+    /// Converts the policy to its stored form.
+    ///
+    /// # Errors
+    /// Says what is wrong, and with which key.
+    pub fn to_policy(&self) -> Result<Policy, String> {
+        let allowance = |it: &RepoPolicy| Allowance { weight: it.weight, limits: it.limits() };
+        let default = Policy::default();
+        let mut policy = Policy {
+            aging_seconds: self.aging_seconds.unwrap_or(default.aging_seconds),
+            preemptions_per_hour: self.preemptions_per_hour.unwrap_or(default.preemptions_per_hour),
+            cluster: self.cluster.limits(),
+            defaults: allowance(&self.defaults),
+            ad_hoc: allowance(&self.ad_hoc),
+            ..default
+        };
+        if self.ad_hoc.machine().is_some() {
+            return Err(
+                "ad_hoc cannot have cpu_millis, memory_mib or image: each submit has its own".to_owned()
+            );
+        }
+        let MissingLabelsPolicy { skip, fail } = self.missing_labels.clone();
+        *policy.missing_labels = MissingLabels { skip, fail };
+        policy.machines.defaults = self.defaults.machine().unwrap_or_default();
+        for (name, repo) in &self.repos {
+            let hint = if name.contains('*') { "; only the repos of a group can have patterns" } else { "" };
+            let name: RepoName = name.parse().map_err(|why| format!("repos.{name:?}: {why}{hint}"))?;
+            policy.machines.repos.extend(repo.machine().map(|machine| (name.clone(), machine)));
+            policy.repos.insert(name, allowance(repo));
+        }
+        for (name, group) in &self.groups {
+            let allowance = Allowance { weight: group.weight, limits: group.limits() };
+            policy.machines.groups.extend(group.machine().map(|machine| (name.as_str().into(), machine)));
+            policy.groups.insert(name.as_str().into(), RepoGroup { repos: group.repos.clone(), allowance });
+        }
+        for (name, label) in &self.labels {
+            check_labels(std::slice::from_ref(name)).map_err(|why| format!("labels: {why}"))?;
+            policy.machines.labels.extend(label.machine().map(|machine| (name.as_str().into(), machine)));
+            policy.labels.insert(name.as_str().into(), label.limits());
+        }
+        policy.pools = by_name(&self.pools, |pool| match pool.strategy {
+            Some(PoolStrategy::Spread) | None => Strategy::Spread,
+            Some(PoolStrategy::Pack) => Strategy::Pack,
+        });
+        policy.check().map(|()| policy)
+    }
+}

@@ -1,0 +1,445 @@
+//! Repositories, secrets and deliveries as the API shows them. No answer contains a secret or a credential.
+
+use std::collections::BTreeMap;
+
+use domain::{
+    CloneCredential, ClusterState, Delivery, DeliveryId, DeliveryState, EventKind, Repo, RepoId, SecretLimits,
+};
+use git::CloneUrl;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::names::{DELIVERY_STATES, EVENTS, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
+
+/// Limit for the value of a secret, in bytes.
+pub const MAX_SECRET_BYTES: usize = 48 * 1024;
+pub const SECRET_NAME: &str = "^[A-Z_][A-Z0-9_]*$";
+/// The forges that support commit statuses.
+pub const STATUS_FORGES: [&str; 6] =
+    ["github", "gitlab", "gitea", "forgejo", "bitbucket", "bitbucket-data-center"];
+
+/// A repository to register or to change. Unless a field says otherwise, an existing repository keeps the
+/// values of omitted fields.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutRepo {
+    /// URL to clone from, with https, http, ssh or git; 1 to 2048 bytes. A user and password in it are stored
+    /// as `token`.
+    #[schemars(length(min = 1, max = 2048))]
+    pub clone_url: String,
+    /// Secret that webhooks are signed with, 8 to 256 bytes. Required for a new repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub webhook_secret: Option<String>,
+    /// Labels added to every job of the repository: at most 64, each 1 to 100 bytes without spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Vec<String>", length(max = MAX_LABELS), inner(length(min = 1, max = MAX_LABEL_BYTES)))]
+    pub labels: Option<Vec<String>>,
+    /// Token for fetching over HTTP, or `USER:TOKEN` if the forge requires its own user name. Null removes
+    /// it.
+    #[serde(default, with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub token: Option<Option<String>>,
+    /// Private key for fetching over SSH, as `ssh-keygen` writes it, without a passphrase. Null removes it.
+    #[serde(default, with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub ssh_key: Option<Option<String>>,
+    /// Where to report commit statuses. Null stops reporting them.
+    #[serde(default, with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<PutStatuses>")]
+    pub statuses: Option<Option<PutStatuses>>,
+    /// True if runs for commits from forks wait for approval. Default for a new repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approve_forks: Option<bool>,
+    /// True if every job gets a Docker engine of its own, for `docker build`, Compose and the like. Whoever can
+    /// push to the repository can then become root on its nodes. Forks and outside events never get one.
+    /// Default for a new repository: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker: Option<bool>,
+    /// True if the repositories of `shares_actions_with` may use its actions and workflows even if it is private. Runs
+    /// for forks cannot use those of a private repository. Default for a new repository: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_actions: Option<bool>,
+    /// True if its badges can be read without a token. Default for a new repository: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_badges: Option<bool>,
+    /// True if a pull request is built as merged into its base, false if its head is built. Default for a new
+    /// repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub builds_merge: Option<bool>,
+    /// True if the commit statuses of a merge queue are named like those of pull requests. Default for a new
+    /// repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_status_names: Option<bool>,
+    /// True if each job has a commit status beside that of its run. Default for a new repository: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_statuses: Option<bool>,
+    /// Branches and full refs that are protected beside the default branch, with `*`, `**` and a leading `!`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected_refs: Option<Vec<String>>,
+    /// Other repositories on its server that its credentials may fetch submodules and large files from: paths such as
+    /// `acme/lib`, beginnings such as `acme/*`, or URLs. Default for a new repository: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submodules: Option<Vec<String>>,
+    /// Repositories that may use its actions: names such as `acme/web`, or beginnings such as `acme/*`. Default when
+    /// `shares_actions` is turned on: those whose names differ only after the last `/`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_actions_with: Option<Vec<String>>,
+    /// True if protected refs have their own named volumes, and outside events none. Default for a new repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub separate_volumes: Option<bool>,
+    /// Its id on its forge, for `github.repository_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_id: Option<u64>,
+    /// The id of its owner on its forge, for `github.repository_owner_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_owner_id: Option<u64>,
+    /// True if a new clone URL leads to the same repository, after a rename or a move. Otherwise such a URL replaces the
+    /// repository by a new one.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub renamed: bool,
+}
+
+// Not derived, so that secrets are never shown.
+impl std::fmt::Debug for PutRepo {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PutRepo").field("labels", &self.labels).finish_non_exhaustive()
+    }
+}
+
+/// Where to report commit statuses.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutStatuses {
+    /// Kind of forge.
+    #[schemars(extend("enum" = STATUS_FORGES))]
+    pub forge: String,
+    /// Base URL of the forge's API, such as `https://api.github.com`; 1 to 1024 bytes.
+    #[schemars(length(min = 1, max = 1024))]
+    pub api_url: String,
+    /// Token that may set commit statuses, at most 4096 bytes. If omitted, the stored token is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 4096))]
+    pub token: Option<String>,
+}
+
+/// Tells an omitted field (`None`) from null (`Some(None)`).
+mod given {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Option<T>>, D::Error> {
+        Option::deserialize(deserializer).map(Some)
+    }
+
+    pub(super) fn serialize<T: Serialize, S: Serializer>(
+        value: &Option<Option<T>>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        value.as_ref().and_then(Option::as_ref).serialize(serializer)
+    }
+}
+
+/// A registered repository.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RepoView {
+    /// Name of the repository.
+    #[schemars(extend("pattern" = REPO_NAME))]
+    pub name: String,
+    /// URL that it is cloned from, without credentials.
+    pub clone_url: String,
+    /// Kind of credential used for cloning: `nothing`, `token` or `ssh_key`.
+    #[schemars(extend("enum" = ["nothing", "token", "ssh_key"]))]
+    pub cloned_with: String,
+    /// Where commit statuses are reported; null if they are not.
+    pub statuses: Option<StatusesView>,
+    /// True if runs for commits from forks wait for approval.
+    pub approve_forks: bool,
+    /// True if every job gets a Docker engine of its own.
+    pub docker: bool,
+    /// True if workflows of other repositories may use its actions and workflows.
+    pub shares_actions: bool,
+    /// True if its badges can be read without a token.
+    #[serde(default)]
+    pub public_badges: bool,
+    /// True if a pull request is built as merged into its base.
+    #[serde(default)]
+    pub builds_merge: bool,
+    /// True if the commit statuses of a merge queue are named like those of pull requests.
+    #[serde(default)]
+    pub shares_status_names: bool,
+    /// True if each job has a commit status.
+    #[serde(default)]
+    pub job_statuses: bool,
+    /// Its id in this cluster. Another source gets another one.
+    #[serde(default)]
+    pub id: u64,
+    /// Its id on its forge; null if none is registered. `github.repository_id` is then `id`.
+    #[serde(default)]
+    pub forge_id: Option<u64>,
+    /// The id of its owner on its forge; null if none is registered.
+    #[serde(default)]
+    pub forge_owner_id: Option<u64>,
+    /// Patterns of the refs that are protected beside the default branch.
+    #[serde(default)]
+    pub protected_refs: Vec<String>,
+    /// Other repositories that its credentials may fetch; null for all, as before release 0.3.
+    #[serde(default)]
+    pub submodules: Option<Vec<String>>,
+    /// Repositories that may use its actions if it shares them; null for all, as before release 0.3.
+    #[serde(default)]
+    pub shares_actions_with: Option<Vec<String>>,
+    /// True if protected refs have their own named volumes.
+    #[serde(default)]
+    pub separate_volumes: bool,
+    /// Labels added to every job of the repository.
+    pub labels: Vec<String>,
+    /// Time when the repository was registered.
+    pub created_at: u64,
+}
+
+/// Where commit statuses are reported.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StatusesView {
+    /// Kind of forge.
+    #[schemars(extend("enum" = STATUS_FORGES))]
+    pub forge: String,
+    /// Base URL of the forge's API.
+    pub api_url: String,
+}
+
+impl RepoView {
+    #[must_use]
+    pub fn from_repo(id: RepoId, repo: &Repo) -> Self {
+        // A URL that cannot be parsed cannot be redacted, so show nothing of it.
+        let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
+        let cloned_with = match repo.access.clone {
+            CloneCredential::Nobody => "nothing",
+            CloneCredential::Token(_) => "token",
+            CloneCredential::Key(_) => "ssh_key",
+        };
+        let statuses = repo.access.status.as_ref();
+        Self {
+            name: repo.name.to_string(),
+            clone_url,
+            cloned_with: cloned_with.to_owned(),
+            statuses: statuses
+                .map(|to| StatusesView { forge: to.forge.clone(), api_url: to.api_url.clone() }),
+            approve_forks: repo.approve_forks,
+            docker: *repo.docker,
+            shares_actions: *repo.shares_actions,
+            public_badges: *repo.public_badges,
+            builds_merge: repo.checks.builds_merge,
+            shares_status_names: repo.checks.shares_status_names,
+            job_statuses: repo.checks.has_job_statuses,
+            id: id.numeric(),
+            forge_id: repo.trust.forge_id,
+            forge_owner_id: repo.trust.forge_owner_id,
+            protected_refs: repo.trust.protected_refs.clone(),
+            submodules: repo.trust.submodules.clone(),
+            shares_actions_with: repo.trust.action_users.clone(),
+            separate_volumes: repo.trust.separates_volumes,
+            labels: repo.labels.iter().map(str::to_owned).collect(),
+            created_at: repo.created_at.0,
+        }
+    }
+}
+
+/// A secret to store.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutSecret {
+    /// Value of the secret: text of 1 byte to 48 KiB. It is never shown again. May be omitted if only the limits change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", length(min = 1, max = MAX_SECRET_BYTES))]
+    pub value: Option<String>,
+    /// Replaces all limits of the secret. If omitted, they stay as they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<SecretLimitsView>,
+}
+
+/// The runs that get a secret. A run must match each list that is not empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SecretLimitsView {
+    /// Branches and full refs, with `*`, `**` and a leading `!`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refs: Vec<String>,
+    /// Events, such as `push`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+    /// Paths or names of the workflow files that start the runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workflows: Vec<String>,
+}
+
+impl SecretLimitsView {
+    #[must_use]
+    pub fn from_limits(limits: &SecretLimits) -> Self {
+        let events = limits.events.iter().map(|kind| kind.as_str().to_owned()).collect();
+        Self { refs: limits.refs.clone(), events, workflows: limits.workflows.clone() }
+    }
+
+    /// # Errors
+    /// Names an unknown event.
+    pub fn parse(self) -> Result<SecretLimits, String> {
+        let kind = |name: &String| {
+            EventKind::from_name(name)
+                .ok_or_else(|| format!("expected one event such as push, found {name:.80?}"))
+        };
+        let events = self.events.iter().map(kind).collect::<Result<_, _>>()?;
+        let workflows = self.workflows.iter().map(|path| path.trim_start_matches("./").to_owned()).collect();
+        Ok(SecretLimits { refs: self.refs, events, workflows })
+    }
+}
+
+impl std::fmt::Display for SecretLimitsView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let lists = [
+            ("", domain::full_refs(&self.refs)),
+            ("events ", self.events.join(", ")),
+            ("workflows ", self.workflows.join(", ")),
+        ];
+        let set = lists.iter().filter(|(_, list)| !list.is_empty());
+        let parts = Vec::from_iter(set.map(|(name, list)| format!("{name}{list}")));
+        if parts.is_empty() { f.write_str("no limits") } else { write!(f, "only {}", parts.join("; ")) }
+    }
+}
+
+/// Answer to storing a secret.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SecretPut")]
+pub struct PutSecretReply {
+    /// Name of the secret.
+    #[schemars(extend("pattern" = SECRET_NAME))]
+    pub name: String,
+    /// True if the secret existed before.
+    pub existed: bool,
+}
+
+/// Answer to removing a secret.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct SecretRemoved {
+    /// Name of the secret.
+    #[schemars(extend("pattern" = SECRET_NAME))]
+    pub removed: String,
+}
+
+/// Names of the secrets of a repository or an environment.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct SecretNames {
+    /// Names in alphabetical order; at most 100.
+    #[schemars(inner(regex(pattern = SECRET_NAME)))]
+    pub names: Vec<String>,
+    /// Limits of the secrets that have some, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, SecretLimitsView>,
+}
+
+/// Answer to registering or changing a repository.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RepoPut")]
+pub struct PutRepoReply {
+    /// Name of the repository.
+    #[schemars(extend("pattern" = REPO_NAME))]
+    pub name: String,
+    /// True if the repository existed before.
+    pub existed: bool,
+    /// Secrets that were deleted because they were sealed for another repository than the new clone URL leads
+    /// to. Those of an environment are listed as `ENVIRONMENT/NAME`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped_secrets: Vec<String>,
+    /// True if the new clone URL leads to another repository. That has none of the old one's secrets, variables, caches,
+    /// volumes and runs.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub replaced: bool,
+}
+
+/// Answer to removing a repository.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RepoRemoved {
+    /// Name of the repository.
+    #[schemars(extend("pattern" = REPO_NAME))]
+    pub removed: String,
+}
+
+/// Answer to a webhook, a dispatch or an event. One webhook can lead to several deliveries.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Accepted")]
+pub struct DeliveryReceipt {
+    /// ID of the (first) delivery; null if no run follows.
+    #[schemars(extend("pattern" = ULID))]
+    pub delivery: Option<String>,
+    /// True if every delivery was already accepted before.
+    pub duplicate: bool,
+    /// Why no run follows, or why none follows from a part of the webhook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// IDs of the other deliveries: a push to several refs leads to one for each ref.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(inner(regex(pattern = ULID)))]
+    pub more: Vec<String>,
+}
+
+/// A delivery: an accepted webhook, dispatch or event.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryView {
+    /// ID of the delivery.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Name of the repository; null if it was removed.
+    #[serde(default)]
+    pub repo: Option<String>,
+    /// Kind of the event.
+    #[serde(default)]
+    #[schemars(extend("enum" = EVENTS))]
+    pub event: String,
+    /// Ref that the event names; empty if it concerns the default branch.
+    #[serde(default)]
+    pub git_ref: String,
+    /// State: `pending`, `expanding` or `expanded`.
+    #[schemars(extend("enum" = DELIVERY_STATES))]
+    pub state: String,
+    /// Why the delivery waits after a failure, or why no run follows.
+    pub reason: String,
+    /// Number of times that the cluster has tried to create the runs.
+    pub tries: u16,
+    /// IDs of the runs that were created.
+    #[schemars(inner(regex(pattern = ULID)))]
+    pub runs: Vec<String>,
+    /// Time when the delivery was committed.
+    pub accepted_at: u64,
+}
+
+/// Answer to the cancellation of a delivery.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryCancelled {
+    /// ID of the delivery.
+    #[schemars(extend("pattern" = ULID))]
+    pub cancelled: String,
+}
+
+impl DeliveryView {
+    #[must_use]
+    pub fn from_state(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
+        let (reason, runs) = match &delivery.state {
+            DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
+            DeliveryState::Expanding { .. } => Default::default(),
+            DeliveryState::Expanded { runs, reason } => {
+                (reason.to_string(), runs.iter().map(ToString::to_string).collect())
+            }
+        };
+        Self {
+            id: id.to_string(),
+            repo: state.repos.get(&delivery.repo).map(|repo| repo.name.to_string()),
+            event: delivery.event.kind.as_str().to_owned(),
+            git_ref: delivery.event.git_ref.clone(),
+            state: delivery.state.as_str().to_owned(),
+            reason,
+            tries: delivery.tries,
+            runs,
+            accepted_at: delivery.accepted_at.0,
+        }
+    }
+}

@@ -1,0 +1,475 @@
+//! Runs and jobs as the API shows them, and ad hoc jobs as they are submitted.
+
+use std::collections::BTreeMap;
+
+use domain::limits::MAX_PREFERENCES;
+use domain::{ClusterState, Job, JobId, PinnedAction, Run, RunId, WaitExplainer};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::attempts::AnnotationView;
+use super::names::{self, EVENTS, JOB_FORMS, JOB_ID, JOB_STATES, MAX_LABEL_BYTES, MAX_LABELS, NODE_ID, ULID};
+use super::{RequirementsView, is_default, outcome, reasons, time};
+
+/// Limit for the name of an ad hoc job, in bytes.
+pub const MAX_NAME_BYTES: usize = 200;
+/// Limit for the name of an image, in bytes.
+pub const MAX_IMAGE_BYTES: usize = 512;
+/// Priorities range from `-MAX_PRIORITY` to this.
+pub const MAX_PRIORITY: i8 = 100;
+/// Least CPU of an ad hoc job, in thousandths of a CPU.
+pub const MIN_CPU_MILLIS: u32 = 100;
+/// Most CPU of an ad hoc job, in thousandths of a CPU.
+pub const MAX_CPU_MILLIS: u32 = 256_000;
+/// Least memory of an ad hoc job, in MiB.
+pub const MIN_MEMORY_MIB: u32 = 16;
+/// Most memory of an ad hoc job, in MiB: 4 TiB.
+pub const MAX_MEMORY_MIB: u32 = 4 << 20;
+/// Longest time limit of an ad hoc job, in seconds: 7 days.
+pub const MAX_TIMEOUT_SECONDS: u32 = 7 * 24 * 3600;
+
+/// An ad hoc job to run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Submit {
+    /// Display name, at most 200 bytes without control characters.
+    #[serde(default)]
+    #[schemars(length(max = MAX_NAME_BYTES))]
+    pub name: String,
+    /// Container image, at most 512 bytes. If empty, the node's default image is used.
+    #[serde(default)]
+    #[schemars(length(max = MAX_IMAGE_BYTES))]
+    pub image: String,
+    /// Shell script to run; not empty. The whole job may take 256 KiB.
+    #[schemars(length(min = 1))]
+    pub script: String,
+    /// Environment variables. Names must not be empty or contain `=`; nothing may contain NUL.
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+    /// Labels that the node must have: at most 64, each 1 to 100 bytes without spaces.
+    #[serde(default)]
+    #[schemars(length(max = MAX_LABELS), inner(length(min = 1, max = MAX_LABEL_BYTES)))]
+    pub labels: Vec<String>,
+    /// CPU in thousandths of a CPU, 100 to 256000. Default: 1000.
+    #[serde(default = "one_cpu")]
+    #[schemars(range(min = MIN_CPU_MILLIS, max = MAX_CPU_MILLIS))]
+    pub cpu_millis: u32,
+    /// Memory in MiB, 16 to 4194304 (4 TiB). Default: 512.
+    #[serde(default = "half_gib")]
+    #[schemars(range(min = MIN_MEMORY_MIB, max = MAX_MEMORY_MIB))]
+    pub memory_mib: u32,
+    /// Priority from -100 to 100; a higher one is a head start within the share. Default: 0.
+    #[serde(default)]
+    #[schemars(range(min = -MAX_PRIORITY, max = MAX_PRIORITY))]
+    pub priority: i8,
+    /// Time limit in seconds, 1 to 604800 (7 days). Default: 3600 (one hour).
+    #[serde(default = "one_hour")]
+    #[schemars(range(min = 1, max = MAX_TIMEOUT_SECONDS))]
+    pub timeout_seconds: u32,
+    /// Glob patterns of the files to keep, relative to the workspace, without `..`.
+    #[serde(default)]
+    pub artifacts: Vec<String>,
+    // The rest is sent only if it is used. Release 0.1 refuses it, and idempotency keys compare the bytes.
+    /// Expression over the node's attributes that must be true, such as `arch == arm64 && kernel >= 6.1`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub require: Option<String>,
+    /// Up to 8 expressions that should be true of the node, the most important first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(length(max = MAX_PREFERENCES))]
+    pub prefer: Vec<String>,
+    /// Up to 64 taints that the node may have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tolerate: Vec<String>,
+    /// Disk space to reserve on the node, in MiB. Default: 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_mib: u32,
+    /// Number of devices of each kind, 1 to 256, such as `{"gpu": 1}`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub devices: BTreeMap<String, u16>,
+    /// True if the first attempt may be stopped for a job with a higher priority. The job is then queued again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preemptible: bool,
+}
+
+impl Default for Submit {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            image: String::new(),
+            script: String::new(),
+            env: BTreeMap::new(),
+            labels: Vec::new(),
+            cpu_millis: one_cpu(),
+            memory_mib: half_gib(),
+            priority: 0,
+            timeout_seconds: one_hour(),
+            artifacts: Vec::new(),
+            require: None,
+            prefer: Vec::new(),
+            tolerate: Vec::new(),
+            disk_mib: 0,
+            devices: BTreeMap::new(),
+            preemptible: false,
+        }
+    }
+}
+
+fn one_cpu() -> u32 {
+    1000
+}
+fn half_gib() -> u32 {
+    512
+}
+fn one_hour() -> u32 {
+    3600
+}
+
+/// Answer to submitting or rerunning.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RunMade")]
+pub struct CreatedRun {
+    /// ID of the new run.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Number of the run in its repository.
+    pub number: u64,
+    /// True if the idempotency key was used before; the answer is then the run created by the first request.
+    pub duplicate: bool,
+}
+
+/// Answer to cancelling a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cancelling")]
+pub struct CancelReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub cancelling: String,
+}
+
+/// Answer to pausing a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Pausing")]
+pub struct PauseReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub pausing: String,
+}
+
+/// Answer to resuming a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Resuming")]
+pub struct ResumeReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub resuming: String,
+}
+
+/// Answer to approving a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Approving")]
+pub struct ApproveReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub approving: String,
+}
+
+/// Answer to approving or rejecting a job.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reviewed")]
+pub struct ReviewReply {
+    /// ID of the job.
+    #[schemars(extend("pattern" = JOB_ID))]
+    pub job: String,
+    /// True if the job was approved; false if it was rejected and has failed.
+    pub approved: bool,
+}
+
+/// A run: one execution of a workflow for one event, or of an ad hoc job.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunView {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Number of the run in its repository.
+    pub number: u64,
+    /// Name of the repository; null for an ad hoc job and if the repository was removed.
+    pub repo: Option<String>,
+    /// Name of the workflow.
+    pub name: String,
+    /// Path of the workflow file.
+    pub path: String,
+    /// Event that caused the run, such as `push`.
+    #[schemars(extend("enum" = EVENTS))]
+    pub event: String,
+    /// Ref of the event.
+    pub git_ref: String,
+    /// Commit that the run is for.
+    pub commit: String,
+    /// For a pull request, the commit that its jobs build in place of `commit`: the merge with its base.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merge_commit: Option<String>,
+    /// What the run's jobs see as `github.run_id`. Requests may name the run by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub github_run_id: Option<String>,
+    /// Trust level, which decides what the jobs may use. Omitted for an ad hoc job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = names::TRUST_LEVELS))]
+    pub trust: Option<String>,
+    /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
+    pub title: String,
+    /// Who caused the run.
+    pub sender: String,
+    /// ID of the delivery that led to the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub delivery: Option<String>,
+    /// ID of the run that this one repeats.
+    #[schemars(extend("pattern" = ULID))]
+    pub rerun_of: Option<String>,
+    /// Who asked for the rerun, as `token:NAME`.
+    #[serde(default)]
+    pub rerun_by: Option<String>,
+    /// True if the run was cancelled by someone or by a run of its concurrency group. Jobs with
+    /// `if: always()` still run.
+    #[serde(default)]
+    pub cancel_requested: bool,
+    /// How the run ended; null until it has.
+    #[schemars(schema_with = "names::outcome")]
+    pub outcome: Option<String>,
+    /// Why the workflow cannot run.
+    pub error: Option<String>,
+    /// Time when the run was committed.
+    pub created_at: Option<u64>,
+    /// Time when the last job finished.
+    pub finished_at: Option<u64>,
+    /// Time when the run was paused; null unless it is paused.
+    #[serde(default)]
+    pub paused_at: Option<u64>,
+    /// Who paused the run; null unless it is paused.
+    #[serde(default)]
+    pub paused_by: Option<String>,
+    /// True if the run waits for approval, because its commits come from someone who may not push.
+    #[serde(default)]
+    pub needs_approval: bool,
+    /// Who approved the run.
+    #[serde(default)]
+    pub approved_by: Option<String>,
+    /// Warnings about a run that can run. Those about the workflow file begin with `FILE:LINE:COLUMN: `.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Actions of other repositories that the run uses, with the commits that their refs named when it was
+    /// created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<ActionView>,
+    /// Jobs of the run; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<JobView>,
+    /// Annotations that the jobs reported; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub annotations: Vec<AnnotationView>,
+}
+
+/// An action of another repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActionView {
+    /// `REPOSITORY@REF`.
+    pub uses: String,
+    /// The commit that all jobs of the run use.
+    pub commit: String,
+}
+
+impl ActionView {
+    fn from_action(action: &PinnedAction) -> Self {
+        Self { uses: action.uses.to_string(), commit: action.commit.to_string() }
+    }
+}
+
+impl RunView {
+    /// A run without its jobs.
+    #[must_use]
+    pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
+        let pause = state.paused_runs.get(&id);
+        Self {
+            id: id.to_string(),
+            number: run.number,
+            repo: run.repo.and_then(|repo| state.repos.get(&repo)).map(|repo| repo.name.to_string()),
+            name: run.name.to_string(),
+            path: run.path.to_string(),
+            event: run.event.kind.as_str().to_owned(),
+            git_ref: run.event.git_ref.clone(),
+            commit: run.event.commit.clone(),
+            merge_commit: run.event.merge.as_ref().map(|merge| merge.commit.clone()),
+            github_run_id: run.is_like_github.then(|| run.github_id(id, state.first_runs.get(&id))),
+            trust: run.repo.map(|_| run.event.trust().as_str().to_owned()),
+            title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
+            sender: run.event.sender.clone(),
+            delivery: run.delivery.map(|id| id.to_string()),
+            rerun_of: run.rerun_of.map(|id| id.to_string()),
+            rerun_by: run.rerun_by.as_ref().map(ToString::to_string),
+            cancel_requested: run.cancel_requested,
+            outcome: run.outcome.map(outcome),
+            error: run.error.as_ref().map(ToString::to_string),
+            created_at: time(run.created_at),
+            finished_at: time(run.finished_at),
+            paused_at: pause.and_then(|pause| time(pause.at)),
+            paused_by: pause.map(|pause| pause.sender.clone()),
+            needs_approval: state.unapproved.contains(&id),
+            approved_by: state.approved.get(&id).map(ToString::to_string),
+            warnings: state
+                .warnings
+                .get(&id)
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(ToString::to_string)
+                .collect(),
+            actions: state
+                .actions
+                .get(&id)
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(ActionView::from_action)
+                .collect(),
+            jobs: Vec::new(),
+            annotations: Vec::new(),
+        }
+    }
+
+    /// A run with its jobs and their annotations.
+    #[must_use]
+    pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
+        let ids = (0..run.jobs).map(|index| JobId { run: id, index });
+        let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
+        Self { annotations, ..Self::with_jobs(state, id, run) }
+    }
+
+    /// A run with its jobs.
+    #[must_use]
+    pub fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
+        let (ids, waits) =
+            ((0..run.jobs).map(|index| JobId { run: id, index }), WaitExplainer::new(state, crate::now()));
+        let jobs =
+            ids.filter_map(|id| Some(JobView::from_state(state, &waits, id, state.jobs.get(&id)?))).collect();
+        Self { jobs, ..Self::brief(state, id, run) }
+    }
+}
+
+/// A job of a run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct JobView {
+    /// ID of the job: `RUN.INDEX`.
+    #[schemars(extend("pattern" = JOB_ID))]
+    pub id: String,
+    /// Unique key in the run: the job's id in the workflow file, with a suffix for a member of a group.
+    pub key: String,
+    /// Display name of the job.
+    #[serde(default)]
+    pub name: String,
+    /// Kind of job: `job`, `group` (stands for its members and does not run itself) or `undecided` (depends
+    /// on how other jobs end).
+    #[schemars(extend("enum" = JOB_FORMS))]
+    #[serde(default)]
+    pub form: String,
+    /// Key of the group (a matrix or a called workflow) that the job belongs to.
+    #[serde(default)]
+    pub group: Option<String>,
+    /// Keys of the jobs that must finish first.
+    #[serde(default)]
+    pub needs: Vec<String>,
+    /// ID of the job that really ran, if a rerun took over its result. Its run may have been removed since.
+    #[schemars(extend("pattern" = JOB_ID))]
+    #[serde(default)]
+    pub reused_from: Option<String>,
+    /// State: `waiting`, `deciding`, `queued`, `held`, `placed`, `running`, `open` (a group whose members
+    /// have not all finished) or `finished`.
+    #[schemars(extend("enum" = JOB_STATES))]
+    pub state: String,
+    /// How the job ended; null until it has.
+    #[schemars(schema_with = "names::outcome")]
+    pub outcome: Option<String>,
+    /// Number of attempts so far.
+    pub attempts: u16,
+    /// ID of the node of the current or last attempt.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub node: Option<String>,
+    /// Why the job is waiting or, once it has finished, why it did not succeed.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// True if someone cancelled the job.
+    pub cancel_requested: bool,
+    /// Name of the environment that the job is for.
+    #[serde(default)]
+    pub environment: Option<String>,
+    /// Who approved the job for its environment.
+    #[serde(default)]
+    pub approved_by: Option<String>,
+    /// Time of the next attempt after a failed one.
+    #[serde(default)]
+    pub retry_at: Option<u64>,
+    /// Priority; a higher one is a head start within the job's share.
+    pub priority: i8,
+    /// Labels that the node must have.
+    pub labels: Vec<String>,
+    /// What else the job asks of its node.
+    #[serde(default)]
+    pub requirements: RequirementsView,
+    /// IDs of the devices that the job has now, by kind.
+    #[serde(default)]
+    pub devices: BTreeMap<String, Vec<String>>,
+    /// Time when the job was last queued.
+    pub queued_at: Option<u64>,
+    /// Time when the job was last placed on a node.
+    pub placed_at: Option<u64>,
+    /// Time when its container last started.
+    pub started_at: Option<u64>,
+    /// Time when the job finished.
+    pub finished_at: Option<u64>,
+    /// Time since when the container has been paused, while the run is paused.
+    #[serde(default)]
+    pub paused_at: Option<u64>,
+}
+
+impl JobView {
+    #[must_use]
+    pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId, job: &Job) -> Self {
+        let key = |index| state.jobs.get(&JobId { index, ..id }).map(|other| other.key.to_string());
+        let mut devices = BTreeMap::<_, Vec<_>>::new();
+        for (kind, device) in state.devices.get(&id).iter().flat_map(|all| all.iter()) {
+            devices.entry(kind.to_string()).or_default().push(device.to_string());
+        }
+        Self {
+            id: id.to_string(),
+            key: job.key.to_string(),
+            name: job.name.to_string(),
+            form: match job.form {
+                domain::JobForm::Job => "job",
+                domain::JobForm::Group { .. } => "group",
+                domain::JobForm::Undecided => "undecided",
+            }
+            .to_owned(),
+            group: job.group.and_then(key),
+            needs: job.needs.iter().copied().filter_map(key).collect(),
+            reused_from: state.reused.get(&id).map(ToString::to_string),
+            state: job.state.as_str().to_owned(),
+            reason: reasons::explain(state, waits, id, job),
+            outcome: job.outcome().map(outcome),
+            attempts: job.attempts,
+            node: (job.attempts > 0).then(|| job.node.to_string()),
+            cancel_requested: job.cancel_requested,
+            environment: job.environment.as_deref().map(str::to_owned),
+            approved_by: state
+                .reviews
+                .get(&id)
+                .filter(|review| !review.is_open())
+                .map(|review| review.by.to_string()),
+            retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
+            priority: job.priority,
+            labels: job.labels.iter().map(str::to_owned).collect(),
+            requirements: RequirementsView::from_job(job),
+            devices,
+            queued_at: time(job.queued_at),
+            placed_at: time(job.placed_at),
+            started_at: time(job.started_at),
+            finished_at: time(job.finished_at),
+            paused_at: state.paused_attempts.get(&job.attempt_id(id)).and_then(|at| time(*at)),
+        }
+    }
+}

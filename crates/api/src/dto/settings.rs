@@ -1,0 +1,125 @@
+//! Variables and environments of repositories as the API shows them.
+
+use domain::Environment;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::repos::SECRET_NAME;
+
+/// A variable to store.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutVariable {
+    /// Value of the variable: at most 48 KiB of text, and 256 KiB for all variables of a repository.
+    #[schemars(length(max = 49_152))]
+    pub value: String,
+}
+
+/// A variable of a repository.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct VariableView {
+    /// Name of the variable.
+    #[schemars(extend("pattern" = SECRET_NAME))]
+    pub name: String,
+    /// Value of the variable. It is not secret.
+    pub value: String,
+}
+
+/// Answer to storing a variable.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "VariablePut")]
+pub struct PutVariableReply {
+    /// Name of the variable.
+    #[schemars(extend("pattern" = SECRET_NAME))]
+    pub name: String,
+    /// True if the variable existed before.
+    pub existed: bool,
+}
+
+/// Answer to removing a variable.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct VariableRemoved {
+    /// Name of the variable.
+    #[schemars(extend("pattern" = SECRET_NAME))]
+    pub removed: String,
+}
+
+/// An environment to register or to change. Omitted fields stay as they are.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutEnvironment {
+    /// True if jobs for this environment wait for approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    pub approval: Option<bool>,
+    /// True if the token that started a run cannot approve its jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prevent_self_review: Option<bool>,
+    /// Branches and full refs whose runs may use it, with `*`, `**` and a leading `!`. Empty for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refs: Option<Vec<String>>,
+    /// Seconds that its jobs wait before they start, at most 2592000 (30 days).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = domain::limits::MAX_WAIT_SECONDS))]
+    pub wait_seconds: Option<u32>,
+}
+
+/// An environment of a repository.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct EnvironmentView {
+    /// Name of the environment. Jobs can write it in upper or lower case.
+    pub name: String,
+    /// True if jobs for this environment wait for approval.
+    pub approval: bool,
+    /// True if the token that started a run cannot approve its jobs.
+    #[serde(default)]
+    pub prevent_self_review: bool,
+    /// Patterns of the refs whose runs may use it; empty for all.
+    #[serde(default)]
+    pub refs: Vec<String>,
+    /// Seconds that its jobs wait before they start.
+    #[serde(default)]
+    pub wait_seconds: u32,
+    /// Time when the environment was registered or last changed.
+    pub changed_at: u64,
+}
+
+impl EnvironmentView {
+    #[must_use]
+    pub fn from_environment(environment: &Environment) -> Self {
+        Self {
+            name: environment.name.to_string(),
+            approval: environment.approval,
+            prevent_self_review: *environment.prevent_self_review,
+            refs: environment.refs.to_vec(),
+            wait_seconds: *environment.wait_seconds,
+            changed_at: environment.changed_at.0,
+        }
+    }
+
+    #[must_use]
+    pub fn describe_approval(&self) -> &'static str {
+        match (self.approval, self.prevent_self_review) {
+            (true, true) => "by somebody else",
+            (true, false) => "needed",
+            (false, _) => "-",
+        }
+    }
+}
+
+/// Answer to registering or changing an environment.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "EnvironmentPut")]
+pub struct PutEnvironmentReply {
+    /// Name of the environment.
+    pub name: String,
+    /// True if the environment existed before.
+    pub existed: bool,
+}
+
+/// Answer to removing an environment.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct EnvironmentRemoved {
+    /// Name of the environment.
+    pub removed: String,
+}

@@ -1,0 +1,195 @@
+//! What a job waits for, or would wait for, as the API shows it.
+
+use domain::{
+    ClusterState, Explanation, HoldReason, Job, JobId, JobState, NodeId, WaitExplainer, WaitReason,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::names::{REJECTIONS, WAITS};
+use super::{JobView, ScopeView};
+
+/// Most names in a list of nodes.
+const MAX_NAMES: usize = 10;
+
+/// What a job waits for.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct WhyView {
+    /// The job.
+    pub job: JobView,
+    /// The reason for programs.
+    #[schemars(extend("enum" = WAITS))]
+    pub code: String,
+    /// The reason for people.
+    pub reason: String,
+    /// Why the last attempt ended; null unless the job waits for another one.
+    pub last_attempt: Option<String>,
+    /// Null unless the job is queued.
+    pub queue: Option<ExplanationView>,
+}
+
+/// What would happen to a job if it were submitted now.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct PlanView {
+    /// Why the job would not be accepted; null if it would be.
+    pub refusal: Option<String>,
+    /// What it would wait for once it is accepted, for programs; `ready` if it could start at once.
+    #[schemars(extend("enum" = WAITS))]
+    pub code: String,
+    /// The same for people.
+    pub reason: String,
+    /// The place that it would get.
+    pub queue: ExplanationView,
+}
+
+/// A queued job's place in its share, and the nodes that can and cannot take it.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ExplanationView {
+    /// The fair share that the job belongs to.
+    pub share: ScopeView,
+    /// Place among the queued jobs of its share, from 1.
+    pub position: u64,
+    /// No job that is submitted after this time gets ahead of it in its share. This is not a start time.
+    pub due_at: u64,
+    /// Seconds from when the job was queued until `due_at`. For a job that was tried before, they count from
+    /// the creation of its run.
+    pub wait_bound_seconds: u64,
+    /// The nodes that have room for the job now.
+    pub fitting: NodeSample,
+    /// All other nodes by reason. Those that are closest to taking the job come first.
+    pub rejected: Vec<RejectionView>,
+}
+
+/// A number of nodes, with some of their names.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct NodeSample {
+    /// Number of nodes.
+    pub count: usize,
+    /// The first 10 names in alphabetical order.
+    pub names: Vec<String>,
+}
+
+/// Nodes that cannot take a job for the same reason.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RejectionView {
+    /// The reason for programs.
+    #[schemars(extend("enum" = REJECTIONS))]
+    pub code: String,
+    /// The reason for people.
+    pub reason: String,
+    /// The nodes.
+    pub nodes: NodeSample,
+}
+
+impl WhyView {
+    /// None if the job does not exist. Cost: O(nodes + jobs that are due earlier).
+    #[must_use]
+    pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId) -> Option<Self> {
+        let job = state.jobs.get(&id)?;
+        let (view, explanation) = (JobView::from_state(state, waits, id, job), waits.explain(id));
+        let job_reason = view.reason.clone().unwrap_or_default();
+        let (code, reason) = match job.state {
+            JobState::Queued => queued_reason(explanation.as_ref().and_then(|it| it.reason.as_ref())),
+            JobState::Waiting(_) => ("needs", job_reason),
+            JobState::Deciding => ("deciding", job_reason),
+            JobState::Open => ("members", job_reason),
+            JobState::Held => state
+                .hold_reason(id)
+                .map_or_else(|| queued_reason(None), |hold| (hold_code(hold), job_reason)),
+            JobState::Placed | JobState::Running => running_reason(state, id, job, job_reason),
+            JobState::Finished(_) if job_reason.is_empty() => ("finished", "it has finished".to_owned()),
+            JobState::Finished(_) => ("finished", job_reason),
+        };
+        let waits_again = matches!(job.state, JobState::Queued | JobState::Held);
+        let last = state.attempts.get(&job.attempt_id(id)).filter(|_| waits_again);
+        Some(Self {
+            job: view,
+            code: code.to_owned(),
+            reason,
+            last_attempt: last.map(|attempt| attempt.reason.to_string()),
+            queue: explanation.map(|it| ExplanationView::from_state(state, it, job.priority)),
+        })
+    }
+}
+
+fn queued_reason(reason: Option<&WaitReason>) -> (&'static str, String) {
+    match reason {
+        Some(reason) => (reason.code(), reason.to_string()),
+        None => ("ready", "a node has room for it, and no limit is reached".to_owned()),
+    }
+}
+
+fn hold_code(hold: HoldReason) -> &'static str {
+    match hold {
+        HoldReason::Paused => "paused",
+        HoldReason::Approval => "approval",
+        HoldReason::Review => "review",
+        HoldReason::WaitTimer => "wait_timer",
+        HoldReason::Backoff => "backoff",
+        HoldReason::Parallel => "max_parallel",
+        HoldReason::RunGroup | HoldReason::JobGroup => "concurrency",
+    }
+}
+
+/// `said` is the job's `reason`.
+fn running_reason(state: &ClusterState, id: JobId, job: &Job, job_reason: String) -> (&'static str, String) {
+    let node = state.nodes.get(&job.node).map_or("its node", |node| node.name.as_str());
+    if state.copying.contains(&id) {
+        ("copying", format!("it has ended on {node}, and waits for the copies of its output"))
+    } else if job.cancel_requested {
+        ("cancelling", format!("it was cancelled, and waits for {node} to stop it"))
+    } else if state.preempted.contains(&id) {
+        ("preempting", job_reason)
+    } else if !job_reason.is_empty() {
+        ("paused", job_reason)
+    } else if job.state == JobState::Placed {
+        ("starting", format!("it waits for {node} to prepare its image and start it"))
+    } else {
+        ("running", format!("it runs on {node}"))
+    }
+}
+
+impl PlanView {
+    #[must_use]
+    pub fn from_state(
+        state: &ClusterState,
+        explanation: Explanation,
+        priority: i8,
+        refusal: Option<String>,
+    ) -> Self {
+        let (code, reason) = queued_reason(explanation.reason.as_ref());
+        Self {
+            refusal,
+            code: code.to_owned(),
+            reason,
+            queue: ExplanationView::from_state(state, explanation, priority),
+        }
+    }
+}
+
+impl ExplanationView {
+    fn from_state(state: &ClusterState, explanation: Explanation, priority: i8) -> Self {
+        let rejected = explanation.rejected.into_iter().map(|(code, reason, ids)| RejectionView {
+            code: code.to_owned(),
+            reason,
+            nodes: NodeSample::from_state(state, &ids),
+        });
+        Self {
+            share: ScopeView::from_state(state, &explanation.share),
+            position: explanation.position,
+            due_at: explanation.due.0,
+            wait_bound_seconds: state.policy().wait_bound_millis(priority) / 1000,
+            fitting: NodeSample::from_state(state, &explanation.fitting),
+            rejected: rejected.collect(),
+        }
+    }
+}
+
+impl NodeSample {
+    fn from_state(state: &ClusterState, ids: &[NodeId]) -> Self {
+        let mut names: Vec<_> =
+            ids.iter().filter_map(|id| Some(state.nodes.get(id)?.name.as_str())).collect();
+        names.sort_unstable();
+        Self { count: ids.len(), names: names.into_iter().take(MAX_NAMES).map(str::to_owned).collect() }
+    }
+}

@@ -1,0 +1,156 @@
+//! Puts answers about the queue into words, so that the command line and the pages say the same.
+
+use std::fmt;
+
+use common::duration;
+use common::size;
+use common::text::{count, relative};
+
+use super::{ExplanationView, JobView, NodeSample, NodeView, QueueView, ScopeView};
+
+fn mebibytes(mib: u32) -> String {
+    size::format(u64::from(mib) << 20)
+}
+
+fn join_with_commas(parts: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(parts).join(", ")
+}
+
+/// "3 of 10", or "3" without a limit.
+fn format_usage(used: Option<u32>, limit: Option<u32>) -> String {
+    match (used, limit) {
+        (Some(used), Some(limit)) => format!("{used} of {limit}"),
+        (Some(used), None) => used.to_string(),
+        (None, _) => "-".to_owned(),
+    }
+}
+
+impl QueueView {
+    pub const SCOPE_COLUMNS: [&str; 7] =
+        ["Scope", "Weight", "Fair share", "Usage", "Jobs at once", "Starts per minute", "Open jobs"];
+
+    /// The cells for [`Self::SCOPE_COLUMNS`]. Shares without open jobs lend their part to the others.
+    pub fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
+        let claim = |scope: &ScopeView| scope.weight.filter(|_| scope.open > Some(0)).map(u64::from);
+        let usage = |scope: &ScopeView| scope.weight.map(|_| scope.usage);
+        let percent = |part: Option<u64>, whole: u64| {
+            let rounded = part.and_then(|part| (part * 100 + whole / 2).checked_div(whole));
+            rounded.map_or("-".to_owned(), |percent| format!("{percent}%"))
+        };
+        let claimed: u64 = self.scopes.iter().filter_map(claim).sum();
+        let used: u64 = self.scopes.iter().filter_map(usage).sum();
+        self.scopes.iter().map(move |scope| {
+            vec![
+                scope.title.clone(),
+                format_usage(scope.weight, None),
+                percent(claim(scope), claimed),
+                percent(usage(scope), used),
+                format_usage(Some(scope.active), scope.limits.jobs_at_once),
+                format_usage(scope.recent_starts, scope.limits.starts_per_minute),
+                format_usage(scope.open, scope.limits.open_jobs),
+            ]
+        })
+    }
+
+    pub fn aging(&self) -> String {
+        format!("1 point of priority per {}", count(self.aging_seconds as usize, "second"))
+    }
+
+    pub fn preemptions(&self) -> String {
+        match self.preemptions_per_hour {
+            0 => "off".to_owned(),
+            budget => format!("{} of {budget} in the last hour", self.recent_preemptions),
+        }
+    }
+}
+
+impl ExplanationView {
+    pub const DUE_TIME_NOTE: &str =
+        "Due is not a start time: from then on, new jobs of its share rank behind this one.";
+
+    pub fn describe_share(&self) -> String {
+        let ScopeView { title, weight, active, .. } = &self.share;
+        format!("{title}, weight {}, {} on nodes", weight.unwrap_or(1), count(*active as usize, "job"))
+    }
+
+    pub fn describe_due_time(&self, now: u64) -> String {
+        // `relative` rounds to hours, which would contradict the bound beside it.
+        let when = match self.due_at.saturating_sub(now) {
+            0..1000 => relative(self.due_at, now),
+            left => format!("in {}", duration::format(left)),
+        };
+        match self.wait_bound_seconds {
+            0 => when,
+            bound => format!("{when} (wait bound: {})", duration::format(bound * 1000)),
+        }
+    }
+
+    /// All nodes with what is true of each, the closest to taking the job first.
+    pub fn verdicts(&self) -> impl Iterator<Item = (&NodeSample, &str)> {
+        let fitting = (self.fitting.count > 0).then_some((&self.fitting, "it has room for the job"));
+        fitting.into_iter().chain(self.rejected.iter().map(|group| (&group.nodes, group.reason.as_str())))
+    }
+}
+
+impl fmt::Display for NodeSample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.names.join(", "))?;
+        match self.count.saturating_sub(self.names.len()) {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+impl JobView {
+    /// What the job asks of its node, as names and values. Leaves out what it does not use.
+    pub fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let requirements = &self.requirements;
+        let idle = if requirements.idle_cpus { " and idle ones" } else { "" };
+        let cpus = format!("{} CPU{idle}", f64::from(requirements.cpu_millis) / 1000.0);
+        let memory =
+            if requirements.fair_memory { "memory or more (a fair part of its node's)" } else { "memory" };
+        let sizes = [(requirements.memory_mib, memory), (requirements.disk_mib, "disk")].into_iter();
+        let sizes =
+            sizes.filter(|(mib, _)| *mib > 0).map(|(mib, resource)| format!("{} {resource}", mebibytes(mib)));
+        let devices = requirements.devices.iter().map(|(kind, count)| format!("{count} {kind}"));
+        let facts = [
+            (
+                "priority",
+                format!("{}{}", self.priority, if requirements.preemptible { ", preemptible" } else { "" }),
+            ),
+            ("resources", join_with_commas(std::iter::once(cpus).chain(sizes).chain(devices))),
+            ("labels", self.labels.join(", ")),
+            ("requires", requirements.require.clone().unwrap_or_default()),
+            ("prefers", requirements.prefer.join("; ")),
+            ("tolerates", requirements.tolerate.join(", ")),
+            (
+                "devices",
+                join_with_commas(
+                    self.devices.iter().map(|(kind, ids)| format!("{kind} [{}]", ids.join(", "))),
+                ),
+            ),
+        ];
+        facts.into_iter().filter(|(_, value)| !value.is_empty())
+    }
+}
+
+impl NodeView {
+    pub fn reserved_disk(&self) -> String {
+        format!("{} of {}", mebibytes(self.reserved_disk_mib), mebibytes(self.disk_mib))
+    }
+
+    /// One line for each kind of device.
+    pub fn device_lines(&self) -> Vec<String> {
+        let line = |(kind, ids): (&String, &Vec<String>)| {
+            let busy = self.busy_devices.get(kind).unwrap_or(&0);
+            format!("{kind} [{}]: {busy} of {} in use", ids.join(", "), ids.len())
+        };
+        self.devices.iter().map(line).collect()
+    }
+
+    /// Each as `name=value`.
+    pub fn attribute_pairs(&self) -> Vec<String> {
+        self.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+}

@@ -1,0 +1,87 @@
+//! The workflows of a repository's default branch as the API shows them.
+
+use domain::{DispatchInput, Schedule, Timestamp, WorkflowSummary};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A workflow file on the default branch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WorkflowView {
+    /// Path of the file.
+    pub path: String,
+    /// Name of the workflow.
+    pub name: String,
+    /// Events that start it, such as `push`; empty if the file is invalid.
+    pub events: Vec<String>,
+    /// Times at which it starts.
+    pub schedules: Vec<ScheduleView>,
+    /// True if it can be started by hand.
+    pub dispatch: bool,
+    /// Inputs for a start by hand.
+    pub inputs: Vec<InputView>,
+    /// True if `inputs` is empty because they are too large to store. The workflow still takes them.
+    #[serde(default)]
+    pub inputs_omitted: bool,
+}
+
+impl WorkflowView {
+    /// `schedules` are those of the whole repository.
+    #[must_use]
+    pub fn from_summary(workflow: &WorkflowSummary, schedules: &[Schedule], now: Timestamp) -> Self {
+        let own = schedules.iter().filter(|schedule| schedule.path == workflow.path);
+        Self {
+            path: workflow.path.clone(),
+            name: workflow.name.clone(),
+            events: workflow.events.clone(),
+            schedules: own.map(|schedule| ScheduleView::from_schedule(schedule, now)).collect(),
+            dispatch: workflow.has_dispatch(),
+            inputs: workflow.inputs.iter().map(InputView::from_input).collect(),
+            inputs_omitted: workflow.inputs_omitted,
+        }
+    }
+}
+
+/// A schedule of a workflow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleView {
+    /// Five cron fields, as written in the workflow file.
+    pub cron: String,
+    /// IANA name of the time zone, such as `UTC`.
+    pub zone: String,
+    /// Time of the next start; null if there is none.
+    pub next_at: Option<u64>,
+}
+
+impl ScheduleView {
+    fn from_schedule(schedule: &Schedule, now: Timestamp) -> Self {
+        Self {
+            cron: schedule.cron.clone(),
+            zone: if schedule.zone.is_empty() { "UTC" } else { &schedule.zone }.to_owned(),
+            next_at: actors::queue::next_time(schedule, now).map(|at| at.0),
+        }
+    }
+}
+
+/// An input of a workflow that can be started by hand.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InputView {
+    /// Name of the input.
+    pub name: String,
+    /// Description; empty if there is none.
+    pub description: String,
+    /// Type: `string`, `boolean`, `number`, `choice` or `environment`.
+    pub kind: String,
+    /// True if the input must have a value.
+    pub required: bool,
+    /// Value that applies if none is given.
+    pub default: Option<String>,
+    /// Allowed values of a `choice`.
+    pub options: Vec<String>,
+}
+
+impl InputView {
+    fn from_input(input: &DispatchInput) -> Self {
+        let DispatchInput { name, description, kind, required, default, options } = input.clone();
+        Self { name, description, kind, required, default, options }
+    }
+}

@@ -1,0 +1,28 @@
+//! The verdict as metrics.
+
+use metrics::{describe_gauge, gauge};
+
+use super::CHECKS;
+use super::verdict::Verdict;
+
+const WELL_METRIC: &str = "troupe_health_well";
+const TOLERATED_FAILURES_METRIC: &str = "troupe_health_tolerated_failures";
+const PROBLEMS_METRIC: &str = "troupe_health_problems";
+const FIT_METRIC: &str = "troupe_node_fit";
+
+pub fn describe() {
+    describe_gauge!(WELL_METRIC, "1 if this node finds the cluster well, as `troupe health` does");
+    describe_gauge!(TOLERATED_FAILURES_METRIC, "Voters that may still fail before the cluster stops");
+    describe_gauge!(PROBLEMS_METRIC, "Warnings and critical findings of `troupe health`, by check");
+    describe_gauge!(FIT_METRIC, "0 if this node takes no work because of its disk, its keys or its firewall");
+}
+
+pub(super) fn record(verdict: &Verdict, is_fit: bool) {
+    gauge!(WELL_METRIC).set(f64::from(u8::from(verdict.is_well())));
+    gauge!(TOLERATED_FAILURES_METRIC).set(verdict.tolerated_failures as f64);
+    gauge!(FIT_METRIC).set(f64::from(u8::from(is_fit)));
+    for (check, _) in CHECKS {
+        let problems = verdict.problems().filter(|(name, _)| *name == check).count();
+        gauge!(PROBLEMS_METRIC, "check" => check).set(problems as f64);
+    }
+}

@@ -1,0 +1,42 @@
+//! Says whether the cluster is well (docs/adr/0030).
+//!
+//! Every node asks all others for a checkup and judges for itself. So the verdict needs neither a leader nor
+//! free disk space.
+
+mod metrics;
+mod monitor;
+mod node_checks;
+pub mod obstacles;
+#[cfg(test)]
+mod tests;
+mod verdict;
+mod work_checks;
+
+pub use metrics::describe as describe_metrics;
+pub use monitor::Monitor;
+pub use monitor::{Condition, LocalNode, Report};
+pub use verdict::Severity;
+use verdict::{Facts, Finding};
+
+type Check = fn(&Facts) -> Vec<Finding>;
+
+/// The names are part of the API and of the metrics.
+const CHECKS: [(&str, Check); 17] = [
+    ("quorum", node_checks::quorum),
+    ("state", node_checks::state),
+    ("nodes", node_checks::nodes),
+    ("disk", node_checks::disk),
+    ("keys", node_checks::keys),
+    ("firewall", node_checks::firewall),
+    ("actors", node_checks::actors),
+    ("quarantine", node_checks::quarantine),
+    ("lag", node_checks::lag),
+    ("certificates", node_checks::certificates),
+    ("settings", node_checks::settings),
+    ("copies", work_checks::copies),
+    ("deliveries", work_checks::deliveries),
+    ("statuses", work_checks::statuses),
+    ("trust", work_checks::trust),
+    ("upgrade", node_checks::upgrade),
+    ("backup", work_checks::backup),
+];

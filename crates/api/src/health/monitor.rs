@@ -1,0 +1,290 @@
+//! Gathers the facts for the verdict, regularly and on request, and keeps the last one.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use actors::checkup::Checkup;
+use actors::fitness::{Fitness, Obstacle};
+use actors::gateway::{Answer, CallError, Gateway, Request};
+use domain::{LogIndex, NodeId, Release, Timestamp};
+use futures::future::join_all;
+use raft_store::{Leadership, Member, Role, Store};
+use replication::ClusterStorage;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout};
+
+use super::metrics;
+use super::verdict::{Facts, MemberFacts, Verdict};
+
+/// The pause between two rounds. It grows with the cluster, so that a node asks about ten others per second at most.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
+const CHECKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node is behind if it lacks an entry that another one has had for this long.
+const MAX_LAG: Duration = Duration::from_secs(10);
+/// Delay between attempts to hand over leadership. The next leader may lack a key, too.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The parts of this node that a checkup looks at.
+#[derive(Clone)]
+pub struct LocalNode {
+    pub node: NodeId,
+    pub store: Store,
+    pub fitness: Fitness,
+    pub actors: actors::health::StatusBoard,
+    pub identity: transport::Identity,
+    pub https: Option<transport::HttpsCertificate>,
+}
+
+impl LocalNode {
+    pub fn checkup(&self) -> Checkup {
+        let expiry = self.identity.expiry();
+        let is_silent =
+            |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
+        Checkup {
+            obstacles: self.fitness.obstacles(),
+            quarantine: self.store.quarantine(),
+            actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
+            certificate_expires: timestamp(expiry.own),
+            ca_expires: timestamp(expiry.ca),
+            https_expires: self.https.as_ref().map(|https| timestamp(https.expires())),
+            leads: self.store.is_leader(),
+            hashes: self.store.view().hashes(),
+            silent: self
+                .store
+                .known_members()
+                .into_iter()
+                .filter(is_silent)
+                .map(|member| member.id)
+                .collect(),
+        }
+    }
+}
+
+fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}
+
+/// The result of one round.
+#[derive(Debug)]
+pub struct Report {
+    pub facts: Facts,
+    pub verdict: Verdict,
+    started_at: Instant,
+}
+
+/// What a round needs to know of earlier ones.
+#[derive(Default)]
+struct History {
+    /// The highest applied index of recent rounds, the oldest first.
+    applied: VecDeque<(Instant, LogIndex)>,
+    copies_missing_since: Option<Timestamp>,
+}
+
+impl History {
+    /// Returns the highest index that some node had applied [`MAX_LAG`] ago.
+    fn overdue(&mut self, now: Instant, highest: LogIndex) -> LogIndex {
+        if self.applied.back().is_none_or(|(at, _)| now >= *at + ROUND_INTERVAL / 2) {
+            self.applied.push_back((now, highest));
+        }
+        let is_old = |(at, _): &&(Instant, LogIndex)| now >= *at + MAX_LAG;
+        while self.applied.get(1).filter(is_old).is_some() {
+            self.applied.pop_front();
+        }
+        self.applied.front().filter(is_old).map_or(0, |(_, index)| *index)
+    }
+}
+
+/// What is known about a node's health. It is not part of the replicated state.
+#[derive(Debug, Default)]
+pub struct Condition {
+    pub is_unreachable: bool,
+    pub obstacles: Vec<Obstacle>,
+}
+
+/// Judges the cluster's health. Clones share the last verdict.
+#[derive(Clone)]
+pub struct Monitor {
+    own: LocalNode,
+    gateway: Gateway,
+    storage: ClusterStorage,
+    /// Locked during a round, so that requests share one.
+    history: Arc<Mutex<History>>,
+    last: watch::Sender<Option<Arc<Report>>>,
+    /// When this node last knew a leader, or else when it started.
+    leader_seen_at: watch::Sender<Instant>,
+}
+
+impl Monitor {
+    pub fn new(own: LocalNode, gateway: Gateway, storage: ClusterStorage) -> Self {
+        let (last, leader_seen_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
+        Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
+    }
+
+    /// Whether this node has been without a leader for so long.
+    pub fn is_leaderless_for(&self, time: Duration) -> bool {
+        self.leader_seen_at.borrow().elapsed() >= time && !self.has_leader()
+    }
+
+    /// Resolves once [`Self::is_leaderless_for`] is true.
+    pub async fn until_leaderless_for(&self, time: Duration) {
+        while !self.is_leaderless_for(time) {
+            let left = time.saturating_sub(self.leader_seen_at.borrow().elapsed());
+            tokio::time::sleep(left.max(ROUND_INTERVAL)).await;
+        }
+    }
+
+    /// The problems that currently prevent this node from taking work.
+    pub fn obstacles(&self) -> Vec<Obstacle> {
+        self.own.fitness.obstacles()
+    }
+
+    /// A verdict on facts that were gathered after this call.
+    pub async fn fresh(&self) -> Arc<Report> {
+        let asked = Instant::now();
+        let mut history = self.history.lock().await;
+        if let Some(last) = self.last().filter(|last| last.started_at >= asked) {
+            return last;
+        }
+        let started_at = Instant::now();
+        let facts = self.gather(&mut history).await;
+        let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, started_at });
+        metrics::record(&report.verdict, self.obstacles().is_empty());
+        self.last.send_replace(Some(Arc::clone(&report)));
+        report
+    }
+
+    /// The last verdict, unless this node has lost or found its leader since.
+    pub async fn recent(&self) -> Arc<Report> {
+        match self.last() {
+            Some(last) if last.facts.has_leader == self.has_leader() => last,
+            _ => self.fresh().await,
+        }
+    }
+
+    /// The conditions of all registered nodes, without asking them.
+    pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
+        let (last, has_leader) = (self.last(), self.has_leader());
+        let members = last.iter().flat_map(|last| &last.facts.members);
+        let members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
+        let (state, linked) = (self.own.store.state(), BTreeSet::from_iter(self.gateway.peers_up()));
+        let conditions = state.nodes.iter().map(|(id, node)| {
+            if *id == self.own.node {
+                return (*id, Condition { is_unreachable: false, obstacles: self.obstacles() });
+            }
+            let member = members.get(id);
+            // A node that has just registered has no session yet.
+            let is_missed = !has_leader || member.is_some_and(|member| !member.answers);
+            let checkup = member.and_then(|member| member.checkup.as_ref());
+            let obstacles = checkup.map(|checkup| checkup.obstacles.clone()).unwrap_or_default();
+            (*id, Condition { is_unreachable: is_missed && !linked.contains(node.name.as_str()), obstacles })
+        });
+        conditions.collect()
+    }
+
+    /// Keeps the verdict up to date and logs its changes, until the future is dropped.
+    pub async fn run(self) {
+        let (mut log, mut handed_over) = (ProblemLog::default(), None::<Instant>);
+        loop {
+            let report = self.fresh().await;
+            log.update(&report.verdict);
+            if report.facts.has_leader {
+                self.leader_seen_at.send_replace(Instant::now());
+            }
+            // A leader without the key could send no commit statuses and no notifications.
+            let lacks_key =
+                self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
+            if lacks_key
+                && self.own.store.is_leader()
+                && handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL)
+            {
+                handed_over = Some(Instant::now());
+                self.own.store.hand_over().await;
+            }
+            tokio::time::sleep(ROUND_INTERVAL.max(INTERVAL_PER_MEMBER * report.facts.members.len() as u32))
+                .await;
+        }
+    }
+
+    fn last(&self) -> Option<Arc<Report>> {
+        self.last.borrow().clone()
+    }
+
+    fn has_leader(&self) -> bool {
+        self.own.store.live_leader().is_some()
+    }
+
+    async fn gather(&self, history: &mut History) -> Facts {
+        let Leadership { term, leader, .. } = self.own.store.leadership().borrow().clone();
+        let known = self.own.store.known_members().into_iter().filter(|member| !member.leaving);
+        let mut members = join_all(known.map(|member| self.ask(member))).await;
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let leader = members.iter().find(|member| leader.as_ref().is_some_and(|(id, _)| member.id.0 == *id));
+        let is_powerless = leader.and_then(|leader| leader.checkup.as_ref()).is_some_and(|it| !it.leads);
+        self.own.store.set_quorumless_term(is_powerless.then_some(term));
+        let checkups = members.iter().filter_map(|member| member.checkup.as_ref());
+        let silent: BTreeSet<_> = checkups.flat_map(|checkup| checkup.silent.clone()).collect();
+        members.iter_mut().for_each(|member| member.answers &= !silent.contains(&member.id));
+        let highest = members.iter().filter_map(MemberFacts::applied).max().unwrap_or(0);
+        let (now, blobs) = (timestamp(SystemTime::now()), self.storage.surveyed_health());
+        let since = history.copies_missing_since.or(Some(now));
+        history.copies_missing_since = since.filter(|_| blobs.under_replicated > 0);
+        Facts {
+            now,
+            state: self.own.store.state(),
+            has_leader: self.has_leader(),
+            members,
+            overdue: history.overdue(Instant::now(), highest),
+            blobs,
+            copies_missing_since: history.copies_missing_since,
+        }
+    }
+
+    async fn ask(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
+        let release = self.own.store.state().nodes.get(&id).map(|node| Release::from_version(&node.version));
+        let is_older = id != self.own.node && release < Some(Release::THIRD);
+        let request = if is_older { Request::Ping } else { Request::Checkup };
+        let (answers, checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {
+            Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),
+            // It is busy or has just started.
+            Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),
+            Ok(Err(_)) | Err(_) => (false, None),
+        };
+        let refusal = self.own.store.refusal_by(id).filter(|_| !answers);
+        MemberFacts { id, name, votes: role <= Role::Voter, answers, refusal, checkup }
+    }
+}
+
+/// Logs each problem once. One that is gone by the next round, as during a restart, is left out.
+#[derive(Default)]
+struct ProblemLog {
+    /// The checks that had problems in the last round, and the nodes concerned.
+    seen: BTreeSet<(&'static str, Vec<String>)>,
+    logged: BTreeSet<(&'static str, Vec<String>)>,
+}
+
+impl ProblemLog {
+    fn update(&mut self, verdict: &Verdict) {
+        let (mut seen, mut logged) = (BTreeSet::new(), BTreeSet::new());
+        for (check, finding) in verdict.problems() {
+            let key = (*check, finding.nodes.clone());
+            if self.seen.contains(&key) {
+                if !self.logged.contains(&key) {
+                    tracing::warn!(
+                        check,
+                        problem = finding.problem,
+                        advice = finding.advice,
+                        "the cluster is unwell"
+                    );
+                }
+                logged.insert(key.clone());
+            }
+            seen.insert(key);
+        }
+        for (check, nodes) in self.logged.difference(&logged) {
+            tracing::info!(check, ?nodes, "a problem of the cluster is gone");
+        }
+        *self = Self { seen, logged };
+    }
+}

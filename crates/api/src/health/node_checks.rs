@@ -1,0 +1,232 @@
+//! Checks of the members: whether they answer, can work, and agree with each other. Pure.
+
+use std::collections::BTreeMap;
+
+use actors::checkup::Checkup;
+use actors::fitness::Obstacle;
+use common::text::relative;
+use domain::settings::Difference;
+use domain::{LogIndex, NodeId, Release, Timestamp};
+
+use super::verdict::Severity::{Critical, Notice, Warning};
+use super::verdict::{Facts, Finding, MemberFacts, listed};
+use crate::config::is_only_compared;
+
+const EXPIRES_SOON_MILLIS: u64 = 14 * 24 * 3600 * 1000;
+
+fn names(facts: &Facts, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<&str> {
+    facts.members.iter().filter(|member| predicate(member)).map(|member| member.name.as_str()).collect()
+}
+
+fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
+    facts.members.iter().filter_map(|member| Some((member, member.checkup.as_ref()?)))
+}
+
+/// One finding about all of these nodes, if there are any.
+fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
+    (!nodes.is_empty()).then(|| finding(listed(nodes)).on(nodes))
+}
+
+pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
+    if facts.has_leader {
+        return Vec::new();
+    }
+    if facts.state.cluster.is_none() {
+        let advice = "start as many nodes as cluster.bootstrap_expect says, and check cluster.seeds";
+        return vec![Finding::new(Critical, "this node belongs to no cluster yet", advice)];
+    }
+    let voters = names(facts, |member| member.votes).len();
+    let missing = names(facts, |member| member.votes && !member.answers);
+    let reached = voters - missing.len();
+    let problem =
+        format!("there is no leader: this node reaches {reached} of {voters} voters, itself included");
+    let advice = if reached > voters / 2 {
+        "wait for the election; if it does not end, read the logs of the voters"
+    } else if facts.members.iter().any(|member| member.refusal.is_some()) {
+        "do what the node that refuses this one says"
+    } else {
+        "start the missing voters, and check the links to their cluster ports; if they are lost for good, use \
+         `troupe cluster recover`"
+    };
+    vec![Finding::new(Critical, problem, advice).on(&missing)]
+}
+
+pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
+    let refusing = facts.members.iter().filter_map(|member| {
+        let problem = format!("{} runs, but refuses this node", member.name);
+        let advice = format!("{} says: {}", member.name, member.refusal.as_ref()?);
+        Some(Finding::new(Warning, problem, advice).on(&[&member.name]))
+    });
+    let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
+        let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
+                      is gone for good, use `troupe cluster remove`";
+        Finding::new(Warning, format!("no answer from {nodes}"), advice)
+    });
+    let is_lost = |member: &MemberFacts| facts.state.nodes.get(&member.id).is_some_and(|node| node.lost);
+    let lost = finding_for(&names(facts, |member| member.answers && is_lost(member)), |nodes| {
+        Finding::new(
+            Warning,
+            format!("no lease, and so no jobs, on {nodes}"),
+            "check the node's log and its Docker engine",
+        )
+    });
+    refusing.chain(silent).chain(lost).collect()
+}
+
+pub(super) fn quarantine(facts: &Facts) -> Vec<Finding> {
+    let quarantined = checkups(facts).filter_map(|(member, checkup)| {
+        let problem = format!("{} says: {}", member.name, checkup.quarantine.as_ref()?);
+        Some(
+            Finding::new(Warning, problem, "start all voters, and check that node's disk")
+                .on(&[&member.name]),
+        )
+    });
+    quarantined.collect()
+}
+
+pub(super) fn lag(facts: &Facts) -> Vec<Finding> {
+    let behind = finding_for(&names(facts, |member| facts.is_behind(member)), |nodes| {
+        let advice = "wait if the node has just started; otherwise check its disk, its links and its log";
+        Finding::new(Warning, format!("the log is behind on {nodes}"), advice)
+    });
+    behind.into_iter().collect()
+}
+
+fn obstacles(facts: &Facts, predicate: fn(&Obstacle) -> bool) -> Vec<Finding> {
+    let all =
+        checkups(facts).flat_map(|(member, checkup)| checkup.obstacles.iter().map(move |one| (member, one)));
+    let finding = |(member, obstacle): (&MemberFacts, &Obstacle)| {
+        let problem = format!("{} takes no work: {obstacle}", member.name);
+        Finding::new(Critical, problem, obstacle.advice()).on(&[&member.name])
+    };
+    all.filter(|(_, obstacle)| predicate(obstacle)).map(finding).collect()
+}
+
+pub(super) fn disk(facts: &Facts) -> Vec<Finding> {
+    obstacles(facts, |obstacle| *obstacle == Obstacle::DiskFull)
+}
+
+pub(super) fn firewall(facts: &Facts) -> Vec<Finding> {
+    obstacles(facts, |obstacle| matches!(obstacle, Obstacle::Firewall(_)))
+}
+
+pub(super) fn keys(facts: &Facts) -> Vec<Finding> {
+    let state = &facts.state;
+    let mut findings = obstacles(facts, |obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
+    let may_not_seal = |member: &MemberFacts| {
+        let (keys, is_named) =
+            (state.keys_of(member.id), findings.iter().any(|it| it.nodes.contains(&member.name)));
+        member.answers
+            && !is_named
+            && !keys.is_empty()
+            && !actors::keys::is_first_key_common(state, member.id, keys)
+    };
+    let odd = finding_for(&names(facts, may_not_seal), |nodes| {
+        let problem = format!("most nodes lack the first key in the secrets.key_file of {nodes}");
+        Finding::new(Warning, problem, "give all nodes the same key file")
+    });
+    findings.extend(odd);
+    let stranded = Vec::from_iter(actors::keys::stranded_secrets(state));
+    if !stranded.is_empty() {
+        let problem = format!("most nodes cannot open some secrets of {}", listed(&stranded));
+        findings.push(Finding::new(Warning, problem, "add their key to all key files, or store them again"));
+    }
+    findings
+}
+
+pub(super) fn actors(facts: &Facts) -> Vec<Finding> {
+    let failing = checkups(facts).filter_map(|(member, checkup)| {
+        let problem = format!("an actor of {} is failing: {}", member.name, checkup.actors.as_ref()?);
+        Some(
+            Finding::new(Critical, problem, "see `troupe node actors` at that node, and its log")
+                .on(&[&member.name]),
+        )
+    });
+    failing.collect()
+}
+
+pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
+    type End = fn(&Checkup) -> Option<Timestamp>;
+    let kinds: [(&str, End, &str); 3] = [
+        (
+            "the CA's certificate",
+            |it| Some(it.ca_expires),
+            "replace the CA (docs/operations/certificates.md)",
+        ),
+        ("the cluster certificate", |it| Some(it.certificate_expires), "renew it with `troupe ca issue`"),
+        ("the HTTPS certificate", |it| it.https_expires, "replace the files http.cert and http.key"),
+    ];
+    let soon = facts.now.plus_millis(EXPIRES_SOON_MILLIS);
+    let expiring = kinds.into_iter().filter_map(|(what, end, advice)| {
+        let end_of = |member: &MemberFacts| end(member.checkup.as_ref()?).filter(|at| *at < soon);
+        let first = facts.members.iter().filter_map(end_of).min()?;
+        let (severity, verb) = if first <= facts.now { (Critical, "expired") } else { (Warning, "expires") };
+        finding_for(&names(facts, |member| end_of(member).is_some()), |nodes| {
+            Finding::new(
+                severity,
+                format!("{what} on {nodes} {verb} {}", relative(first.0, facts.now.0)),
+                advice,
+            )
+        })
+    });
+    expiring.collect()
+}
+
+pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
+    let names_of = |ids: &[NodeId]| names(facts, |member| ids.contains(&member.id));
+    let finding = |Difference { name, agreed, values }: Difference<'_>| {
+        let each = values.iter().map(|(value, ids)| format!("{value} on {}", listed(&names_of(ids))));
+        let effect = match agreed {
+            _ if is_only_compared(name) => "each node uses its own".to_owned(),
+            Some(agreed) => format!("the cluster keeps {agreed}"),
+            None => "the voters have never agreed, so nothing is deleted or demoted because of it".to_owned(),
+        };
+        let problem = format!("{name} differs: {}; {effect}", each.collect::<Vec<_>>().join(", "));
+        let deviating = values.iter().filter(|(value, _)| Some(**value) != agreed);
+        let deviating: Vec<_> = deviating.flat_map(|(_, ids)| names_of(ids)).collect();
+        Finding::new(Warning, problem, "set the same value on all nodes, and restart those that you change")
+            .on(&deviating)
+    };
+    facts.state.differing_settings().into_iter().map(finding).collect()
+}
+
+/// Compares the hashes of nodes at equal indexes. Only equal versions are certain to hash alike.
+pub(super) fn state(facts: &Facts) -> Vec<Finding> {
+    let mut all = BTreeMap::<(LogIndex, Option<&str>), BTreeMap<u64, Vec<&str>>>::new();
+    for (member, checkup) in checkups(facts) {
+        let version = facts.state.nodes.get(&member.id).map(|node| node.version.as_str());
+        for (index, hash) in &checkup.hashes {
+            all.entry((*index, version)).or_default().entry(*hash).or_default().push(&member.name);
+        }
+    }
+    // Use the index that most nodes share, so that the outlier is easiest to identify.
+    let differing = all.into_iter().filter(|(_, by_hash)| by_hash.len() > 1);
+    let Some(((index, _), by_hash)) =
+        differing.max_by_key(|(_, it)| it.values().map(Vec::len).sum::<usize>())
+    else {
+        return Vec::new();
+    };
+    let compared: usize = by_hash.values().map(Vec::len).sum();
+    let odd: Vec<_> = by_hash.into_values().filter(|nodes| nodes.len() * 2 <= compared).flatten().collect();
+    let problem =
+        format!("the state on {} differs from that of other nodes at log entry {index}", listed(&odd));
+    let advice = "stop the node that differs, keep a copy of its data for a bug report, and run `troupe cluster reseed` there";
+    vec![Finding::new(Critical, problem, advice).on(&odd)]
+}
+
+pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
+    let is_older = |member: &MemberFacts| {
+        facts
+            .state
+            .nodes
+            .get(&member.id)
+            .is_some_and(|node| Release::from_version(&node.version) < Release::THIRD)
+    };
+    let older = finding_for(&names(facts, is_older), |nodes| {
+        let problem = format!(
+            "an earlier release runs on {nodes}, so settings are not compared, and upgraded nodes delete no old runs"
+        );
+        Finding::new(Notice, problem, "finish the upgrade")
+    });
+    older.into_iter().collect()
+}

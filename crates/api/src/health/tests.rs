@@ -1,0 +1,251 @@
+//! Tests the checks on made-up facts. tests/chaos/tests/health.rs tests real clusters.
+
+use std::sync::Arc;
+
+use actors::checkup::Checkup;
+use actors::fitness::Obstacle;
+use actors::keys::{may_seal, missing_key};
+use domain::{
+    BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId, Labels,
+    NodeId, NodeRegistration, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
+};
+
+use super::verdict::{Facts, MemberFacts, Verdict};
+
+const MINUTE: u64 = 60_000;
+const DAY: u64 = 1440 * MINUTE;
+const START: u64 = 1000 * DAY;
+const RIGHT: KeyId = KeyId([1; 4]);
+const WRONG: KeyId = KeyId([2; 4]);
+
+fn apply(facts: &mut Facts, command: impl Into<Command>) {
+    let (reply, _) = Arc::make_mut(&mut facts.state).apply(1, &Entry::new(facts.now, command.into()));
+    assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+}
+
+/// A cluster of voters that is well, and has a recent backup.
+fn well(voters: u64) -> Facts {
+    let state = ClusterState { cluster: Some(ClusterId(1)), ..ClusterState::default() };
+    let mut facts =
+        Facts { now: Timestamp(START), state: Arc::new(state), has_leader: true, ..Facts::default() };
+    for number in 1..=voters {
+        let (id, name, far) = (NodeId(number), format!("n{number}"), Timestamp(2 * START));
+        let capacity = Capacity { resources: Resources { cpu_millis: 1, memory_mib: 1 }, slots: 1 };
+        let (cluster_addr, http_addr, labels) = (String::new(), String::new(), Labels::default());
+        let (boot, version) = (BootId(1), "0.3.0".to_owned());
+        let node = NodeRegistration {
+            node: id,
+            name: name.parse().unwrap(),
+            boot,
+            cluster_addr,
+            http_addr,
+            labels,
+            capacity,
+            version,
+        };
+        apply(&mut facts, Command::RegisterNode(node));
+        let hashes = [(16, 7), (20, 8)].into();
+        let checkup = Checkup { certificate_expires: far, ca_expires: far, hashes, ..Checkup::default() };
+        facts.members.push(MemberFacts {
+            id,
+            name,
+            votes: true,
+            answers: true,
+            refusal: None,
+            checkup: Some(checkup),
+        });
+    }
+    apply(&mut facts, domain::RecordBackup { node: NodeId(1) });
+    facts
+}
+
+fn checkup(facts: &mut Facts, member: usize) -> &mut Checkup {
+    facts.members[member].checkup.as_mut().unwrap()
+}
+
+/// Registers the repository `app-NUMBER`, whose webhook secret is sealed with this key.
+fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
+    let command = Command::from(domain::PutRepo {
+        approve_forks: true,
+        trust: domain::TrustSettings { separates_volumes: true, ..Default::default() }.into(),
+        ..domain::PutRepo::new(
+            RepoId(number),
+            format!("app-{number}").parse().unwrap(),
+            "https://forge/app".to_owned(),
+            Sealed([&[1][..], &key.0, &[0; 28]].concat().into()),
+        )
+    });
+    apply(facts, command);
+}
+
+fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
+    let mut facts = well(keys.len() as u64);
+    for (node, keys) in (1..).zip(keys) {
+        apply(&mut facts, domain::AnnounceKeys { node: NodeId(node), keys: (*keys).into() });
+    }
+    (1..).zip(sealing).for_each(|(number, key)| put_repo(&mut facts, number, *key));
+    facts
+}
+
+#[test]
+fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
+    let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
+    Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
+    Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
+        repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
+        (repo.shares_actions, repo.trust) = (true.into(), Default::default());
+    });
+    let notices = Vec::from_iter(found(&facts).into_iter().filter(|line| line.starts_with("notice trust: ")));
+    assert!(
+        notices.len() == 3 && notices.iter().all(|line| line.contains("app-2") && !line.contains("app-1"))
+    );
+}
+
+fn found(facts: &Facts) -> Vec<String> {
+    let findings = Verdict::from_facts(facts).findings.into_iter();
+    findings.map(|(check, it)| format!("{} {check}: {}", it.severity.as_str(), it.problem)).collect()
+}
+
+#[test]
+fn tolerated_failures_count_the_voters_that_answer_and_keep_up() {
+    let tolerated = |facts: &Facts| Verdict::from_facts(facts).tolerated_failures;
+    assert_eq!([1, 3, 5].map(|voters| tolerated(&well(voters))), [0, 1, 2]);
+    let mut facts = well(5);
+    assert!(found(&facts).is_empty());
+    checkup(&mut facts, 4).obstacles = vec![Obstacle::DiskFull];
+    assert_eq!(tolerated(&facts), 1);
+    checkup(&mut facts, 4).obstacles.clear();
+    checkup(&mut facts, 4).quarantine = Some("its log is a copy".to_owned());
+    assert_eq!(
+        (tolerated(&facts), found(&facts)),
+        (1, vec!["warning quarantine: n5 says: its log is a copy".to_owned()])
+    );
+    (facts.members[4].answers, facts.members[4].checkup) = (false, None);
+    assert_eq!(tolerated(&facts), 1);
+    checkup(&mut facts, 3).hashes.remove(&20);
+    facts.overdue = 17;
+    assert_eq!(tolerated(&facts), 0);
+    assert_eq!(found(&facts), ["warning nodes: no answer from n5", "warning lag: the log is behind on n4"]);
+}
+
+#[test]
+fn states_are_compared_only_at_equal_indexes() {
+    let mut facts = well(3);
+    checkup(&mut facts, 1).hashes = [(16, 7), (21, 9)].into();
+    assert!(found(&facts).is_empty());
+    checkup(&mut facts, 1).hashes.insert(16, 6);
+    assert_eq!(
+        found(&facts),
+        ["critical state: the state on n2 differs from that of other nodes at log entry 16"]
+    );
+}
+
+#[test]
+fn expiry_is_a_warning_within_two_weeks_and_critical_afterwards() {
+    let mut facts = well(3);
+    checkup(&mut facts, 0).certificate_expires = Timestamp(START + 15 * DAY);
+    checkup(&mut facts, 1).ca_expires = Timestamp(START + 13 * DAY);
+    checkup(&mut facts, 2).https_expires = Some(Timestamp(START - DAY));
+    let expected = [
+        "critical certificates: the HTTPS certificate on n3 expired 1 day ago",
+        "warning certificates: the CA's certificate on n2 expires in 13 days",
+    ];
+    assert_eq!(found(&facts), expected);
+}
+
+#[test]
+fn old_backup_and_fresh_lack_of_copies_are_only_notices() {
+    let mut facts = well(3);
+    facts.now = Timestamp(START + 8 * DAY);
+    (facts.blobs.under_replicated, facts.copies_missing_since) = (2, Some(facts.now));
+    let expected = [
+        "notice copies: too few copies of 2 blobs of logs, artifacts or caches",
+        "notice backup: the last backup was taken 8 days ago",
+    ];
+    assert_eq!(found(&facts), expected);
+    assert!(Verdict::from_facts(&facts).is_well());
+    facts.now = facts.now.plus_millis(10 * MINUTE);
+    assert!(!Verdict::from_facts(&facts).is_well());
+}
+
+#[test]
+fn refused_status_counts_until_the_repository_is_corrected() {
+    let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
+    apply(&mut facts, ReportStatus { repo: RepoId(1), refusal: Some("401".to_owned()) });
+    assert_eq!(found(&facts), ["warning statuses: the forge refuses commit statuses of app-1: 401"]);
+    put_repo(&mut facts, 1, RIGHT);
+    assert!(found(&facts).is_empty());
+}
+
+#[test]
+fn delivery_is_stuck_after_five_minutes() {
+    let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
+    let delivery = domain::Delivery {
+        repo: RepoId(1),
+        event: Arc::new(Event::new(EventKind::Push)),
+        only_path: "".into(),
+        accepted_at: facts.now,
+        tries: 1,
+        state: domain::DeliveryState::Pending { not_before: facts.now, reason: "no git server".into() },
+        accepted: 1.into(),
+        by: None.into(),
+    };
+    let state = Arc::make_mut(&mut facts.state);
+    state.deliveries.insert(DeliveryId(1), delivery);
+    state.pending_deliveries.insert(DeliveryId(1), ());
+    assert!(found(&facts).is_empty());
+    facts.now = facts.now.plus_millis(6 * MINUTE);
+    let expected = "warning deliveries: deliveries for app-1 are stuck (1); the oldest came 6 minutes ago: no git server";
+    assert_eq!(found(&facts), [expected]);
+}
+
+#[test]
+fn only_nodes_without_the_key_of_the_cluster_stop_working_or_sealing() {
+    let (right, wrong, none): (&[_], &[_], &[_]) = (&[RIGHT], &[WRONG], &[]);
+    // The keys of three nodes, the keys that seal secrets, and then who lacks a key and who may seal.
+    let cases: [(_, &[_], _, _); 8] = [
+        ([right, wrong, right], &[RIGHT], [false, true, false], [true, false, true]),
+        ([right, wrong, right], &[], [false; 3], [true, false, true]),
+        // A secret that the odd node has sealed does not stop the others.
+        ([right, wrong, right], &[RIGHT, WRONG], [false, true, false], [true, false, true]),
+        ([right, wrong, wrong], &[RIGHT], [false, true, true], [false; 3]),
+        // No node has both keys. One still works.
+        ([right, wrong, right], &[RIGHT, WRONG, WRONG], [true, false, true], [false; 3]),
+        // A key that is lost stops nobody.
+        ([right, right, right], &[WRONG], [false; 3], [true; 3]),
+        ([right, none, right], &[RIGHT], [false; 3], [true, false, true]),
+        // The second step of a rotation.
+        ([&[WRONG, RIGHT], &[RIGHT, WRONG], &[RIGHT, WRONG]], &[RIGHT, WRONG], [false; 3], [true; 3]),
+    ];
+    for (keys, sealing, lacks, seals) in cases {
+        let state = with_keys(&keys, sealing).state;
+        let each =
+            |ask: &dyn Fn(NodeId, &[KeyId]) -> bool| [0, 1, 2].map(|at| ask(NodeId(at as u64 + 1), keys[at]));
+        assert_eq!(
+            each(&|node, own| missing_key(&state, node, own).is_some()),
+            lacks,
+            "{keys:?} {sealing:?}"
+        );
+        assert_eq!(each(&|node, own| may_seal(&state, node, own)), seals, "{keys:?} {sealing:?}");
+    }
+}
+
+#[test]
+fn odd_keys_are_found_even_if_they_stop_nobody() {
+    let odd = "warning keys: most nodes lack the first key in the secrets.key_file of n2";
+    assert_eq!(found(&with_keys(&[&[RIGHT], &[WRONG], &[RIGHT]], &[])), [odd]);
+    let lost = "warning keys: most nodes cannot open some secrets of app-2";
+    assert_eq!(found(&with_keys(&[&[RIGHT]], &[RIGHT, WRONG])), [lost]);
+}
+
+#[test]
+fn node_that_refuses_this_one_is_not_called_silent_or_lost() {
+    let mut facts = well(3);
+    facts.has_leader = false;
+    facts.members[1..].iter_mut().for_each(|member| (member.answers, member.checkup) = (false, None));
+    facts.members[1].refusal = Some("you belong to another cluster".to_owned());
+    let findings = Verdict::from_facts(&facts).findings;
+    let said = Vec::from_iter(findings.iter().map(|(_, it)| (it.problem.as_str(), it.advice.as_str())));
+    assert!(!said[0].1.contains("recover") && said[2].0 == "no answer from n3", "{said:?}");
+    assert_eq!(said[1], ("n2 runs, but refuses this node", "n2 says: you belong to another cluster"));
+}

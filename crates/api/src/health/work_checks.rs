@@ -1,0 +1,125 @@
+//! Checks of what the cluster keeps and sends: copies, deliveries, commit statuses, rights and backups. Pure.
+
+use std::collections::BTreeSet;
+
+use common::text::{count, relative};
+use domain::{CloneCredential, DeliveryState, Release, Repo, RepoId, Timestamp};
+
+use super::verdict::Severity::{Critical, Notice, Warning};
+use super::verdict::{Facts, Finding, listed};
+
+const MINUTE: u64 = 60_000;
+const DAY: u64 = 24 * 60 * MINUTE;
+/// New blobs, and those of a lost node, need some time to get their copies.
+const MAX_COPY_DELAY: u64 = 10 * MINUTE;
+const MAX_DELIVERY_AGE: u64 = 5 * MINUTE;
+const MAX_STATUS_AGE: u64 = 15 * MINUTE;
+/// A repository without further pushes must not keep the cluster unwell for ever.
+const MAX_REFUSAL_AGE: u64 = DAY;
+const MAX_BACKUP_AGE: u64 = 7 * DAY;
+
+fn age(facts: &Facts, at: Timestamp) -> u64 {
+    facts.now.millis_since(at)
+}
+
+fn repositories(facts: &Facts, ids: impl Iterator<Item = RepoId>) -> String {
+    let names: BTreeSet<_> = ids.filter_map(|id| Some(facts.state.repos.get(&id)?.name.as_str())).collect();
+    listed(&Vec::from_iter(names))
+}
+
+pub(super) fn copies(facts: &Facts) -> Vec<Finding> {
+    let blobs = |number: u64| format!("{} of logs, artifacts or caches", count(number as usize, "blob"));
+    let unavailable = (facts.blobs.unavailable > 0).then(|| {
+        let problem = format!("no reachable copy of {}", blobs(facts.blobs.unavailable));
+        Finding::new(Critical, problem, "start the lost nodes, or reseed removed ones that still have their disks; if they are gone for good, \
+             remove them and run `troupe cluster forget-lost`")
+    });
+    let missing = facts.copies_missing_since.map(|since| {
+        let problem = format!("too few copies of {}", blobs(facts.blobs.under_replicated));
+        if age(facts, since) < MAX_COPY_DELAY {
+            Finding::new(Notice, problem, "wait until they are copied")
+        } else {
+            Finding::new(Warning, problem, "look for full disks, and for errors in the logs of the nodes")
+        }
+    });
+    unavailable.into_iter().chain(missing).collect()
+}
+
+pub(super) fn deliveries(facts: &Facts) -> Vec<Finding> {
+    let state = &facts.state;
+    let pending =
+        state.pending_deliveries.iter().filter_map(|(id, ())| Some((id, state.deliveries.get(id)?)));
+    let stuck: Vec<_> = pending.filter(|(_, it)| age(facts, it.accepted_at) > MAX_DELIVERY_AGE).collect();
+    let Some((id, oldest)) = stuck.iter().min_by_key(|(_, delivery)| delivery.accepted_at) else {
+        return Vec::new();
+    };
+    let reason = match &oldest.state {
+        DeliveryState::Pending { reason, .. } if !reason.is_empty() => format!(": {reason}"),
+        _ => String::new(),
+    };
+    let problem = format!(
+        "deliveries for {} are stuck ({}); the oldest came {}{reason}",
+        repositories(facts, stuck.iter().map(|(_, delivery)| delivery.repo)),
+        stuck.len(),
+        relative(oldest.accepted_at.0, facts.now.0),
+    );
+    vec![Finding::new(Warning, problem, format!("see why with `troupe delivery {id}`"))]
+}
+
+pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
+    let state = &facts.state;
+    let refused: Vec<_> =
+        state.refused_statuses.iter().filter(|(_, it)| age(facts, it.at) < MAX_REFUSAL_AGE).collect();
+    let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(_, last)| {
+        let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
+        let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
+        Finding::new(Warning, problem, "correct the token or the URL with `troupe repo add`")
+    });
+    let late = state.outbox.iter().filter(|(_, notice)| age(facts, notice.at) > MAX_STATUS_AGE);
+    let repos = repositories(facts, late.filter_map(|(run, _)| state.repo_of(*run)));
+    let stuck = (!repos.is_empty()).then(|| {
+        let problem = format!(
+            "commit statuses of {repos} have waited for more than {} minutes",
+            MAX_STATUS_AGE / MINUTE
+        );
+        Finding::new(Warning, problem, "check that the leader reaches the forge; its log has the error")
+    });
+    refusal.into_iter().chain(stuck).collect()
+}
+
+/// Repositories registered before release 0.3 keep their broad access until an administrator restricts it.
+pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
+    let notice = |is_open: fn(&Repo) -> bool, problem: &str, options: &str| {
+        let open = facts.state.repos.iter().filter(|(_, repo)| is_open(repo));
+        let repos = repositories(facts, open.map(|(id, _)| *id));
+        let advice = format!("narrow that with `troupe repo add NAME URL` and {options}");
+        (!repos.is_empty()).then(|| Finding::new(Notice, problem.replace("{}", &repos), advice))
+    };
+    let notices = [
+        notice(
+            |repo| repo.trust.submodules.is_none() && repo.access.clone != CloneCredential::Nobody,
+            "submodules of {} can fetch every repository that the stored credentials can read",
+            "`--submodule PATH` or `--no-submodule`",
+        ),
+        notice(
+            |repo| *repo.shares_actions && repo.trust.action_users.is_none(),
+            "every repository can read {} as an action",
+            "`--share-with NAME`",
+        ),
+        notice(
+            |repo| !repo.trust.separates_volumes,
+            "branches, Dependabot and outside events of {} can write to the named volumes of protected refs",
+            "`--separate-volumes true`",
+        ),
+    ];
+    notices.into_iter().flatten().filter(|_| facts.state.release >= Release::THIRD).collect()
+}
+
+pub(super) fn backup(facts: &Facts) -> Vec<Finding> {
+    let problem = match facts.state.last_backup.get(&()) {
+        Some(at) if age(facts, *at) < MAX_BACKUP_AGE => return Vec::new(),
+        Some(at) => format!("the last backup was taken {}", relative(at.0, facts.now.0)),
+        None => "no backup is on record".to_owned(),
+    };
+    vec![Finding::new(Notice, problem, "take one with `troupe cluster backup FILE`")]
+}

@@ -1,0 +1,32 @@
+//! The HTTP API: webhooks, `/v1` and health checks. Any node answers every request; changes go through the
+//! store to the leader.
+
+pub mod archive;
+pub mod auth;
+mod call;
+pub mod config;
+mod context;
+pub mod declaration;
+pub mod dto;
+pub mod health;
+pub mod logs;
+mod openapi;
+pub mod operations;
+pub mod page;
+mod problem;
+pub mod query;
+pub mod request;
+pub mod response;
+mod routes;
+mod routing;
+mod services;
+pub mod surviving;
+
+pub use declaration::{Operation, Raw};
+pub use expansion::clock::now;
+pub use operations::hooks::{WEBHOOKS, hook_memory_budget, hook_readers};
+pub use operations::runs::new_run;
+pub use problem::{Code, Problem};
+pub use response::Answer;
+pub use routes::route;
+pub use services::Api;

@@ -1,0 +1,121 @@
+//! Names the steps of an attempt, and finds the step that a request means.
+
+use std::time::Duration;
+
+use domain::{AttemptId, StepResult, TokenId};
+use raft_store::Store;
+
+use crate::problem::Problem;
+use crate::query::Queries;
+
+/// A step's event waits this long for its computed name, which travels through the cluster state.
+const NAME_TIMEOUT: Duration = Duration::from_millis(250);
+/// Steps listed in an error.
+const MAX_LISTED: usize = 30;
+
+pub(crate) struct Steps {
+    store: Store,
+    viewer: TokenId,
+    attempt: AttemptId,
+    /// As in the workflow file.
+    declared_names: Vec<String>,
+}
+
+impl Steps {
+    pub(crate) fn new(store: &Store, viewer: TokenId, attempt: AttemptId) -> Self {
+        let specs = Queries::new(store.state(), Some(viewer)).step_specs(attempt.job);
+        Self {
+            store: store.clone(),
+            viewer,
+            attempt,
+            declared_names: specs.into_iter().map(|step| step.name).collect(),
+        }
+    }
+
+    fn queries(&self) -> Queries {
+        Queries::new(self.store.state(), Some(self.viewer))
+    }
+
+    /// The name of a step that has started or ended.
+    pub(crate) async fn name(&self, step: u16) -> String {
+        let index = usize::from(step);
+        if self.known_name(index).contains("${{") {
+            let mut applied = self.store.applied();
+            let reported = async { while self.awaits_report(index) && applied.changed().await.is_ok() {} };
+            let _as_written = tokio::time::timeout(NAME_TIMEOUT, reported).await;
+        }
+        self.known_name(index)
+    }
+
+    /// The index of the step with this number or name.
+    pub(crate) fn find(&self, selector: &str) -> Result<u16, Problem> {
+        let names: Vec<_> = (0..self.declared_names.len()).map(|index| self.known_name(index)).collect();
+        find(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
+    }
+
+    fn awaits_report(&self, index: usize) -> bool {
+        let is_reported = |step: &StepResult| step.started_at.0 > 0 || step.outcome.is_some();
+        let queries = self.queries();
+        queries
+            .attempt(self.attempt)
+            .is_some_and(|one| one.outcome.is_none() && !one.steps.get(index).is_some_and(is_reported))
+    }
+
+    fn known_name(&self, index: usize) -> String {
+        let queries = self.queries();
+        let computed =
+            queries.attempt(self.attempt).and_then(|attempt| Some(&attempt.steps.get(index)?.name));
+        computed
+            .filter(|name| !name.is_empty())
+            .or(self.declared_names.get(index))
+            .cloned()
+            .unwrap_or_default()
+    }
+}
+
+/// Takes the first rule that matches any step.
+fn find(names: &[String], selector: &str) -> Result<usize, String> {
+    let selector = selector.trim();
+    let (number, lower) = (selector.parse::<usize>().ok(), selector.to_lowercase());
+    let rules: [&dyn Fn(&usize) -> bool; 4] = [
+        &|index| number == Some(index + 1),
+        &|index| names[*index] == selector,
+        &|index| names[*index].to_lowercase() == lower,
+        &|index| number.is_none() && !lower.is_empty() && names[*index].to_lowercase().contains(&lower),
+    ];
+    let listed = |steps: &[usize]| {
+        let shown = steps.iter().take(MAX_LISTED).map(|index| format!("{} {:?}", index + 1, names[*index]));
+        shown.chain((steps.len() > MAX_LISTED).then(|| "...".to_owned())).collect::<Vec<_>>().join(", ")
+    };
+    let (all, shown) = (Vec::from_iter(0..names.len()), String::from_iter(selector.chars().take(100)));
+    for rule in rules {
+        match &all.iter().copied().filter(rule).collect::<Vec<_>>()[..] {
+            [] => {}
+            [only] => return Ok(*only),
+            several => {
+                return Err(format!("{shown:?} matches several steps; give a number: {}", listed(several)));
+            }
+        }
+    }
+    Err(format!("{shown:?} matches no step; the job has {}", listed(&all)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn step_is_found_by_number_name_or_unique_part() {
+        let names = ["Build", "Build docs 9", "Übung", "2024"].map(str::to_owned);
+        for (selector, index) in [("2", 1), (" build ", 0), ("DOCS", 1), ("übung", 2), ("2024", 3)] {
+            assert_eq!(find(&names, selector), Ok(index), "{selector}");
+        }
+        for selector in ["0", "9", "-1", "", "test"] {
+            assert!(
+                find(&names, selector).unwrap_err().contains(r#"no step; the job has 1 "Build", 2"#),
+                "{selector}"
+            );
+        }
+        assert!(find(&names, "bui").unwrap_err().ends_with(r#"give a number: 1 "Build", 2 "Build docs 9""#));
+    }
+}

@@ -1,0 +1,128 @@
+//! Turns the frames of a log into text.
+
+use std::borrow::Cow;
+
+use chrono::{DateTime, SecondsFormat};
+use storage::logs::{Content, FrameRef};
+
+/// Formats milliseconds since 1970 like `2026-01-31T09:05:00.250Z`.
+pub fn timestamp(at: u64) -> String {
+    let time = i64::try_from(at).ok().and_then(DateTime::from_timestamp_millis);
+    time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
+/// Puts the time before each line.
+#[derive(Debug, Default)]
+pub struct LineTimestamper {
+    within_line: bool,
+}
+
+impl LineTimestamper {
+    /// Appends output that was written at one time.
+    pub fn push(&mut self, at: u64, output: &[u8], out: &mut Vec<u8>) {
+        let stamp = timestamp(at) + " ";
+        for line in output.split_inclusive(|byte| *byte == b'\n') {
+            if !std::mem::replace(&mut self.within_line, !line.ends_with(b"\n")) {
+                out.extend_from_slice(stamp.as_bytes());
+            }
+            out.extend_from_slice(line);
+        }
+    }
+}
+
+/// What people see of a frame. The first frame with dropped output becomes a notice.
+pub(crate) fn output<'a>(frame: &FrameRef<'a>, has_sent_notice: &mut bool) -> Cow<'a, [u8]> {
+    if !matches!(frame.note, Some(Content::Dropped(_))) || std::mem::replace(has_sent_notice, true) {
+        return frame.output.into();
+    }
+    let limit = frame.offset;
+    format!("\ntroupe: the log reached its limit of {limit} bytes; the rest was dropped\n")
+        .into_bytes()
+        .into()
+}
+
+pub(crate) struct Text {
+    next_offset: u64,
+    /// Bytes left until the limit.
+    remaining_bytes: u64,
+    stamps: Option<LineTimestamper>,
+    has_sent_notice: bool,
+}
+
+impl Text {
+    pub(crate) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
+        let stamps = timestamps.then(LineTimestamper::default);
+        Self { next_offset: from, remaining_bytes: limit.unwrap_or(u64::MAX), stamps, has_sent_notice: false }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.remaining_bytes == 0
+    }
+
+    pub(crate) fn next_offset(&self) -> u64 {
+        self.next_offset
+    }
+
+    /// Returns the text of whole frames, up to the limit.
+    pub(crate) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(frames.len());
+        for mut frame in FrameRef::all(frames) {
+            frame.output = frame.output.get(..self.remaining_bytes as usize).unwrap_or(frame.output);
+            let (output, before) = (output(&frame, &mut self.has_sent_notice), out.len());
+            match &mut self.stamps {
+                Some(stamps) => stamps.push(frame.at.0, &output, &mut out),
+                None => out.extend_from_slice(&output),
+            }
+            self.next_offset = self.next_offset.max(frame.offset + output.len() as u64);
+            self.remaining_bytes = self.remaining_bytes.saturating_sub((out.len() - before) as u64);
+            if self.is_full() {
+                break;
+            }
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::Timestamp;
+    use storage::logs::{Cursor, Frame, Selection, Stream};
+
+    use super::*;
+
+    fn frames() -> Vec<u8> {
+        let text = |text: &str| Content::Output(Stream::Stdout, text.into());
+        let mut out = Vec::new();
+        for (offset, content) in
+            [(0, text("a\nb")), (3, text("c\nd")), (6, Content::Dropped(1)), (6, Content::Dropped(2))]
+        {
+            Frame { at: Timestamp(offset), step: 0, spool_end: 0, offset, content }.encode(&mut out);
+        }
+        out
+    }
+
+    #[test]
+    fn pages_of_any_size_add_up_to_the_text() {
+        for limit in 1..100 {
+            let (mut all, mut from) = (Vec::new(), 0);
+            for _ in 0..9 {
+                let mut page = Text::new(from, Some(limit), false);
+                all.extend(page.push(&Cursor::new(Selection::from_offset(from)).push(&frames()).unwrap()));
+                from = page.next_offset();
+            }
+            assert_eq!(
+                all,
+                b"a\nbc\nd\ntroupe: the log reached its limit of 6 bytes; the rest was dropped\n"
+            );
+        }
+    }
+
+    #[test]
+    fn line_has_the_time_of_its_first_byte() {
+        let text = String::from_utf8(Text::new(0, None, true).push(&frames())).unwrap();
+        assert!(
+            text.replace("1970-01-01T00:00:00", "").starts_with(".000Z a\n.000Z bc\n.003Z d\n"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,59 @@
+//! Generates the schemas of requests and answers from their types.
+
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value};
+
+use crate::declaration::SchemaFn;
+
+/// Where the document keeps its schemas.
+pub(super) const SCHEMA_PREFIX: &str = "#/components/schemas/";
+
+/// Collects the schema definitions of a document.
+///
+/// Requests and answers have separate generators: a field that may be omitted from a request is always
+/// present in an answer.
+pub(super) struct Schemas {
+    requests: SchemaGenerator,
+    answers: SchemaGenerator,
+}
+
+impl Schemas {
+    pub(super) fn new() -> Self {
+        // OpenAPI 3.1 uses JSON Schema 2020-12 unchanged.
+        let settings = SchemaSettings::draft2020_12().with(|settings| {
+            settings.definitions_path = "/components/schemas".into();
+            settings.meta_schema = None;
+        });
+        Self {
+            requests: settings.clone().for_deserialize().into_generator(),
+            answers: settings.for_serialize().into_generator(),
+        }
+    }
+
+    pub(super) fn request(&mut self, schema_fn: SchemaFn) -> Value {
+        schema_fn(&mut self.requests).to_value()
+    }
+
+    pub(super) fn answer(&mut self, schema_fn: SchemaFn) -> Value {
+        schema_fn(&mut self.answers).to_value()
+    }
+
+    /// All definitions. A test ensures that a type used in both requests and answers has the same schema in
+    /// both; otherwise one name would stand for two schemas.
+    pub(super) fn definitions(mut self) -> Map<String, Value> {
+        let mut all = self.answers.take_definitions(true);
+        all.append(&mut self.requests.take_definitions(true));
+        all
+    }
+
+    /// Names of definitions that differ between requests and answers.
+    #[cfg(test)]
+    pub(super) fn differing(&self) -> Vec<&String> {
+        let (requests, answers) = (self.requests.definitions(), self.answers.definitions());
+        requests
+            .keys()
+            .filter(|name| answers.get(*name).is_some_and(|other| *other != requests[*name]))
+            .collect()
+    }
+}

@@ -1,0 +1,252 @@
+//! Lists and serves artifacts.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::AttemptId;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use storage::artifacts::Reader;
+use storage::artifacts::catalog::ListedArtifact;
+use storage::blobs::ByteStream;
+use tokio::time::{Instant, timeout_at};
+use warp::http::{StatusCode, header};
+use warp::reply::Response;
+
+use super::runs;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::parameters::{Parameter, any_text, cursor, one_of, text};
+use crate::declaration::{Media, Raw, operation};
+use crate::dto::{ArtifactView, RunArtifactView};
+use crate::page::Page;
+use crate::problem::{Code, Problem};
+use crate::response;
+use crate::response::set_header;
+
+const NAME: Parameter = any_text(
+    "Artifact name given to `actions/upload-artifact`. Omit it for files of `x-troupe.artifacts`.",
+    "build",
+);
+const ATTACHMENT: Parameter = one_of("Always `attachment`.", &["attachment"]).named("Content-Disposition");
+const SANDBOX: Parameter = one_of("Always `sandbox`.", &["sandbox"]).named("Content-Security-Policy");
+const ETAG: Parameter =
+    any_text("SHA-256 digest of the whole file, in quotes.", "\"2d711642\"").named("ETag");
+
+/// Files in a page. Programs for release 0.1 expect 1,000 files and all step summaries in one.
+const FILES_PER_PAGE: usize = 2000;
+/// How long the view of an attempt waits for its lists of files.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
+/// Manifests that one request reads at the same time.
+const MAX_CONCURRENT_READS: usize = 8;
+
+operation! {
+    /// List the artifacts of a run
+    ListRunArtifacts: GET "/v1/runs/{run}/artifacts" { run: String },
+    access: Read,
+    tag: "jobs",
+    answer: Page<RunArtifactView> {
+        200 => "Those of each job's last attempt, and of each name the last upload; `next` is null.",
+    },
+    errors: [NotFound, Unavailable],
+    handler: list_run_artifacts,
+}
+
+async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<RunArtifactView>, Problem> {
+    let run = call.path_run().await?;
+    runs::find_view(call, run).await?;
+    Ok(Page::complete(call.queries().run_artifact_views(run)))
+}
+
+operation! {
+    /// List the files that an attempt kept
+    ListArtifacts: GET "/v1/attempts/{job}/{number}/artifacts" { job: String, number: u16 },
+    access: Read,
+    tag: "jobs",
+    query: {
+        name: String = Parameter { description: "List only the files of the artifact with this name.", ..NAME },
+        cursor: String = cursor("^.*/.*$", "build/report.txt"),
+    },
+    answer: Page<ArtifactView> { 200 => "Up to 2,000 files." },
+    errors: [NotFound, OutputUnavailable],
+    handler: list_artifacts,
+}
+
+async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactView>, Problem> {
+    let (name, cursor) = (call.request.param::<String>("name")?, call.request.param::<String>("cursor")?);
+    let invalid = || Problem::invalid("cursor", "expected the value of `next` in the previous page");
+    let cursor = cursor.as_deref().map(|cursor| cursor.split_once('/').ok_or_else(invalid)).transpose()?;
+    let mut all = call.queries().artifacts(call.path_attempt()?);
+    all.retain(|artifact| name.as_ref().is_none_or(|name| *name == artifact.name));
+    if let Some((name, _)) = cursor {
+        all.drain(..all.iter().position(|artifact| artifact.name == name).ok_or_else(|| no_artifact(name))?);
+    }
+    let files = list_files(call, all, cursor.map_or("", |(_, path)| path), None);
+    let mut items: Vec<_> =
+        files.take(FILES_PER_PAGE + 1).try_collect().await.map_err(Problem::unreadable_output)?;
+    let next = items.get(FILES_PER_PAGE).map(|file| format!("{}/{}", file.name, file.path));
+    items.truncate(FILES_PER_PAGE);
+    Ok(Page { items, next })
+}
+
+/// The first files of an attempt that can be listed in time, and whether it has others.
+pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
+    let all = call.queries().artifacts(attempt);
+    let count: u64 = all.iter().map(|artifact| artifact.contents.totals().0).sum();
+    let files = list_files(call, all, "", Some(Instant::now() + VIEW_TIMEOUT));
+    let files: Vec<_> =
+        files.filter_map(|file| std::future::ready(file.ok())).take(FILES_PER_PAGE).collect().await;
+    let is_incomplete = (files.len() as u64) < count;
+    (files, is_incomplete)
+}
+
+/// Lists a page and one file more of each artifact, the first from this path on. An artifact that cannot be
+/// listed gives one error.
+fn list_files<'a>(
+    call: &'a Context<'_>,
+    all: Vec<ListedArtifact>,
+    from: &'a str,
+    deadline: Option<Instant>,
+) -> BoxStream<'a, io::Result<ArtifactView>> {
+    let each = stream::iter(all).enumerate().map(move |(at, artifact)| async move {
+        let read = async {
+            let files =
+                open(call, &artifact).await?.files(if at == 0 { from } else { "" }).take(FILES_PER_PAGE + 1);
+            files.map_ok(|file| ArtifactView::from_entry(&artifact, file)).try_collect::<Vec<_>>().await
+        };
+        match deadline {
+            Some(deadline) => timeout_at(deadline, read).await?,
+            None => read.await,
+        }
+    });
+    each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
+}
+
+async fn open(call: &Context<'_>, artifact: &ListedArtifact) -> io::Result<Reader> {
+    let opened = Reader::open(Arc::new(call.api.storage.clone()), artifact.contents.clone()).await;
+    opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
+}
+
+/// Opens the artifact that a request names.
+async fn open_named(call: &Context<'_>) -> Result<(String, Reader), Problem> {
+    let name = call.request.param::<String>("name")?.unwrap_or_default();
+    let all = call.queries().artifacts(call.path_attempt()?);
+    let artifact = all.iter().find(|artifact| artifact.name == name).ok_or_else(|| no_artifact(&name))?;
+    Ok((name, open(call, artifact).await.map_err(Problem::unreadable_output)?))
+}
+
+fn no_artifact(name: &str) -> Problem {
+    match name {
+        "" => Problem::not_found("artifact", &"without a name; for an upload, add the parameter `name`"),
+        name => Problem::not_found("artifact", &format!("named {name:?}")),
+    }
+}
+
+operation! {
+    /// Download an artifact as one zip
+    ReadArtifactZip: GET "/v1/attempts/{job}/{number}/artifacts.zip" { job: String, number: u16 },
+    access: Read,
+    tag: "jobs",
+    query: { name: String = NAME },
+    answer: Raw as [Media::Zip] {
+        200 => "The files with their modes, not compressed, in the order of their list." with [
+            text(
+                "An attachment that is named after the artifact.",
+                "^attachment;",
+                "attachment; filename=\"a.zip\"",
+            ).named("Content-Disposition"),
+            SANDBOX,
+        ],
+    },
+    errors: [NotFound, OutputUnavailable],
+    handler: read_artifact_zip,
+}
+
+async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<Raw, Problem> {
+    let (name, reader) = open_named(call).await?;
+    let mut response = attachment(reader.zip().await.map_err(Problem::unreadable_output)?, "application/zip");
+    let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_");
+    let file = Some(plain.trim_start_matches('.')).filter(|file| !file.is_empty()).unwrap_or("artifact");
+    set_header(&mut response, header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{file}.zip\""));
+    Ok(Raw(response))
+}
+
+operation! {
+    /// Download a file that an attempt kept, from whichever node has it
+    ReadArtifact: GET "/v1/attempts/{job}/{number}/artifacts/{path}" { job: String, number: u16, path: String },
+    access: Read,
+    tag: "jobs",
+    query: { name: String = NAME },
+    headers: [
+        any_text(
+            "One range of bytes. With anything else, the answer is the whole file.",
+            "bytes=0-1023",
+        ).named("Range"),
+        Parameter { name: "If-Range", description: "Use `Range` only if the file has this `ETag`.", ..ETAG },
+    ],
+    answer: Raw as [Media::Bytes] {
+        200 => "The file, always as an attachment, so that a browser never renders what a job wrote." with [ATTACHMENT, SANDBOX, ETAG],
+        206 => "The requested range of the file." with [
+            ATTACHMENT,
+            SANDBOX,
+            ETAG,
+            text(
+                "First and last byte, and the size of the file.",
+                "^bytes",
+                "bytes 0-1023/4096",
+            ).named("Content-Range"),
+        ],
+    },
+    errors: [NotFound, RangeNotSatisfiable, OutputUnavailable],
+    handler: read_artifact,
+}
+
+async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
+    let (path, (_, reader)) = (call.request.path_values.get("path"), open_named(call).await?);
+    let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
+    let file = file.ok_or_else(|| Problem::not_found("artifact", &path))?;
+    let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
+    let is_unchanged = call.request.header("if-range").is_none_or(|known| known == tag);
+    let part = call.request.header("range").filter(|_| is_unchanged).and_then(|text| parse_range(text, size));
+    if part.as_ref().is_some_and(Range::is_empty) {
+        let why = format!("the range is outside the file ({size} bytes)");
+        let mut response = Problem::new(Code::RangeNotSatisfiable, why).into_response();
+        set_header(&mut response, header::CONTENT_RANGE, &format!("bytes */{size}"));
+        return Ok(Raw(response));
+    }
+    let Range { start, end } = part.clone().unwrap_or(0..size);
+    let bytes = reader.read(&file, start..end).await.map_err(Problem::unreadable_output)?;
+    let mut response = attachment(bytes, "application/octet-stream");
+    set_header(&mut response, header::CONTENT_LENGTH, &(end - start).to_string());
+    set_header(&mut response, header::ACCEPT_RANGES, "bytes");
+    set_header(&mut response, header::ETAG, &tag);
+    if part.is_some() {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        set_header(&mut response, header::CONTENT_RANGE, &format!("bytes {start}-{}/{size}", end - 1));
+    }
+    Ok(Raw(response))
+}
+
+/// The part of a file that a `Range` header asks for. None unless it has one valid range of bytes: HTTP lets a
+/// server ignore the header.
+fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
+    let (_, range) = header.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
+    match range.trim().split_once('-')? {
+        ("", length) => Some(size.saturating_sub(length.parse().ok()?)..size),
+        (first, "") => Some(first.parse().ok()?..size),
+        (first, last) => {
+            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            (first <= last).then(|| first..size.min(last.saturating_add(1)))
+        }
+    }
+}
+
+/// A browser must never render what a job wrote.
+fn attachment(bytes: ByteStream, content_type: &'static str) -> Response {
+    let mut response = response::stream(bytes, content_type);
+    set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");
+    set_header(&mut response, header::CONTENT_SECURITY_POLICY, "sandbox");
+    response
+}

@@ -1,0 +1,103 @@
+//! Streams a backup of the running cluster.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use domain::RecordBackup;
+use expansion::clock::now;
+use futures::StreamExt;
+use raft_store::backup::CapturedState;
+use replication::ClusterStorage;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use warp::http::header;
+
+use crate::call::Call;
+use crate::declaration::parameters::flag;
+use crate::declaration::{Media, Raw, operation};
+use crate::problem::Problem;
+use crate::response::set_header;
+use crate::services::Api;
+use crate::{archive, response};
+
+/// At most this many chunks wait for the reader. This bounds the memory of a backup.
+const MAX_PENDING_CHUNKS: usize = 8;
+const CHUNK_BYTES: usize = 256 * 1024;
+
+operation! {
+    /// Back up the cluster for `troupe cluster restore`
+    ///
+    /// The backup has the cluster state at one log entry, including every change that was acknowledged before
+    /// the request. It contains sealed secrets and hashes of tokens. It ends with a checksum: an incomplete
+    /// backup cannot be restored.
+    TakeBackup: GET "/v1/cluster/backup",
+    access: Admin,
+    tag: "cluster",
+    query: { blobs: bool = flag("True to include the logs, artifacts and caches of all nodes.") },
+    answer: Raw as [Media::Bytes] { 200 => "The backup as a stream." },
+    errors: [Unavailable],
+    handler: take_backup,
+}
+
+/// The backup includes everything that was acknowledged before the request. With `blobs`, logs, artifacts and
+/// caches follow.
+async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
+    let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
+    call.api.store.linearizable().await?;
+    let snapshot = CapturedState::from_store(&call.api.store, now());
+    let storage = blobs.then(|| call.api.storage.clone());
+    let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
+    let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
+    let api = Arc::clone(call.api);
+    let span = tracing::Span::current();
+    call.api.tasks.spawn_blocking(move || {
+        let _entered = span.enter();
+        if let Err(error) = write(&snapshot, storage.as_ref(), writer) {
+            tracing::warn!(%error, "a backup failed before it was complete");
+            // Tell the reader that the backup is incomplete. Even without this error, it would notice the
+            // missing end of the file.
+            drop(sender.try_send(Err(error)));
+        } else {
+            Handle::current().block_on(api.shutdown.run_until_cancelled(record_backup(&api)));
+        }
+    });
+    let mut response = response::stream(ReceiverStream::new(chunks).boxed(), "application/octet-stream");
+    set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");
+    Ok(Raw(response))
+}
+
+/// Records the backup for `troupe health`. It is usable even if this fails.
+async fn record_backup(api: &Api) {
+    if let Err(error) = api.store.propose(RecordBackup { node: api.storage.parts().node }.into()).await {
+        tracing::info!(%error, "failed to record the time of a backup");
+    }
+}
+
+fn write(snapshot: &CapturedState, storage: Option<&ClusterStorage>, to: ChunkWriter) -> io::Result<()> {
+    let mut writer = snapshot.write(BufWriter::with_capacity(CHUNK_BYTES, to))?;
+    if let Some(storage) = storage {
+        archive::pack(snapshot.state(), storage, &mut writer)?;
+    }
+    writer.end()
+}
+
+/// Passes what is written on to the client, until the node stops.
+struct ChunkWriter {
+    to: mpsc::Sender<io::Result<Bytes>>,
+    stop: CancellationToken,
+}
+
+impl Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = Bytes::copy_from_slice(bytes);
+        let sent = Handle::current().block_on(self.stop.run_until_cancelled(self.to.send(Ok(chunk))));
+        if matches!(sent, Some(Ok(()))) { Ok(bytes.len()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Lists and removes caches of repositories.
+
+use domain::{CacheId, Command};
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::declaration::parameters::{LIMIT, Parameter, any_text, cursor};
+use crate::dto::{CacheCursor, CacheView, CachesRemoved};
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+use crate::request::Request;
+
+const CACHE_KEY: Parameter =
+    any_text("Select caches whose key begins with this text. Default: all.", "cargo-");
+const CACHE_SCOPE: Parameter = any_text("Select caches of this full ref. Default: all.", "refs/heads/main");
+const CACHE_CURSOR: Parameter = cursor(
+    "^[0-9a-f]{64}:[^:]*:.*$",
+    "0000000000000000000000000000000000000000000000000000000000000000:refs/heads/main:cargo-1",
+);
+
+/// Selects caches by scope and by the beginning of their key. An empty text selects all.
+struct CacheFilter {
+    scope: String,
+    key: String,
+}
+
+impl CacheFilter {
+    fn from_request(request: &Request) -> Result<Self, Problem> {
+        let text = |name| request.param::<String>(name).map(Option::unwrap_or_default);
+        Ok(Self { scope: text("scope")?, key: text("key")? })
+    }
+
+    /// Must select the same caches as `Command::RemoveCaches`.
+    fn matches(&self, (_, scope, key, _): &CacheId) -> bool {
+        (self.scope.is_empty() || **scope == *self.scope) && key.starts_with(&self.key)
+    }
+}
+
+operation! {
+    /// List the caches of a repository's jobs
+    ListCaches: GET "/v1/repos/{repo}/caches" { repo: String },
+    access: Read,
+    tag: "repositories",
+    query: {
+        limit: usize = LIMIT,
+        cursor: String = CACHE_CURSOR,
+        key: String = CACHE_KEY,
+        scope: String = CACHE_SCOPE,
+    },
+    answer: Page<CacheView> { 200 => "One page of caches, by scope and key." },
+    errors: [NotFound],
+    handler: list_caches,
+}
+
+async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Problem> {
+    let (page, selection) =
+        (PageRequest::<CacheCursor>::from_request(call.request)?, CacheFilter::from_request(call.request)?);
+    let repo = call.path_repo()?;
+    let after = page.cursor.map(|cursor| cursor.id(repo));
+    let queries = call.queries();
+    let entries = queries
+        .caches(repo)
+        .filter(|(id, _)| selection.matches(id) && after.as_ref().is_none_or(|after| *id > after))
+        .map(|(id, entry)| (CacheCursor::from_id(id), queries.cache_view(entry)));
+    Ok(Page::take(page.limit, entries))
+}
+
+operation! {
+    /// Remove caches of a repository's jobs
+    RemoveCaches: DELETE "/v1/repos/{repo}/caches" { repo: String },
+    access: Admin,
+    tag: "repositories",
+    query: { key: String = CACHE_KEY, scope: String = CACHE_SCOPE },
+    answer: CachesRemoved { 200 => "The caches were removed." },
+    errors: [NotFound],
+    handler: remove_caches,
+}
+
+/// Removes the chosen caches from the cluster state. Nodes delete the bytes later, when nothing needs them.
+async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, Problem> {
+    let selection = CacheFilter::from_request(call.request)?;
+    // Apply everything committed first, so that the count includes caches just stored through another node.
+    call.api.store.linearizable().await?;
+    let repo = call.path_repo()?;
+    let removed = call.queries().caches(repo).filter(|(id, _)| selection.matches(id)).count();
+    let command =
+        Command::from(domain::RemoveCaches { repo, scope: selection.scope, key_prefix: selection.key });
+    call.commit(command).await?;
+    Ok(CachesRemoved { removed })
+}

@@ -1,0 +1,87 @@
+//! Lists, shows and cancels deliveries.
+
+use domain::{DeliveryId, RepoName};
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::declaration::parameters::{LIMIT, RUN_CURSOR, flag, text};
+use crate::dto::names::REPO_NAME;
+use crate::dto::{DeliveryCancelled, DeliveryView};
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+
+/// Deliveries to examine before other tasks get a turn.
+const DELIVERIES_PER_TURN: usize = 4096;
+
+operation! {
+    /// List deliveries, newest first
+    ListDeliveries: GET "/v1/deliveries",
+    access: Read,
+    tag: "repositories",
+    query: {
+        repo: String = text("Only deliveries of this repository.", REPO_NAME, "team/app"),
+        waiting: bool = flag("True for only the deliveries that are not expanded yet."),
+        limit: usize = LIMIT,
+        cursor: String = RUN_CURSOR,
+    },
+    answer: Page<DeliveryView> { 200 => "One page of deliveries." },
+    handler: list_deliveries,
+}
+
+async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<DeliveryView>, Problem> {
+    let page = PageRequest::<DeliveryId>::from_request(call.request)?;
+    let queries = call.queries();
+    // `Some(None)` for a repository that is not registered, which has no deliveries.
+    let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
+    let ids = queries.delivery_ids(page.end(), call.request.param("waiting")?.unwrap_or(false));
+    let mut found = Vec::new();
+    for (seen, id) in ids.enumerate() {
+        // One delivery more than the limit shows that there is a next page.
+        if found.len() > page.limit {
+            break;
+        }
+        let delivery = queries.delivery(*id).filter(|one| repo.is_none_or(|repo| repo == Some(one.repo)));
+        found.extend(delivery.map(|delivery| (*id, queries.delivery_view(*id, delivery))));
+        if (seen + 1) % DELIVERIES_PER_TURN == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(Page::take(page.limit, found.into_iter()))
+}
+
+operation! {
+    /// Get the state of a delivery and the runs it led to
+    GetDelivery: GET "/v1/deliveries/{delivery}" { delivery: String },
+    access: Read,
+    tag: "repositories",
+    answer: DeliveryView { 200 => "The delivery." },
+    errors: [NotFound],
+    handler: get_delivery,
+}
+
+async fn get_delivery(call: &Call<'_, GetDelivery>) -> Result<DeliveryView, Problem> {
+    let id: DeliveryId = call.request.path_param("delivery")?;
+    let queries = call.queries();
+    let found = queries.delivery(id).ok_or_else(|| Problem::not_found("delivery", &id))?;
+    Ok(queries.delivery_view(id, found))
+}
+
+operation! {
+    /// Cancel a delivery that is not expanded yet
+    ///
+    /// The delivery becomes `expanded` without runs, and its `reason` says who cancelled it. A delivery that
+    /// has already ended without runs stays as it is. One that has runs is a conflict: cancel the runs
+    /// instead.
+    CancelDelivery: POST "/v1/deliveries/{delivery}/cancel" { delivery: String },
+    access: Submit,
+    tag: "repositories",
+    answer: DeliveryCancelled { 200 => "The delivery starts no runs." },
+    errors: [NotFound, Conflict],
+    handler: cancel_delivery,
+}
+
+async fn cancel_delivery(call: &Call<'_, CancelDelivery>) -> Result<DeliveryCancelled, Problem> {
+    let delivery: DeliveryId = call.request.path_param("delivery")?;
+    call.commit(domain::CancelDelivery { delivery, sender: call.caller.sender() }.into()).await?;
+    Ok(DeliveryCancelled { cancelled: delivery.to_string() })
+}

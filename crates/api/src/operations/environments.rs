@@ -1,0 +1,80 @@
+//! Environments of repositories.
+
+use domain::Command;
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto;
+use crate::dto::{EnvironmentRemoved, EnvironmentView, PutEnvironmentReply};
+use crate::page::Page;
+use crate::problem::Problem;
+
+operation! {
+    /// List a repository's environments by name
+    ListEnvironments: GET "/v1/repos/{repo}/environments" { repo: String },
+    access: Read,
+    tag: "repositories",
+    answer: Page<EnvironmentView> { 200 => "All environments; `next` is null." },
+    errors: [NotFound],
+    handler: list_environments,
+}
+
+async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<EnvironmentView>, Problem> {
+    let repo = call.path_repo()?;
+    let queries = call.queries();
+    let items = queries.environments(repo).map(EnvironmentView::from_environment).collect();
+    Ok(Page::complete(items))
+}
+
+operation! {
+    /// Register or change an environment of a repository
+    PutEnvironment: PUT "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
+    access: Admin,
+    tag: "repositories",
+    body: dto::PutEnvironment,
+    answer: PutEnvironmentReply {
+        201 => "The environment was registered.",
+        200 if |put| put.existed => "The environment existed and was changed.",
+    },
+    errors: [NotFound, Conflict],
+    handler: put_environment,
+}
+
+async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvironmentReply, Problem> {
+    let repo = call.path_repo()?;
+    let name: String = call.request.path_param("environment")?;
+    let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = call.body().await?;
+    if approval.is_none() {
+        // Another node may just have turned it on.
+        call.api.store.linearizable().await?;
+    }
+    let known = call.queries().environment(repo, &name).map(|known| known.approval);
+    let existed = known.is_some();
+    let command = Command::from(domain::PutEnvironment {
+        repo,
+        name: name.clone(),
+        approval: approval.or(known).unwrap_or(false),
+        prevent_self_review: prevent_self_review.into(),
+        refs: refs.into(),
+        wait_seconds: wait_seconds.into(),
+    });
+    call.commit(command).await?;
+    Ok(PutEnvironmentReply { name, existed })
+}
+
+operation! {
+    /// Remove an environment and its secrets; jobs held for it start
+    RemoveEnvironment: DELETE "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
+    access: Admin,
+    tag: "repositories",
+    answer: EnvironmentRemoved { 200 => "The environment was removed." },
+    errors: [NotFound],
+    handler: remove_environment,
+}
+
+async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<EnvironmentRemoved, Problem> {
+    let repo = call.path_repo()?;
+    let name: String = call.request.path_param("environment")?;
+    call.commit(Command::from(domain::RemoveEnvironment { repo, name: name.clone() })).await?;
+    Ok(EnvironmentRemoved { removed: name })
+}

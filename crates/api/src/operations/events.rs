@@ -1,0 +1,235 @@
+//! Streams the changes of runs, jobs and nodes as server-sent events.
+//!
+//! A stream is a position in the store's list of changes, and moves only when its client reads. So a slow client
+//! costs one batch of memory, and finds a gap.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, TokenId};
+use expansion::clock::now;
+use futures::{Stream, StreamExt};
+use raft_store::{Changes, Store};
+use tokio::time::{Instant, timeout_at};
+
+use super::runs;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::parameters::{NODE, Parameter, RUN, Values, text};
+use crate::declaration::{Media, Raw, operation, schema};
+use crate::dto::EventView;
+use crate::dto::names::{EVENT_ID, EVENT_TYPES, REPO_NAME, RUN_KEY};
+use crate::problem::{Code, Problem};
+use crate::query::Queries;
+use crate::request::choose;
+use crate::response;
+
+const ID: Values = Values::Text { pattern: EVENT_ID, example: "1207-0" };
+
+/// Maximum number of changes that are read and sent together.
+const BATCH_SIZE: usize = 128;
+/// The position is sent after this long without an event.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+operation! {
+    /// Watch all changes of runs, jobs and nodes
+    ///
+    /// Streams server-sent events. Each is named after its type, and its data is an `EventView`. IDs and
+    /// order are the same on all nodes, so a client can resume at any of them. If the node no longer has the
+    /// events that a client needs, it sends `gap`, whatever the filters. A frame with only an id gives the
+    /// position. The stream ends when the token expires or is revoked, and when the node stops.
+    WatchEvents: GET "/v1/events",
+    access: Read,
+    tag: "events",
+    query: {
+        types: String = text(
+            "Send only these types, separated by commas. `run`, `job` and `node` mean all their types.",
+            "^[a-z_.*, ]+$",
+            "run.finished,node",
+        ),
+        repo: String = text("Send only events of this repository's runs and jobs.", REPO_NAME, "team/app"),
+        run: String = text("Send only events of this run and its jobs.", RUN_KEY, RUN),
+        node: String = Parameter::new(
+            "Send only events of the node with this name or id, and of its jobs.",
+            NODE,
+        ),
+        after: String = Parameter::new(
+            "Start after this event; `0-0` for all that the node has. Default: start now.",
+            ID,
+        ),
+    },
+    headers: [
+        Parameter::new("The last id received. Takes precedence over `after`.", ID).named("Last-Event-ID"),
+    ],
+    answer: Raw as [Media::Events(schema::<EventView>)] { 200 => "The events." },
+    errors: [NotFound, Unavailable],
+    handler: watch_events,
+}
+
+async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
+    // A browser reconnects with its first URL, so the header takes precedence over the parameter.
+    let resumed =
+        call.request.header("last-event-id").filter(|id| !id.is_empty()).map(str::parse::<ChangeId>);
+    let resumed = resumed.transpose().map_err(|error| Problem::invalid("Last-Event-ID", error))?;
+    let after = resumed.or(call.request.param("after")?);
+    let filter = match EventFilter::from_request(call).await {
+        // This node may not have applied yet what the filter names.
+        Err(problem) if problem.code == Code::NotFound => {
+            call.api.store.linearizable().await?;
+            EventFilter::from_request(call).await?
+        }
+        filter => filter?,
+    };
+    // A client that resumes may still have to learn that its run was removed.
+    if let (Some(run), None) = (filter.run, after) {
+        runs::find_view(call, run).await?;
+    }
+    let (start, first) = start_position(&call.api.store, after).await?;
+    let events = futures::stream::iter([first]).chain(follow(
+        call.api.store.clone(),
+        call.caller.token,
+        filter,
+        start,
+    ));
+    let events = events.take_until(call.api.stream_interrupted(call.caller)).map(Ok::<_, Infallible>);
+    Ok(Raw(response::event_stream(events.boxed())))
+}
+
+/// Returns the position where the stream starts, and its first frame.
+async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
+    let start = after.unwrap_or_else(|| store.last_change());
+    let applied = store.view().current().index;
+    if start.index > applied && start.index > store.linearizable().await? {
+        // No node has come that far: the id is from another cluster, or from before a restore.
+        let last = store.last_change();
+        return Ok((last, frame(&EventView::gap(last, now()))));
+    }
+    Ok((start, position(start)))
+}
+
+fn follow(
+    store: Store,
+    viewer: TokenId,
+    filter: EventFilter,
+    mut after: ChangeId,
+) -> impl Stream<Item = String> {
+    async_stream::stream! {
+        let (mut applied, mut due) = (store.applied(), Instant::now() + KEEP_ALIVE);
+        loop {
+            applied.mark_unchanged();
+            let changes = store.changes_after(after, BATCH_SIZE);
+            // Read the state after the changes, so that it has every run that they name.
+            let text = frames(&Queries::new(store.state(), Some(viewer)), &filter, &changes);
+            after = changes.next;
+            if !text.is_empty() || due <= Instant::now() {
+                yield if text.is_empty() { position(after) } else { text };
+                due = Instant::now() + KEEP_ALIVE;
+            }
+            if changes.items.len() == BATCH_SIZE {
+                tokio::task::yield_now().await;
+            } else if let Ok(Err(_)) = timeout_at(due, applied.changed()).await {
+                break;
+            }
+        }
+    }
+}
+
+/// A gap passes every filter, because nobody knows what is missing.
+fn frames(queries: &Queries, filter: &EventFilter, changes: &Changes) -> String {
+    let gap = changes.gap.map(|until| EventView::gap(until, now()));
+    let selected = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
+    gap.into_iter()
+        .chain(selected.map(|change| queries.event_view(change)))
+        .map(|event| frame(&event))
+        .collect()
+}
+
+fn frame(event: &EventView) -> String {
+    let data = serde_json::to_string(event).unwrap_or_default();
+    format!("event:{}\ndata:{data}\nid:{}\n\n", event.kind, event.id)
+}
+
+/// Not an event. It lets a client resume from here, even if its filter has passed nothing for a long time.
+fn position(id: ChangeId) -> String {
+    format!("id:{id}\n\n")
+}
+
+#[derive(Default)]
+struct EventFilter {
+    /// Split at the dot. None for all types.
+    types: Option<Vec<(&'static str, &'static str)>>,
+    repo: Option<RepoId>,
+    run: Option<RunId>,
+    node: Option<NodeId>,
+}
+
+impl EventFilter {
+    async fn from_request(call: &Context<'_>) -> Result<Self, Problem> {
+        Ok(Self {
+            types: call.request.param::<String>("types")?.map(|text| types(&text)).transpose()?,
+            run: match call.request.param("run")? {
+                Some(key) => Some(call.api.resolve_run(call.caller, key).await?),
+                None => None,
+            },
+            repo: call.request.param("repo")?.map(|name| call.queries().resolve_repo(&name)).transpose()?,
+            node: call.request.param::<String>("node")?.map(|text| node(call, &text)).transpose()?,
+        })
+    }
+
+    fn passes(&self, queries: &Queries, subject: ChangeSubject) -> bool {
+        let (run, repo, node) = match subject {
+            ChangeSubject::Run { run, repo, .. } => (Some(run), repo, None),
+            ChangeSubject::Job { job, attempt, node, .. } => {
+                (Some(job.run), None, (attempt > 0).then_some(node))
+            }
+            ChangeSubject::Node { node, .. } => (None, None, Some(node)),
+        };
+        self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
+            && (self.run.is_none() || self.run == run)
+            && (self.node.is_none() || self.node == node)
+            && (self.repo.is_none() || self.repo == repo.or_else(|| queries.run_repo(run?)))
+    }
+}
+
+/// Also finds a removed node, whose last events a client may have missed.
+fn node(call: &Context<'_>, text: &str) -> Result<NodeId, Problem> {
+    let queries = call.queries();
+    queries.resolve_node(text).or_else(|problem| queries.resolve_removed_node(text).ok_or(problem))
+}
+
+/// Reads a list such as `run.finished,node`.
+fn types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
+    let choices = [&["run", "job", "node"], EVENT_TYPES].concat();
+    let selected = text.split(',').map(|name| choose("types", name.trim().trim_end_matches(".*"), &choices));
+    let selected = selected.collect::<Result<Vec<_>, _>>()?;
+    let split = |name: &&'static str| {
+        name.split_once('.').filter(|(subject, _)| selected.contains(name) || selected.contains(subject))
+    };
+    Ok(EVENT_TYPES.iter().filter_map(split).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::{Change, NodeChange, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn gap_comes_first_and_passes_every_filter() {
+        let id = |index| ChangeId { index, ordinal: 0 };
+        let subject = ChangeSubject::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
+        let changes = Changes {
+            gap: Some(id(7)),
+            items: vec![Change { id: id(8), at: Timestamp(1), subject }],
+            next: id(8),
+        };
+        for (selected, expected) in
+            [("node", "event:gap id:7-0 event:node.lost id:8-0"), ("run", "event:gap id:7-0")]
+        {
+            let filter = EventFilter { types: Some(types(selected).unwrap()), ..EventFilter::default() };
+            let text = frames(&Queries::new(Default::default(), None), &filter, &changes);
+            let lines: Vec<_> = text.split_whitespace().filter(|line| !line.starts_with("data:")).collect();
+            assert_eq!(lines.join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! Receives webhooks: checks the signature over the raw bytes, commits the delivery, then answers 202.
+
+use std::sync::Arc;
+
+use domain::{Command, DeliveryId, EventKind, Reply, RepoId, RepoName, Timestamp};
+use expansion::clock::now;
+use forge::{Deliveries, Delivery, Webhook, WebhookError};
+use secrets::Purpose;
+use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
+use warp::http::HeaderMap;
+
+use crate::declaration::parameters::{Parameter, text};
+use crate::declaration::{Media, Raw, any_object, operation};
+use crate::dto::DeliveryReceipt;
+use crate::problem::{Code, Problem};
+use crate::query::Queries;
+use crate::request::Request;
+use crate::services::Api;
+
+const DELIVERY_ID: &str = "ID that the forge gave the webhook. Webhooks with the same id are accepted once.";
+
+const fn forge_header(name: &'static str, description: &'static str, example: &'static str) -> Parameter {
+    text(description, "^[ -~]+$", example).named(name)
+}
+
+/// Counts webhooks by forge and outcome.
+pub const WEBHOOKS: &str = "troupe_webhooks_total";
+
+/// Limits the memory used by webhook bodies being read. Anyone can make a node use this much, even without a
+/// secret.
+const MAX_BODY_MEMORY: usize = 256 << 20;
+
+/// Limits the memory used by webhook bodies being read.
+#[must_use]
+pub fn hook_memory_budget() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(MAX_BODY_MEMORY))
+}
+
+/// Limits the webhooks that are parsed at the same time. Each may take several times its size for a moment.
+#[must_use]
+pub fn hook_readers() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(4))
+}
+
+struct Headers<'a>(&'a HeaderMap);
+
+impl forge::Headers for Headers<'_> {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).and_then(|value| value.to_str().ok())
+    }
+}
+
+fn count_webhook(forge: &'static str, outcome: &'static str) {
+    metrics::counter!(WEBHOOKS, "forge" => forge, "outcome" => outcome).increment(1);
+}
+
+operation! {
+    /// Receive a webhook from a forge
+    ///
+    /// Accepts webhooks from GitHub, GitLab, Gitea, Forgejo, Gogs and Bitbucket, and from anything that signs
+    /// them as Standard Webhooks defines. The signature is an HMAC with SHA-256 over the raw bytes of the
+    /// body, keyed with the repository's webhook secret; GitLab may send the secret itself instead. A body
+    /// that was already accepted within the last 24 hours is answered with the earlier delivery, even if its
+    /// id is different. There are two exceptions: a push that begins where the last one to its ref ended is
+    /// new, and Standard Webhooks are recognized by their signed id. A push to several refs becomes one
+    /// delivery for each ref.
+    ReceiveWebhook: POST "/v1/hooks/{repo}" { repo: String },
+    access: Signature,
+    tag: "repositories",
+    headers: [
+        forge_header("X-GitHub-Event", "Type of the event in GitHub's terms.", "push"),
+        forge_header("X-GitHub-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Gitea-Event", "Type of the event in Gitea's terms.", "push"),
+        forge_header("X-Gitea-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Forgejo-Event", "Type of the event in Forgejo's terms.", "push"),
+        forge_header("X-Forgejo-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Gogs-Event", "Type of the event in Gogs' terms.", "push"),
+        forge_header("X-Gogs-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Gitlab-Event", "Type of the event in GitLab's terms.", "Push Hook"),
+        forge_header("Idempotency-Key", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Event-Key", "Type of the event in Bitbucket's terms.", "repo:push"),
+        forge_header("X-Request-UUID", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Request-Id", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header(
+            "webhook-id",
+            "ID of the message, as defined by Standard Webhooks.",
+            "msg_2Lu1mVXeVqmqmGD4",
+        ),
+        forge_header(
+            "webhook-timestamp",
+            "Time of the signature in seconds since 1970, as defined by Standard Webhooks.",
+            "1767225600",
+        ),
+    ],
+    body: Raw as [Media::Json(any_object), Media::Form],
+    answer: DeliveryReceipt {
+        202 => "The delivery was committed by a quorum. `getDelivery` shows its progress.",
+        200 if |webhook| webhook.delivery.is_none() => "No run follows; `reason` says why.",
+    },
+    errors: [Unauthorized, Forbidden, QueueFull],
+    handler: receive_webhook,
+}
+
+async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
+    let name: RepoName = request.path_param("repo")?;
+    let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
+    let (body, _permit) =
+        request.bytes_within(limit, timeout, &api.hook_memory).await.inspect_err(|refused| {
+            if refused.code == Code::Unavailable {
+                count_webhook("unknown", "no_room");
+            }
+        })?;
+    let known = api.queries(None).find_repo(&name).map(|(id, record)| (id, record.clone()));
+    // Answer every unsigned request the same way, so that it does not reveal which repositories exist.
+    let secret = match &known {
+        Some((_, record)) => webhook_secret(api, record)?,
+        None => hex::encode(rand::random::<[u8; 32]>()),
+    };
+    let seconds = now().0 / 1000;
+    let (received, reported) = read(api, std::mem::take(&mut request.headers), body, secret, seconds)
+        .await?
+        .inspect_err(|why| {
+            tracing::debug!(repository = %name, known = known.is_some(), %why, "rejected a webhook");
+            count_webhook("unknown", "rejected");
+        })
+        .map_err(rejected)?;
+    let Some((repo, record)) = known else { return Err(bad_signature()) };
+    let forge = received.forge.as_str();
+    if !is_for_repo(&received.repository, &record) {
+        count_webhook(forge, "wrong_repository");
+        let about = &received.repository.name;
+        let how = format!(
+            "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
+        );
+        let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
+    let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
+    if deliveries.is_empty() {
+        count_webhook(forge, "no_run");
+        let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
+        return Ok(answer);
+    }
+    // Accept the deliveries one after the other, so that they are built in the order of the push. If one
+    // cannot be accepted, the forge gets an error and sends the webhook again; the earlier ones are then
+    // recognized by their keys.
+    let mut ids = Vec::new();
+    let mut duplicate = true;
+    for (index, delivery) in deliveries.into_iter().enumerate() {
+        // The ids are in the order of the webhook, even if all are made in the same millisecond.
+        let id = DeliveryId::from_parts(Timestamp(now().0 + index as u64), rand::random());
+        let (id, known) = accept(api, forge, repo, id, delivery).await?;
+        ids.push(id);
+        duplicate &= known;
+    }
+    let first = (!ids.is_empty()).then(|| ids.remove(0));
+    Ok(DeliveryReceipt { delivery: first, duplicate, reason, more: ids })
+}
+
+/// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while.
+async fn read(
+    api: &Api,
+    headers: HeaderMap,
+    body: Vec<u8>,
+    secret: String,
+    seconds: u64,
+) -> Result<Result<(Webhook, Deliveries), WebhookError>, Problem> {
+    let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
+    let read = storage::traced::spawn_blocking(move || {
+        // The thread holds the permit, because it keeps running after the client disconnects.
+        let _reader = reader;
+        let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
+        let reported = received.deliveries();
+        received.json = Vec::new();
+        Ok((received, reported))
+    });
+    read.await.map_err(|_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log"))
+}
+
+/// Leaves out the events that no workflow listens for, without writing to the log: forges send every comment of
+/// busy repositories. Also returns why no run follows, or why none follows from a part of the webhook.
+async fn relevant_deliveries(
+    api: &Api,
+    repo: RepoId,
+    reported: Deliveries,
+) -> Result<(Vec<Delivery>, Option<String>), Problem> {
+    let all = || reported.all.iter().chain(&reported.implied);
+    if all().any(|one| ignore_reason(&api.queries(None), repo, one).is_some()) {
+        // This node may not have applied the push that brought the workflow.
+        api.store.linearizable().await?;
+    }
+    let queries = api.queries(None);
+    let reason = reported.reason().or_else(|| {
+        let reasons = reported.all.iter().map(|one| ignore_reason(&queries, repo, one));
+        reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
+    });
+    let has_listener = |one: &Delivery| ignore_reason(&queries, repo, one).is_none();
+    // Almost every push to a new repository creates a ref, so a workflow must be known to listen for that.
+    let is_subscribed = |one: &Delivery| {
+        let (kind, action) = (one.event.kind, &one.action);
+        let has_known_listener = || queries.listens(repo, kind, action) == Some(true);
+        has_listener(one) && (kind == EventKind::PullRequestTarget || has_known_listener())
+    };
+    let mut deliveries: Vec<_> = reported.all.into_iter().filter(has_listener).collect();
+    deliveries.extend(reported.implied.into_iter().filter(is_subscribed));
+    Ok((deliveries, reason))
+}
+
+/// Why an event cannot start a run. None if it can, or if that is not known.
+fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option<String> {
+    let (kind, action) = (delivery.event.kind, &*delivery.action);
+    let name =
+        if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
+    if queries.release() < kind.since() {
+        return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
+    }
+    let lacks_listener = kind.builds_default_branch() && queries.listens(repo, kind, action) == Some(false);
+    lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
+}
+
+/// Commits one delivery. Returns its id and whether it was already accepted before.
+async fn accept(
+    api: &Api,
+    forge: &'static str,
+    repo: RepoId,
+    id: DeliveryId,
+    delivery: Delivery,
+) -> Result<(String, bool), Problem> {
+    api.admit_new_jobs().inspect_err(|refused| {
+        count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
+    })?;
+    // The forge's digest covers event and body; keys are per repository.
+    let mut digest = Sha256::new();
+    digest.update(repo.to_string());
+    digest.update(delivery.digest);
+    let command = Command::from(domain::AcceptDelivery {
+        id,
+        repo,
+        key: delivery.key,
+        digest: digest.finalize().into(),
+        event: delivery.event.for_release(api.queries(None).release()),
+        only_path: String::new(),
+    });
+    let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
+    match committed.reply {
+        Reply::Delivery { id, duplicate } => {
+            count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });
+            Ok((id.to_string(), duplicate))
+        }
+        other => {
+            count_webhook(forge, "refused");
+            Err(Problem::unexpected_reply(other))
+        }
+    }
+}
+
+/// Opens the repository's webhook secret. If that fails, strangers learn only that signatures cannot be
+/// checked.
+fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
+    let name = record.name.as_str();
+    api.vault.open(name, Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
+        tracing::warn!(repository = name, %why, "cannot open the webhook secret of a repository");
+        count_webhook("unknown", "sealed");
+        Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
+    })
+}
+
+fn bad_signature() -> Problem {
+    let detail = "the signature is missing or wrong, or there is no repository with this name";
+    Problem::new(Code::Unauthorized, detail)
+}
+
+fn rejected(why: WebhookError) -> Problem {
+    let detail = why.to_string();
+    match why {
+        WebhookError::UnknownForge => Problem::invalid("headers", detail),
+        WebhookError::Unauthorized { .. } => bad_signature(),
+        WebhookError::Malformed { .. } => Problem::invalid("body", detail),
+    }
+}
+
+/// Whether the payload is for this repository: by its name here, or by the end of its clone URL's path. A
+/// payload that names no repository is for the one whose secret signed it.
+fn is_for_repo(reported: &forge::Repository, repo: &domain::Repo) -> bool {
+    reported.name.is_empty()
+        || repo.name.as_str() == reported.name
+        || reported.is_cloned_from(&repo.clone_url)
+}

@@ -1,0 +1,127 @@
+//! Jobs and their attempts.
+
+use domain::{Attempt, AttemptId, Command, JobId};
+use expansion::clock::now;
+use futures::future::join_all;
+
+use super::artifacts;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::declaration::parameters::{JOB_CURSOR, LIMIT, one_of};
+use crate::dto::names::JOB_STATES;
+use crate::dto::{AttemptView, JobView, ReviewReply};
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+
+operation! {
+    /// List jobs, newest first
+    ListJobs: GET "/v1/jobs",
+    access: Read,
+    tag: "jobs",
+    query: {
+        limit: usize = LIMIT,
+        cursor: String = JOB_CURSOR,
+        state: String = one_of("Return only jobs in this state.", &JOB_STATES),
+    },
+    answer: Page<JobView> { 200 => "One page of jobs." },
+    handler: list_jobs,
+}
+
+async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
+    let page = PageRequest::<JobId>::from_request(call.request)?;
+    let filter = call.request.choice("state", &JOB_STATES)?;
+    Ok(call.queries().job_page(page, filter, now()))
+}
+
+operation! {
+    /// Get a job
+    GetJob: GET "/v1/jobs/{job}" { job: String },
+    access: Read,
+    tag: "jobs",
+    answer: JobView { 200 => "The job." },
+    errors: [NotFound],
+    handler: get_job,
+}
+
+async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
+    let id = call.path_job()?;
+    let queries = call.queries();
+    let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
+    Ok(queries.job_viewer(now())(id, job))
+}
+
+operation! {
+    /// List the attempts of a job, first to last
+    ListAttempts: GET "/v1/jobs/{job}/attempts" { job: String },
+    access: Read,
+    tag: "jobs",
+    answer: Page<AttemptView> { 200 => "All attempts; `next` is null." },
+    errors: [NotFound],
+    handler: list_attempts,
+}
+
+async fn list_attempts(call: &Call<'_, ListAttempts>) -> Result<Page<AttemptView>, Problem> {
+    let job = call.path_job()?;
+    let queries = call.queries();
+    if queries.job(job).is_none() {
+        return Err(Problem::not_found("job", &job));
+    }
+    let views: Vec<_> = queries.attempts_of(job).map(|(id, attempt)| view(call, *id, attempt)).collect();
+    Ok(Page::complete(join_all(views).await))
+}
+
+operation! {
+    /// Get an attempt with its steps, outcome and artifacts
+    GetAttempt: GET "/v1/attempts/{job}/{number}" { job: String, number: u16 },
+    access: Read,
+    tag: "jobs",
+    answer: AttemptView { 200 => "The attempt." },
+    errors: [NotFound],
+    handler: get_attempt,
+}
+
+async fn get_attempt(call: &Call<'_, GetAttempt>) -> Result<AttemptView, Problem> {
+    let (id, queries) = (call.path_attempt()?, call.queries());
+    let attempt = queries.attempt(id).ok_or_else(|| Problem::not_found("attempt", &id))?;
+    Ok(view(call, id, attempt).await)
+}
+
+async fn view(call: &Context<'_>, id: AttemptId, attempt: &Attempt) -> AttemptView {
+    let (artifacts, artifacts_incomplete) = artifacts::first_files(call, id).await;
+    AttemptView { artifacts, artifacts_incomplete, ..call.queries().attempt_view(id, attempt) }
+}
+
+operation! {
+    /// Approve a job that waits for a review of its environment
+    ApproveJob: POST "/v1/jobs/{job}/approve" { job: String },
+    access: Submit,
+    tag: "jobs",
+    answer: ReviewReply { 202 => "The approval was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: approve_job,
+}
+
+async fn approve_job(call: &Call<'_, ApproveJob>) -> Result<ReviewReply, Problem> {
+    review(call, true).await
+}
+
+operation! {
+    /// Reject a job that waits for a review of its environment; it ends as failed
+    RejectJob: POST "/v1/jobs/{job}/reject" { job: String },
+    access: Submit,
+    tag: "jobs",
+    answer: ReviewReply { 202 => "The rejection was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: reject_job,
+}
+
+async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> {
+    review(call, false).await
+}
+
+async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
+    let job = call.path_job()?;
+    call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
+    Ok(ReviewReply { job: job.to_string(), approved: approve })
+}

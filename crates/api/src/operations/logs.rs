@@ -1,0 +1,174 @@
+//! Serves the logs of attempts, as text or as events.
+
+use std::io::ErrorKind;
+
+use domain::{AttemptId, Timestamp};
+use futures::{StreamExt, TryStreamExt, future};
+use storage::logs::Selection;
+use warp::http::header;
+use warp::reply::Response;
+
+use crate::call::Call;
+use crate::declaration::parameters::{Parameter, Values, any_text, flag};
+use crate::declaration::{Media, Raw, operation};
+use crate::logs::events::Events;
+use crate::logs::steps::Steps;
+use crate::logs::text::Text;
+use crate::problem::Problem;
+use crate::request::Request;
+use crate::response;
+use crate::response::{PLAIN_TEXT, set_header};
+
+const OFFSET: Values = Values::Integer { min: 0, max: u64::MAX, default: Some(0) };
+const NUMBER: Values = Values::Integer { min: 0, max: u64::MAX, default: None };
+
+/// A page is held in memory, because a header says where it ends.
+const MAX_PAGE_BYTES: u64 = 4 << 20;
+
+struct Query {
+    selection: Selection,
+    tail: Option<u64>,
+    limit: Option<u64>,
+    follow: bool,
+    events: bool,
+    timestamps: bool,
+    download: bool,
+}
+
+impl Query {
+    /// Leaves out the step, which depends on the job.
+    fn from_request(request: &Request) -> Result<Self, Problem> {
+        let flag = |name| request.param::<bool>(name).map(Option::unwrap_or_default);
+        let resumed = request.header("last-event-id").map(str::parse::<u64>).transpose();
+        let resumed = resumed.map_err(|error| Problem::invalid("Last-Event-ID", error))?;
+        let from = resumed.or(request.param("from")?).unwrap_or(0);
+        let (follow, download, limit) = (flag("follow")?, flag("download")?, request.param("limit")?);
+        if limit.is_some_and(|limit| !(1..=MAX_PAGE_BYTES).contains(&limit)) {
+            return Err(Problem::invalid("limit", format!("must be 1 to {MAX_PAGE_BYTES} bytes")));
+        }
+        let needs_text = download || limit.is_some();
+        if follow && needs_text {
+            return Err(Problem::invalid("follow", "cannot be combined with limit or download"));
+        }
+        let mut preferences = request.header("prefer").unwrap_or_default().split(',');
+        Ok(Self {
+            selection: Selection { from, step: None, since: Timestamp(request.param("since")?.unwrap_or(0)) },
+            tail: request.param("tail")?.filter(|_| resumed.is_none()),
+            limit,
+            follow,
+            events: follow || !needs_text && preferences.any(|one| one.trim().eq_ignore_ascii_case("events")),
+            timestamps: flag("timestamps")?,
+            download,
+        })
+    }
+}
+
+operation! {
+    /// Read the output of an attempt, from whichever node has it
+    ///
+    /// With `follow=true` or `Prefer: events`, the answer is a stream of server-sent events. `output` events
+    /// carry the output in base64, so that NUL and invalid UTF-8 arrive unchanged; their id is the offset of
+    /// the next byte. `step` events report that a step started or ended, as JSON: the step's number from 1
+    /// (`step`), its `name`, the time (`at`) and, when it has ended, `outcome` and `exit_code`. With `tail`,
+    /// the first event is `start`, with the first offset. With `timestamps`, `time` events give the time of
+    /// the output after them. The last event is `end`; if no copy of the log can be reached, `error` comes
+    /// before it. A stream that stops without `end` was interrupted, because the token expired or was revoked
+    /// or the node stopped: reconnect with the last id.
+    ReadLog: GET "/v1/attempts/{job}/{number}/log" { job: String, number: u16 },
+    access: Read,
+    tag: "jobs",
+    query: {
+        from: u64 = Parameter::new("Offset in bytes to start from.", OFFSET),
+        follow: bool = flag(
+            "True: stream events until the attempt ends. False: return the output so far as bytes.",
+        ),
+        step: String = any_text(
+            "Return only this step: its number from 1, its name, or a part of its name.",
+            "1",
+        ),
+        since: u64 = Parameter::new(
+            "Leave out what was written before this time, in milliseconds since 1970.",
+            NUMBER,
+        ),
+        tail: u64 = Parameter::new(
+            "Start with this many last lines of what the other parameters select.",
+            NUMBER,
+        ),
+        timestamps: bool = flag("Put the time before each line, or send `time` events."),
+        limit: u64 = Parameter::new(
+            "Return one page with at most this many bytes of the job's output. The header \
+             `Troupe-Next-Offset` has `from` for the next page. Not with `follow`.",
+            Values::Integer { min: 1, max: MAX_PAGE_BYTES, default: None },
+        ),
+        download: bool = flag("Have a browser save the text as a file. Not with `follow`."),
+    },
+    headers: [
+        Parameter::new(
+            "ID of the last event received. Takes precedence over `from` and `tail`.",
+            OFFSET,
+        ).named("Last-Event-ID"),
+        any_text(
+            "`events`: return the output so far as events. Other preferences are ignored.",
+            "events",
+        ).named("Prefer"),
+    ],
+    answer: Raw as [Media::Text(PLAIN_TEXT), Media::Text("text/event-stream")] {
+        200 => "The output: the bytes that the job wrote, or events.",
+    },
+    errors: [NotFound, OutputUnavailable],
+    handler: read_log,
+}
+
+async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
+    let query = Query::from_request(call.request)?;
+    let attempt = call.path_attempt()?;
+    let steps = Steps::new(&call.api.store, call.caller.token, attempt);
+    let step = call.request.param::<String>("step")?.map(|wanted| steps.find(&wanted)).transpose()?;
+    let mut selection = Selection { step, ..query.selection };
+    if let Some(lines) = query.tail {
+        match call.api.storage.log_tail(attempt, selection, lines).await {
+            // The log may not have begun.
+            Err(error) if query.follow && error.kind() == ErrorKind::NotFound => {}
+            offset => selection.from = offset.map_err(Problem::unreadable_output)?,
+        }
+    }
+    let mut frames = call
+        .api
+        .storage
+        .select_log(attempt, selection, query.follow)
+        .await
+        .map_err(Problem::unreadable_output)?;
+    if query.events {
+        let events = Events::new(steps, query.timestamps).stream(frames, query.tail.map(|_| selection.from));
+        // If the token or the node ends first, the event `end` is missing.
+        let events = events.take_until(call.api.stream_interrupted(call.caller));
+        return Ok(Raw(response::event_stream(events.boxed())));
+    }
+    let mut text = Text::new(selection.from, query.limit, query.timestamps);
+    let mut response;
+    if query.limit.is_some() {
+        let mut page = Vec::new();
+        while !text.is_full()
+            && let Some(piece) = frames.try_next().await.map_err(Problem::unreadable_output)?
+        {
+            page.extend(text.push(&piece));
+        }
+        response = response::with_content_type(Response::new(page.into()), PLAIN_TEXT);
+        response.headers_mut().insert("troupe-next-offset", text.next_offset().into());
+    } else {
+        // An empty piece would end the response.
+        let pieces = frames
+            .map_ok(move |piece| text.push(&piece))
+            .try_filter(|piece| future::ready(!piece.is_empty()));
+        response = response::stream(pieces.boxed(), PLAIN_TEXT);
+    }
+    if query.download {
+        set_header(&mut response, header::CONTENT_DISPOSITION, &attachment(attempt));
+    }
+    Ok(Raw(response))
+}
+
+/// The file's name has only ids, so it needs no escaping.
+fn attachment(AttemptId { job, number }: AttemptId) -> String {
+    format!("attachment; filename=\"{job}-{number}.log\"")
+}

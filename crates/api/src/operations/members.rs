@@ -1,0 +1,85 @@
+//! Lists and removes members of the cluster, and changes the leader.
+
+use domain::NodeId;
+use raft_store::Member;
+
+use super::storage;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::dto;
+use crate::dto::{MemberRemoved, MemberView, NewLeader};
+use crate::page::Page;
+use crate::problem::Problem;
+
+operation! {
+    /// List the members of the cluster
+    ///
+    /// The leader reports the members. Without a leader, the answering node reports those it knows; then
+    /// there is no leader in the list, and it does not say how far members are behind.
+    ListMembers: GET "/v1/cluster/members",
+    access: Read,
+    tag: "cluster",
+    about_health: true,
+    answer: Page<MemberView> { 200 => "All members; `next` is null." },
+    handler: list_members,
+}
+
+/// The members as the leader knows them or, without a leader, as this node does.
+async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, Problem> {
+    let items = call.api.store.members().await.iter().map(MemberView::from_member).collect();
+    Ok(Page::complete(items))
+}
+
+operation! {
+    /// Remove a member permanently
+    ///
+    /// The id is never used again; the name is free at once. Its running jobs are tried again on other nodes.
+    /// If the node is running, it stops. The request is refused if no safe majority would be left.
+    RemoveMember: DELETE "/v1/cluster/members/{member}" { member: String },
+    access: Admin,
+    tag: "cluster",
+    answer: MemberRemoved {
+        202 => "The member is removed. If it votes, another member replaces it as a voter first.",
+    },
+    errors: [NotFound, Conflict],
+    handler: remove_member,
+}
+
+async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
+    let member = find(call, call.request.path_values.get("member")).await?;
+    let storage = storage::at_risk(call, member.id).await?;
+    call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await?;
+    Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })
+}
+
+operation! {
+    /// Make another voter the leader
+    TransferLeader: POST "/v1/cluster/transfer-leader",
+    access: Admin,
+    tag: "cluster",
+    body: dto::TransferLeader,
+    answer: NewLeader { 200 => "The member that leads now." },
+    errors: [NotFound, Conflict],
+    handler: transfer_leader,
+}
+
+async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeader, Problem> {
+    let dto::TransferLeader { to } = call.body().await?;
+    let to = match to {
+        Some(name) => Some(find(call, &name).await?.id),
+        None => None,
+    };
+    let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await?;
+    let members = call.api.store.members().await;
+    let name = members.into_iter().find(|member| member.id == leader).map(|member| member.name);
+    Ok(NewLeader { leader: leader.to_string(), name: name.unwrap_or_default() })
+}
+
+async fn find(call: &Context<'_>, text: &str) -> Result<Member, Problem> {
+    let members = call.api.store.members().await;
+    // Names take precedence: a text that is one member's name and another one's id means the name.
+    let by_name = members.iter().find(|member| member.name == text);
+    let by_id = || text.parse::<NodeId>().ok().and_then(|id| members.iter().find(|member| member.id == id));
+    by_name.or_else(by_id).cloned().ok_or_else(|| Problem::not_found("member", &text))
+}

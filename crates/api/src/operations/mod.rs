@@ -1,0 +1,123 @@
+//! The operations of the API, one file for each subject. Each operation is declared at its handler.
+
+pub mod artifacts;
+pub mod backup;
+pub mod caches;
+pub mod deliveries;
+pub mod describe;
+pub mod dispatches;
+pub mod environments;
+pub mod events;
+pub mod hooks;
+pub mod jobs;
+pub mod logs;
+pub mod members;
+pub mod nodes;
+pub mod notifications;
+pub mod policy;
+pub mod probes;
+pub mod queue;
+mod registration;
+pub mod repos;
+pub mod run_list;
+pub mod runs;
+pub mod secrets;
+pub mod sessions;
+pub mod storage;
+pub mod tokens;
+pub mod variables;
+
+use crate::declaration::{Declaration, Operation};
+
+/// The router and the OpenAPI document know only the operations in this list.
+pub(crate) const ALL: &[&Declaration] = &[
+    probes::Health::DECLARATION,
+    probes::Ready::DECLARATION,
+    describe::Describe::DECLARATION,
+    nodes::GetCluster::DECLARATION,
+    nodes::GetHealth::DECLARATION,
+    members::ListMembers::DECLARATION,
+    members::RemoveMember::DECLARATION,
+    members::TransferLeader::DECLARATION,
+    backup::TakeBackup::DECLARATION,
+    nodes::ListNodes::DECLARATION,
+    storage::GetStorage::DECLARATION,
+    storage::GetLostOutput::DECLARATION,
+    storage::ForgetLostOutput::DECLARATION,
+    storage::GetNodeStorage::DECLARATION,
+    nodes::ListActors::DECLARATION,
+    nodes::GetNode::DECLARATION,
+    nodes::DrainNode::DECLARATION,
+    tokens::ListTokens::DECLARATION,
+    tokens::CreateToken::DECLARATION,
+    sessions::CreateSignInLink::DECLARATION,
+    tokens::RevokeToken::DECLARATION,
+    repos::ListRepos::DECLARATION,
+    repos::GetRepo::DECLARATION,
+    repos::PutRepo::DECLARATION,
+    repos::RemoveRepo::DECLARATION,
+    repos::ListWorkflows::DECLARATION,
+    dispatches::Dispatch::DECLARATION,
+    dispatches::TellRepository::DECLARATION,
+    hooks::ReceiveWebhook::DECLARATION,
+    deliveries::ListDeliveries::DECLARATION,
+    deliveries::CancelDelivery::DECLARATION,
+    deliveries::GetDelivery::DECLARATION,
+    secrets::ListSecrets::DECLARATION,
+    secrets::PutSecret::DECLARATION,
+    secrets::RemoveSecret::DECLARATION,
+    variables::ListVariables::DECLARATION,
+    variables::PutVariable::DECLARATION,
+    variables::RemoveVariable::DECLARATION,
+    environments::ListEnvironments::DECLARATION,
+    environments::PutEnvironment::DECLARATION,
+    environments::RemoveEnvironment::DECLARATION,
+    caches::ListCaches::DECLARATION,
+    caches::RemoveCaches::DECLARATION,
+    run_list::ListRuns::DECLARATION,
+    runs::SubmitRun::DECLARATION,
+    runs::GetRun::DECLARATION,
+    runs::WatchRun::DECLARATION,
+    runs::CancelRun::DECLARATION,
+    runs::PauseRun::DECLARATION,
+    runs::ResumeRun::DECLARATION,
+    runs::ApproveRun::DECLARATION,
+    runs::RerunRun::DECLARATION,
+    jobs::ListJobs::DECLARATION,
+    jobs::GetJob::DECLARATION,
+    jobs::ApproveJob::DECLARATION,
+    jobs::RejectJob::DECLARATION,
+    jobs::ListAttempts::DECLARATION,
+    jobs::GetAttempt::DECLARATION,
+    queue::GetQueue::DECLARATION,
+    policy::GetQueuePolicy::DECLARATION,
+    policy::PutQueuePolicy::DECLARATION,
+    queue::PlanJob::DECLARATION,
+    queue::ExplainJob::DECLARATION,
+    logs::ReadLog::DECLARATION,
+    artifacts::ListRunArtifacts::DECLARATION,
+    artifacts::ListArtifacts::DECLARATION,
+    artifacts::ReadArtifactZip::DECLARATION,
+    artifacts::ReadArtifact::DECLARATION,
+    events::WatchEvents::DECLARATION,
+    notifications::ListNotificationRules::DECLARATION,
+    notifications::PutNotificationRule::DECLARATION,
+    notifications::RemoveNotificationRule::DECLARATION,
+    notifications::TestNotificationRule::DECLARATION,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_filled_in_and_percent_encoded() {
+        let put = secrets::PutSecret {
+            repo: "a/b".into(),
+            secret: "{repo}".into(),
+            environment: Some("x y&".into()),
+        };
+        assert_eq!(put.path_and_query(), "/v1/repos/a%2Fb/secrets/%7Brepo%7D?environment=x%20y%26");
+        assert_eq!(run_list::ListRuns::default().path_and_query(), "/v1/runs");
+    }
+}

@@ -1,0 +1,145 @@
+//! Lists, stores, removes and tests notification rules.
+
+use std::sync::Arc;
+
+use domain::{NotificationRule, NotificationTarget, RemoveRule};
+use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
+
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::dto::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+use crate::page::Page;
+use crate::problem::Problem;
+
+operation! {
+    /// List notification rules by name, without secrets
+    ListNotificationRules: GET "/v1/notifications",
+    access: Admin,
+    tag: "events",
+    answer: Page<RuleView> { 200 => "All rules." },
+    handler: list_notification_rules,
+}
+
+async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Result<Page<RuleView>, Problem> {
+    Ok(Page::complete(call.queries().rule_views()))
+}
+
+/// The name in the path, and the target of the rule if it exists, even if another node has just stored it.
+async fn find(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
+    let name: Arc<str> = call.request.path_values.get("name").into();
+    call.api.store.linearizable().await?;
+    let target = call.queries().rule(&name).map(|rule| rule.target.clone());
+    Ok((name, target))
+}
+
+operation! {
+    /// Add or replace a notification rule
+    PutNotificationRule: PUT "/v1/notifications/{name}" { name: String },
+    access: Admin,
+    tag: "events",
+    body: PutRule,
+    answer: PutRuleReply {
+        201 => "The rule was added.",
+        200 if |put| put.existed => "The rule was replaced. Its pending messages go to the new receiver.",
+    },
+    errors: [Conflict],
+    handler: put_notification_rule,
+}
+
+async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
+    let input = call.body().await?;
+    let (name, before) = find(call).await?;
+    let existed = before.is_some();
+    if input.url.is_some() {
+        call.api.may_seal()?;
+    }
+    let (target, secret) = target(&call.api.notify, &name, &input, before)?;
+    let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
+    let is_on = |when| input.on.as_ref().is_none_or(|on| on.contains(&when));
+    let rule = NotificationRule {
+        repos: repos.collect::<Result<_, _>>()?,
+        branches: input.branches,
+        pull_requests: input.pull_requests,
+        on_failure: is_on(NotifyOn::Failure),
+        on_recovery: is_on(NotifyOn::Recovery),
+        target,
+    };
+    call.commit(domain::PutRule { name: Arc::clone(&name), rule }.into()).await?;
+    Ok(PutRuleReply { name: name.to_string(), existed, secret })
+}
+
+/// Where the messages go, and the secret if it was created here.
+fn target(
+    settings: &notify::Settings,
+    name: &str,
+    input: &PutRule,
+    before: Option<NotificationTarget>,
+) -> Result<(NotificationTarget, Option<String>), Problem> {
+    match (&input.url, &input.secret, &input.mail[..]) {
+        (None, _, []) => Err(Problem::invalid("url", "give a URL for webhooks, or addresses in `mail`")),
+        (Some(_), _, [_, ..]) => {
+            Err(Problem::invalid("mail", "cannot be combined with url; add a rule for each"))
+        }
+        (None, Some(_), _) => {
+            Err(Problem::invalid("secret", "only webhooks are signed; leave it out for mail"))
+        }
+        (None, None, to) => Ok((settings.mail_target(to)?, None)),
+        (Some(url), Some(secret), []) => Ok((settings.webhook_target(name, url, secret)?, None)),
+        (Some(url), None, []) => {
+            let created = notify::new_secret();
+            Ok(match (settings.webhook_target(name, url, &created)?, before) {
+                // With a new secret, the receiver would refuse all messages after a mere change of branches.
+                // Only a secret whose key is lost is replaced.
+                (
+                    NotificationTarget::Webhook { server, url, .. },
+                    Some(NotificationTarget::Webhook { server: old, secret, .. }),
+                ) if server == old
+                    && settings
+                        .vault
+                        .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleSecret(name), &secret.0)
+                        .is_ok() =>
+                {
+                    (NotificationTarget::Webhook { server, url, secret }, None)
+                }
+                (target, _) => (target, Some(created)),
+            })
+        }
+    }
+}
+
+operation! {
+    /// Remove a notification rule and its pending messages
+    RemoveNotificationRule: DELETE "/v1/notifications/{name}" { name: String },
+    access: Admin,
+    tag: "events",
+    answer: RuleRemoved { 200 => "The rule was removed." },
+    errors: [NotFound],
+    handler: remove_notification_rule,
+}
+
+async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Result<RuleRemoved, Problem> {
+    let name = call.request.path_values.get("name");
+    call.commit(RemoveRule { name: name.into() }.into()).await?;
+    Ok(RuleRemoved { removed: name.to_owned() })
+}
+
+operation! {
+    /// Send a test message
+    ///
+    /// The node that answers tries once, and waits up to 15 seconds for the receiver.
+    TestNotificationRule: POST "/v1/notifications/{name}/test" { name: String },
+    access: Admin,
+    tag: "events",
+    answer: RuleTestResult { 200 => "The result, also if the receiver did not accept the message." },
+    errors: [NotFound],
+    handler: test_notification_rule,
+}
+
+async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
+    let (name, target) = find(call).await?;
+    let target = target.ok_or_else(|| Problem::not_found("notification rule", &name))?;
+    let notify = call.queries().notify_settings(&call.api.notify);
+    let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());
+    Ok(RuleTestResult { sent: error.is_none(), error })
+}

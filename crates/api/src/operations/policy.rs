@@ -1,0 +1,114 @@
+//! Reads and replaces the queue's policy.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use domain::{Machine, Policy, PutPolicy};
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto::{PutPolicyReply, QueuePolicy};
+use crate::problem::Problem;
+use crate::query::Queries;
+
+operation! {
+    /// Get the queue's policy
+    GetQueuePolicy: GET "/v1/queue/policy",
+    access: Read,
+    tag: "queue",
+    answer: QueuePolicy { 200 => "The policy, in the form that PUT takes." },
+    handler: get_queue_policy,
+}
+
+async fn get_queue_policy(call: &Call<'_, GetQueuePolicy>) -> Result<QueuePolicy, Problem> {
+    Ok(call.queries().policy_view())
+}
+
+operation! {
+    /// Replace the queue's policy
+    ///
+    /// A lower limit stops no job. It holds back new ones until enough have ended.
+    PutQueuePolicy: PUT "/v1/queue/policy",
+    access: Admin,
+    tag: "queue",
+    body: QueuePolicy,
+    answer: PutPolicyReply { 200 => "The policy was committed by a quorum." },
+    handler: put_queue_policy,
+}
+
+async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPolicyReply, Problem> {
+    let body = call.unparsed_body().await?;
+    // serde would take `[]` for an empty policy, which removes all limits.
+    if !body.bytes.trim_ascii_start().starts_with(b"{") {
+        return Err(Problem::invalid("body", "expected a JSON object"));
+    }
+    let input = body.parse()?;
+    let policy = Arc::new(input.to_policy().map_err(|why| Problem::invalid("policy", why))?);
+    let command = PutPolicy { policy: Arc::clone(&policy) };
+    let warn = move |queries: &Queries| {
+        [unmatched_names(queries, &policy), oversized_machines(queries, &policy), zero_limits(&policy)]
+            .concat()
+    };
+    let warnings = call.queries().scan(warn).await?;
+    call.commit(command.into()).await?;
+    Ok(PutPolicyReply { warnings })
+}
+
+/// Finds names that may be misspelled. They are allowed, because repositories and nodes may come later.
+fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
+    let repos: BTreeSet<_> = queries.repo_names().map(|(name, _)| name.as_str()).collect();
+    let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
+    let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_traits(*id).pool).collect();
+    let matches = |pattern: &str| match pattern.strip_suffix('*') {
+        Some(start) => repos.range(start..).next().is_some_and(|name| name.starts_with(start)),
+        None => repos.contains(pattern),
+    };
+    let mut warnings = Vec::new();
+    for name in policy.repos.keys().filter(|name| !matches(name.as_str())) {
+        warnings.push(format!("repos: no repository is named \"{name}\""));
+    }
+    for (name, group) in &policy.groups {
+        for pattern in group.repos.iter().filter(|pattern| !matches(pattern)) {
+            warnings.push(format!("groups.{name}.repos: no repository matches {pattern:?}"));
+        }
+    }
+    for label in policy.labels.keys().filter(|label| !labels.contains(&***label)) {
+        warnings.push(format!("labels: no node has the label {label:?}"));
+    }
+    for pool in policy.pools.keys().filter(|pool| !pools.contains(pool)) {
+        warnings.push(format!("pools: no node is in the pool {pool:?}"));
+    }
+    warnings
+}
+
+/// Finds sizes whose jobs would wait for a larger node.
+fn oversized_machines(queries: &Queries, policy: &Policy) -> Vec<String> {
+    let fits = |machine: &Machine| {
+        let mut all = queries.nodes().map(|(_, node)| node.capacity.resources);
+        all.any(|has| {
+            machine.cpu_millis <= Some(has.cpu_millis) && machine.memory_mib <= Some(has.memory_mib)
+        })
+    };
+    let tables =
+        policy.machines.tables().filter(|(_, machine)| **machine != Machine::default() && !fits(machine));
+    tables.map(|(table, _)| format!("{table}: no node has that many CPUs and that much memory")).collect()
+}
+
+/// In many other systems, 0 means no limit.
+fn zero_limits(policy: &Policy) -> Vec<String> {
+    let fixed =
+        [("cluster", policy.cluster), ("defaults", policy.defaults.limits), ("ad_hoc", policy.ad_hoc.limits)];
+    let tables = (fixed.into_iter().map(|(name, limits)| (name.to_owned(), limits)))
+        .chain(policy.repos.iter().map(|(name, repo)| (format!("repos.\"{name}\""), repo.limits)))
+        .chain(policy.groups.iter().map(|(name, group)| (format!("groups.{name}"), group.allowance.limits)))
+        .chain(policy.labels.iter().map(|(name, limits)| (format!("labels.{name:?}"), *limits)));
+    let mut warnings = Vec::new();
+    for (table, limits) in tables {
+        for (key, limit) in [("jobs_at_once", limits.jobs_at_once), ("open_jobs", limits.open_jobs)] {
+            if limit == Some(0) {
+                warnings.push(format!("{table}.{key} is 0, which allows no job; for no limit, leave it out"));
+            }
+        }
+    }
+    warnings
+}

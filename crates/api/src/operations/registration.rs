@@ -1,0 +1,248 @@
+//! Checks the registration of a repository, seals its secrets, and fills in omitted fields from the existing
+//! one.
+
+use domain::{
+    CheckSettings, CloneCredential, ForgeAccess, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings,
+    is_same_source,
+};
+use git::CloneUrl;
+use secrets::{NoKey, Purpose};
+
+use crate::dto::{PutRepo, PutStatuses, STATUS_FORGES};
+use crate::problem::{Code, Problem};
+use crate::services::Api;
+
+const MAX_TOKEN_BYTES: usize = 4096;
+/// Limit for a private SSH key, in bytes.
+const MAX_KEY_BYTES: usize = 16 * 1024;
+
+/// The checked registration to propose.
+pub(super) struct CheckedRegistration {
+    pub(super) clone_url: String,
+    pub(super) webhook_secret: Sealed,
+    pub(super) access: ForgeAccess,
+    pub(super) approve_forks: bool,
+    pub(super) docker: bool,
+    pub(super) shares_actions: bool,
+    pub(super) public_badges: bool,
+    pub(super) checks: CheckSettings,
+    pub(super) trust: TrustSettings,
+}
+
+/// Combines the request with the existing registration, if there is one.
+pub(super) fn merge(
+    api: &Api,
+    name: &RepoName,
+    input: PutRepo,
+    before: Option<&Repo>,
+) -> Result<CheckedRegistration, Problem> {
+    let url = CloneUrl::parse(&input.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
+    let seal = |purpose: Purpose<'_>, text: &str| seal(api, name.as_str(), purpose, text);
+    let webhook_secret = match (&input.webhook_secret, before) {
+        (Some(secret), _) => {
+            let bytes = secret.len();
+            if !(8..=256).contains(&bytes) {
+                return Err(Problem::invalid("webhook_secret", format!("{bytes} bytes, expected 8 to 256")));
+            }
+            forge::check_secret(secret).map_err(|why| Problem::invalid("webhook_secret", why))?;
+            seal(Purpose::Webhooks, secret)?
+        }
+        (None, Some(repo)) => repo.webhook_secret.clone(),
+        (None, None) => {
+            return Err(Problem::invalid("webhook_secret", "required for a new repository"));
+        }
+    };
+    let clone = clone_credential(&url, &input, before, &seal)?;
+    let status = match input.statuses.clone() {
+        None => before.and_then(|repo| repo.access.status.clone()),
+        Some(None) => None,
+        Some(Some(input)) => {
+            Some(status_api(input, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
+        }
+    };
+    // Other people may push to another repository.
+    let same = before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
+    let approve_forks = input.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
+    let docker = input.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
+    let names_users =
+        input.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
+    let shares_actions =
+        input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
+    let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
+    let is_third = api.queries(None).release() >= Release::THIRD;
+    let new =
+        CheckSettings { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
+    let known = before.map_or(new, |repo| *repo.checks);
+    let checks = CheckSettings {
+        builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
+        shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
+        has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
+    };
+    let mut trust = same.map_or_else(|| strict_trust(is_third), |repo| (*repo.trust).clone());
+    if is_third && shares_actions && !same.is_some_and(|repo| *repo.shares_actions) {
+        let owner = name.as_str().rsplit_once('/').map(|(owner, _)| format!("{owner}/*"));
+        trust.action_users.get_or_insert_with(|| owner.into_iter().collect());
+    }
+    Ok(CheckedRegistration {
+        trust: merge_trust(trust, &input, &url)?,
+        clone_url: url.redacted(),
+        webhook_secret,
+        access: ForgeAccess { clone, status },
+        approve_forks,
+        docker,
+        shares_actions,
+        public_badges,
+        checks,
+    })
+}
+
+/// The settings of a new repository. Earlier releases cannot read them.
+fn strict_trust(is_third: bool) -> TrustSettings {
+    TrustSettings {
+        submodules: is_third.then(Vec::new),
+        separates_volumes: is_third,
+        ..TrustSettings::default()
+    }
+}
+
+fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
+    // People copy what `.gitmodules` has.
+    let submodule_path = |text: &String| match url.submodule(text) {
+        Some(other) if other.has_same_origin(url) => Ok(other.repository()),
+        Some(other) => {
+            let why = format!("{} is on another server, which never gets the credentials", other.redacted());
+            Err(Problem::invalid("submodules", why))
+        }
+        None => Ok(text.trim_matches('/').trim_end_matches(".git").to_lowercase()),
+    };
+    let submodules =
+        input.submodules.as_ref().map(|all| all.iter().map(submodule_path).collect()).transpose()?;
+    Ok(TrustSettings {
+        protected_refs: input.protected_refs.clone().unwrap_or(known.protected_refs),
+        submodules: submodules.or(known.submodules),
+        action_users: input.shares_actions_with.clone().or(known.action_users),
+        separates_volumes: input.separate_volumes.unwrap_or(known.separates_volumes),
+        forge_id: input.forge_id.or(known.forge_id),
+        forge_owner_id: input.forge_owner_id.or(known.forge_owner_id),
+    })
+}
+
+/// Seals a text. Fails if this node has no key for that, or the wrong one.
+pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
+    api.may_seal()?;
+    let sealed = api.vault.seal(repo, purpose, text);
+    Ok(Sealed(sealed.map_err(|NoKey| Problem::new(Code::Conflict, NoKey.to_string()))?.into()))
+}
+
+type Seal<'a> = &'a dyn Fn(Purpose<'_>, &str) -> Result<Sealed, Problem>;
+
+fn clone_credential(
+    url: &CloneUrl,
+    input: &PutRepo,
+    before: Option<&Repo>,
+    seal: Seal<'_>,
+) -> Result<CloneCredential, Problem> {
+    let written = url.embedded_token();
+    let token = match (&input.token, &written) {
+        (Some(Some(_)), Some(_)) => {
+            return Err(Problem::invalid(
+                "token",
+                "the clone URL also has a user or password; give only one of them",
+            ));
+        }
+        (Some(Some(token)), None) => Some(token),
+        (_, written) => written.as_ref(),
+    };
+    let key = input.ssh_key.as_ref().and_then(Option::as_ref);
+    match (token, key) {
+        (Some(_), Some(_)) => {
+            Err(Problem::invalid("ssh_key", "there is also a token; give only one of them"))
+        }
+        (Some(token), None) => {
+            check_token("token", token)?;
+            url.clone()
+                .with_token(token)
+                .map_err(|error| Problem::invalid("token", format!("the clone URL: {error}")))?;
+            Ok(CloneCredential::Token(seal(Purpose::Fetching, token)?))
+        }
+        (None, Some(key)) => {
+            check_key(key)?;
+            url.clone()
+                .with_key(key)
+                .map_err(|error| Problem::invalid("ssh_key", format!("the clone URL: {error}")))?;
+            Ok(CloneCredential::Key(seal(Purpose::Fetching, key)?))
+        }
+        (None, None) => existing_credential(url, input, before),
+    }
+}
+
+/// Keeps the existing credential, unless the request removes it. It must only be sent to the server that it
+/// was given for.
+fn existing_credential(
+    url: &CloneUrl,
+    input: &PutRepo,
+    before: Option<&Repo>,
+) -> Result<CloneCredential, Problem> {
+    let Some(repo) = before else { return Ok(CloneCredential::Nobody) };
+    let field = match &repo.access.clone {
+        CloneCredential::Token(_) if input.token.is_none() => "token",
+        CloneCredential::Key(_) if input.ssh_key.is_none() => "ssh_key",
+        _ => return Ok(CloneCredential::Nobody),
+    };
+    let same = CloneUrl::parse(&repo.clone_url).is_ok_and(|old| old.has_same_origin(url));
+    if !same {
+        let why = "the new clone URL leads to another server: send this again, or null to remove it";
+        return Err(Problem::invalid(field, why));
+    }
+    Ok(repo.access.clone.clone())
+}
+
+fn status_api(input: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) -> Result<StatusApi, Problem> {
+    let PutStatuses { forge, api_url, token } = input;
+    if !STATUS_FORGES.contains(&forge.as_str()) {
+        let why = format!("expected one of {}", STATUS_FORGES.join(", "));
+        return Err(Problem::invalid("statuses.forge", why));
+    }
+    let parsed = url::Url::parse(&api_url).ok().filter(|url| {
+        let web = matches!(url.scheme(), "https" | "http") && url.has_host();
+        let plain = url.username().is_empty() && url.password().is_none();
+        web && plain && url.query().is_none() && url.fragment().is_none()
+    });
+    let api_url = parsed.filter(|_| api_url.len() <= 1024).ok_or_else(|| {
+        let why = "expected an http or https URL of at most 1024 bytes, without user, password, ? and #";
+        Problem::invalid("statuses.api_url", why)
+    })?;
+    let api_url = api_url.as_str().trim_end_matches('/').to_owned();
+    let token = match (token, before) {
+        (Some(token), _) => {
+            check_token("statuses.token", &token)?;
+            seal(Purpose::Statuses, &token)?
+        }
+        // A token must only be sent to the API that it was given for.
+        (None, Some(before)) if before.api_url == api_url && before.forge == forge => before.token.clone(),
+        (None, _) => {
+            let why = "required, because no token is stored for this forge and API";
+            return Err(Problem::invalid("statuses.token", why));
+        }
+    };
+    Ok(StatusApi { forge, api_url, token })
+}
+
+fn check_token(field: &'static str, token: &str) -> Result<(), Problem> {
+    let is_allowed = |c: char| !c.is_control() && !c.is_whitespace();
+    if !(1..=MAX_TOKEN_BYTES).contains(&token.len()) || !token.chars().all(is_allowed) {
+        let why = format!("expected 1 to {MAX_TOKEN_BYTES} bytes without spaces or control characters");
+        return Err(Problem::invalid(field, why));
+    }
+    Ok(())
+}
+
+fn check_key(key: &str) -> Result<(), Problem> {
+    let key = key.trim();
+    let framed = key.starts_with("-----BEGIN ") && key.ends_with("-----");
+    if key.len() > MAX_KEY_BYTES || !framed || key.contains('\0') {
+        let why = format!("expected a private key as ssh-keygen writes it, at most {MAX_KEY_BYTES} bytes");
+        return Err(Problem::invalid("ssh_key", why));
+    }
+    Ok(())
+}

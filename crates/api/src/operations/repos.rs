@@ -1,0 +1,189 @@
+//! Repositories.
+
+use std::time::Duration;
+
+use domain::{Command, Labels, Node, Release, Reply, RepoId, RepoName};
+use expansion::clock::now;
+
+use super::registration;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::declaration::parameters::{LIMIT, REPO_CURSOR};
+use crate::dto;
+use crate::dto::names::check_labels;
+use crate::dto::{PutRepoReply, RepoRemoved, RepoView, WorkflowView};
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+operation! {
+    /// List repositories by name, without secrets and credentials
+    ListRepos: GET "/v1/repos",
+    access: Read,
+    tag: "repositories",
+    query: { limit: usize = LIMIT, cursor: String = REPO_CURSOR },
+    answer: Page<RepoView> { 200 => "One page of repositories." },
+    handler: list_repos,
+}
+
+async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Problem> {
+    let input = PageRequest::<RepoName>::from_request(call.request)?;
+    let queries = call.queries();
+    let entries = queries
+        .repo_names()
+        .filter(|(name, _)| input.cursor.as_ref().is_none_or(|cursor| *name > cursor))
+        .filter_map(|(name, id)| Some((name, RepoView::from_repo(*id, queries.repo(*id)?))));
+    Ok(Page::take(input.limit, entries))
+}
+
+operation! {
+    /// Get a repository, without its secrets and credentials
+    GetRepo: GET "/v1/repos/{repo}" { repo: String },
+    access: Read,
+    tag: "repositories",
+    answer: RepoView { 200 => "The repository." },
+    errors: [NotFound],
+    handler: get_repo,
+}
+
+async fn get_repo(call: &Call<'_, GetRepo>) -> Result<RepoView, Problem> {
+    call.queries().repo_view(&call.request.path_param("repo")?)
+}
+
+operation! {
+    /// List the workflows of the default branch
+    ///
+    /// The list is read at each push to that branch. If a repository named `NAME/workflows` is registered,
+    /// this path means that repository, unless `NAME` is written with `%2F`.
+    ListWorkflows: GET "/v1/repos/{repo}/workflows" { repo: String },
+    access: Read,
+    tag: "repositories",
+    answer: Page<WorkflowView> { 200 => "All workflows, with their schedules and inputs." },
+    errors: [NotFound],
+    handler: list_workflows,
+}
+
+async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowView>, Problem> {
+    let repo = call.path_repo()?;
+    let triggers = call.queries().triggers(repo).cloned().unwrap_or_default();
+    let items = triggers
+        .workflows
+        .iter()
+        .map(|one| WorkflowView::from_summary(one, &triggers.schedules, now()))
+        .collect();
+    Ok(Page::complete(items))
+}
+
+operation! {
+    /// Register or change a repository
+    PutRepo: PUT "/v1/repos/{repo}" { repo: String },
+    access: Admin,
+    tag: "repositories",
+    body: dto::PutRepo,
+    answer: PutRepoReply {
+        201 => "The repository was registered.",
+        200 if |put| put.existed => "The repository existed and was changed.",
+    },
+    errors: [Conflict],
+    handler: put_repo,
+}
+
+async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem> {
+    let name: RepoName = call.request.path_param("repo")?;
+    let input = call.body().await?;
+    check_labels(input.labels.as_deref().unwrap_or_default())
+        .map_err(|why| Problem::invalid("labels", why))?;
+    // Omitted fields keep their current values, even if another node changed them last. If the repository is
+    // changed in the meantime, the command is refused.
+    call.api.store.linearizable().await?;
+    await_first_release(call).await;
+    let (old_id, before) = call.queries().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
+    if input.renamed && before.is_none() {
+        return Err(Problem::invalid(
+            "renamed",
+            format!("there is no repository {name}; give its present name in Troupe"),
+        ));
+    }
+    let renamed = input.renamed.into();
+    let old_secrets = secret_names(call, &name);
+    let labels = match (&input.labels, &before) {
+        (Some(labels), _) => labels.iter().cloned().collect(),
+        (None, Some(before)) => before.labels.clone(),
+        (None, None) => Labels::default(),
+    };
+    let registration = registration::merge(call.api, &name, input, before.as_ref())?;
+    let command = Command::from(domain::PutRepo {
+        labels,
+        access: registration.access,
+        approve_forks: registration.approve_forks,
+        docker: registration.docker.into(),
+        shares_actions: registration.shares_actions.into(),
+        public_badges: registration.public_badges.into(),
+        checks: registration.checks.into(),
+        trust: registration.trust.into(),
+        renamed,
+        expected_version: before.map(|repo| repo.version),
+        ..domain::PutRepo::new(
+            RepoId::from_parts(now(), rand::random()),
+            name.clone(),
+            registration.clone_url,
+            registration.webhook_secret,
+        )
+    });
+    match call.change(command).await? {
+        Reply::Repo { id, existed } => {
+            let new_secrets = secret_names(call, &name);
+            let dropped_secrets =
+                old_secrets.into_iter().filter(|secret| !new_secrets.contains(secret)).collect();
+            let replaced = old_id.is_some_and(|old| old != id);
+            Ok(PutRepoReply { name: name.to_string(), existed, dropped_secrets, replaced })
+        }
+        other => Err(Problem::unexpected_reply(other)),
+    }
+}
+
+/// A new cluster agrees on its release a moment after it is ready. A repository that is registered before that would
+/// keep the open settings of the first release.
+async fn await_first_release(call: &Context<'_>) {
+    let is_about_to_agree = || {
+        let queries = call.queries();
+        let is_current =
+            |node: &Node| !node.lost && Release::from_version(&node.version) == Release::current();
+        queries.release() == Release::FIRST && queries.nodes().all(|(_, node)| is_current(node))
+    };
+    let mut applied = call.api.store.applied();
+    if tokio::time::timeout(RELEASE_TIMEOUT, applied.wait_for(|_| !is_about_to_agree())).await.is_err() {
+        tracing::warn!("registering a repository before the cluster has agreed on its release");
+    }
+}
+
+/// Names of the secrets of a repository and its environments.
+fn secret_names(call: &Context<'_>, name: &RepoName) -> Vec<String> {
+    let queries = call.queries();
+    let Some((repo, _)) = queries.find_repo(name) else { return Vec::new() };
+    let mut all = queries.secret_names(repo, None);
+    for environment in queries.environments(repo) {
+        let own = queries.secret_names(repo, Some(&environment.name));
+        all.extend(own.into_iter().map(|secret| format!("{}/{secret}", environment.name)));
+    }
+    all
+}
+
+operation! {
+    /// Remove a repository; its runs are kept
+    RemoveRepo: DELETE "/v1/repos/{repo}" { repo: String },
+    access: Admin,
+    tag: "repositories",
+    answer: RepoRemoved { 200 => "The repository was removed." },
+    errors: [NotFound],
+    handler: remove_repo,
+}
+
+async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem> {
+    let name: RepoName = call.request.path_param("repo")?;
+    let repo = call.queries().resolve_repo(&name)?;
+    call.commit(Command::from(domain::RemoveRepo { id: repo })).await?;
+    Ok(RepoRemoved { removed: name.to_string() })
+}

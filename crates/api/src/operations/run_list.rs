@@ -1,0 +1,207 @@
+//! Lists the runs that pass the filters of a request.
+
+use std::ops::{Bound, RangeInclusive};
+
+use domain::{Outcome, RepoId, RepoName, Run, RunId};
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::declaration::parameters::{LIMIT, Parameter, RUN_CURSOR, Values, any_text, one_of, text};
+use crate::dto::RunView;
+use crate::dto::names::{EVENTS, REPO_NAME, RUN_OUTCOMES};
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+use crate::query::Queries;
+use crate::request::Request;
+
+/// Runs to examine before other tasks get a turn.
+const RUNS_PER_TURN: usize = 512;
+/// Limit for the words of a search. Each is looked for in every run.
+const MAX_SEARCH_WORDS: usize = 20;
+
+operation! {
+    /// List runs, newest first, without their jobs
+    ListRuns: GET "/v1/runs",
+    access: Read,
+    tag: "runs",
+    query: {
+        limit: usize = LIMIT,
+        cursor: String = RUN_CURSOR,
+        repo: String = text("Return only runs of this repository.", REPO_NAME, "team/app"),
+        outcome: String = one_of(
+            "Return only runs with this outcome; `open` selects those that have not ended.",
+            &RUN_OUTCOMES,
+        ),
+        branch: String = any_text("Return only runs for this branch, tag or full ref.", "main"),
+        event: String = one_of("Return only runs that this event caused.", EVENTS),
+        sender: String = any_text(
+            "Return only runs and reruns of this user of the forge, or of the token with this name. Ignores \
+             case.",
+            "ann",
+        ),
+        workflow: String = any_text(
+            "Return only runs of the workflow with this name, path or file name. Ignores case.",
+            "ci.yml",
+        ),
+        commit: String = text(
+            "Return only runs whose commit begins with this.",
+            "^[0-9A-Fa-f]{0,64}$",
+            "c35efc2",
+        ),
+        number: u64 = Parameter::new(
+            "Return only runs with this number. Each repository has its own numbers.",
+            Values::Integer { min: 0, max: u64::MAX, default: None },
+        ),
+        id: String = text("Return only runs whose id begins with this.", "^[0-9A-Za-z]{0,26}$", "01J9ZC3V"),
+        search: String = any_text(
+            "Up to 20 words. Return only runs that have each of them in their title, workflow or branch, or \
+             at the beginning of their commit. Ignores case.",
+            "parser",
+        ),
+    },
+    answer: Page<RunView> { 200 => "One page of runs." },
+    handler: list_runs,
+}
+
+async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> {
+    let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
+    let queries = call.queries();
+    let filter = RunFilter::from_request(&queries, call.request)?;
+    let id = prefix(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
+    let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
+    let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
+    let mut found = Vec::new();
+    if let Some(ids) = ids_beginning_with(&id) {
+        let end =
+            cursor.filter(|cursor| cursor <= ids.end()).map_or(Bound::Included(*ids.end()), Bound::Excluded);
+        for (seen, (id, run)) in queries.runs_until(end).rev().enumerate() {
+            // One run more than the limit shows that there is a next page.
+            if id < ids.start() || found.len() > limit {
+                break;
+            }
+            if filter.passes(run) {
+                found.push((*id, queries.brief_run_view(*id, run)));
+            }
+            // Unlike a scan on another thread, this one ends when the client goes away.
+            if (seen + 1) % RUNS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+    Ok(Page::take(limit, found.into_iter()))
+}
+
+/// What a run must match. Empty texts and lists match every run.
+struct RunFilter {
+    /// `Some(None)` for a repository that is not registered.
+    repo: Option<Option<RepoId>>,
+    outcome: Option<&'static str>,
+    event: Option<&'static str>,
+    number: Option<u64>,
+    branch: String,
+    // The rest is in lower case.
+    commit: String,
+    workflow: String,
+    senders: Vec<String>,
+    words: Vec<String>,
+}
+
+impl RunFilter {
+    fn from_request(queries: &Queries, request: &Request) -> Result<Self, Problem> {
+        let text =
+            |name| request.param::<String>(name).map(|text| text.unwrap_or_default().trim().to_owned());
+        let words: Vec<_> = text("search")?.split_whitespace().map(str::to_lowercase).collect();
+        if words.len() > MAX_SEARCH_WORDS {
+            return Err(Problem::invalid(
+                "search",
+                format!("{} words, expected at most {MAX_SEARCH_WORDS}", words.len()),
+            ));
+        }
+        Ok(Self {
+            repo: request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id)),
+            outcome: request.choice("outcome", &RUN_OUTCOMES)?,
+            event: request.choice("event", EVENTS)?,
+            number: request.param("number")?,
+            branch: text("branch")?,
+            commit: prefix(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
+            workflow: text("workflow")?.to_lowercase(),
+            senders: senders(queries, &text("sender")?.to_lowercase()),
+            words,
+        })
+    }
+
+    fn passes(&self, run: &Run) -> bool {
+        let event = &run.event;
+        self.repo.is_none_or(|repo| repo.is_some() && run.repo == repo)
+            && self.number.is_none_or(|number| run.number == number)
+            && self.outcome.is_none_or(|name| run.outcome.map_or("open", Outcome::as_str) == name)
+            && self.event.is_none_or(|name| event.kind.as_str() == name)
+            && event.commit.starts_with(&self.commit)
+            && ["", &event.git_ref, short_ref(&event.git_ref)].contains(&self.branch.as_str())
+            && (self.senders.is_empty() || self.has_sender(run))
+            && (self.workflow.is_empty() || self.has_workflow(run))
+            && (self.words.is_empty() || self.has_words(run))
+    }
+
+    fn has_sender(&self, run: &Run) -> bool {
+        let is_wanted = |name: &str| self.senders.contains(&name.to_lowercase());
+        is_wanted(&run.event.sender) || run.rerun_by.as_deref().is_some_and(is_wanted)
+    }
+
+    fn has_workflow(&self, run: &Run) -> bool {
+        [&run.name, &run.path, file_name(&run.path)].iter().any(|name| name.to_lowercase() == self.workflow)
+    }
+
+    fn has_words(&self, run: &Run) -> bool {
+        let event = &run.event;
+        let parts: [&str; 5] =
+            [&run.title, &event.title, &run.name, file_name(&run.path), short_ref(&event.git_ref)];
+        let text = parts.join(" ").to_lowercase();
+        self.words.iter().all(|word| text.contains(word) || event.commit.starts_with(word))
+    }
+}
+
+fn short_ref(full: &str) -> &str {
+    full.strip_prefix("refs/heads/").or_else(|| full.strip_prefix("refs/tags/")).unwrap_or(full)
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+/// The senders that a name can mean. Runs record a token by its id, but people know it by its name.
+fn senders(queries: &Queries, name: &str) -> Vec<String> {
+    if name.is_empty() {
+        return Vec::new();
+    }
+    let names = [name, name.trim_start_matches("token:"), name.trim_start_matches('@')];
+    let tokens = queries.tokens().filter(|(_, token)| names.contains(&token.name.to_lowercase().as_str()));
+    tokens.map(|(id, _)| format!("token:{id}").to_lowercase()).chain(names.map(str::to_owned)).collect()
+}
+
+/// Reads the beginning of an id, in lower case.
+fn prefix(
+    request: &Request,
+    name: &str,
+    max: usize,
+    expected: &str,
+    is_allowed: fn(&u8) -> bool,
+) -> Result<String, Problem> {
+    let text = request.param::<String>(name)?.unwrap_or_default().trim().to_ascii_lowercase();
+    if text.len() > max || !text.as_bytes().iter().all(is_allowed) {
+        return Err(Problem::invalid(name, format!("expected at most {max} {expected}")));
+    }
+    Ok(text)
+}
+
+/// None if no id can begin like this.
+fn ids_beginning_with(prefix: &str) -> Option<RangeInclusive<RunId>> {
+    match prefix.chars().next() {
+        None => Some(RunId(0)..=RunId(u128::MAX)),
+        // The first character has only three bits.
+        Some('0'..='7') => {
+            Some(format!("{prefix:0<26}").parse().ok()?..=format!("{prefix:Z<26}").parse().ok()?)
+        }
+        Some(_) => None,
+    }
+}

@@ -1,0 +1,360 @@
+//! Submits, controls, reruns and watches runs.
+
+use std::convert::Infallible;
+
+use domain::{
+    Action, Command, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunJobs, RerunScope, Resources,
+    RunId, SpecBytes, StepSpec, limits,
+};
+use expansion::clock::now;
+use sha2::{Digest, Sha256};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use warp::Reply as _;
+
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::parameters::{IDEMPOTENCY_KEY, JOB, flag, one_of, text};
+use crate::declaration::{Media, Raw, operation};
+use crate::dto::names::{JOB_ID, RERUN_JOBS, check_labels};
+use crate::dto::{
+    ApproveReply, CancelReply, CreatedRun, MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES,
+    MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB, PauseReply, ResumeReply, RunView,
+    Submit,
+};
+use crate::problem::{Code, Problem};
+use crate::query::Queries;
+
+operation! {
+    /// Get a run with its jobs
+    GetRun: GET "/v1/runs/{run}" { run: String },
+    access: Read,
+    tag: "runs",
+    answer: RunView { 200 => "The run." },
+    errors: [NotFound, Unavailable],
+    handler: get_run,
+}
+
+async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
+    find_view(call, call.path_run().await?).await
+}
+
+/// Finds a run. It may have been created through another node a moment ago, so before answering 404, this
+/// node applies everything that was committed when the request arrived.
+pub(super) async fn find_view(call: &Context<'_>, key: RunId) -> Result<RunView, Problem> {
+    let queries = call.api.queries_with(call.caller, |queries| queries.run(key).is_some()).await?;
+    let run = queries.run(key).ok_or_else(|| Problem::not_found("run", &key))?;
+    Ok(queries.full_run_view(key, run))
+}
+
+operation! {
+    /// Submit an ad hoc job as a run of its own
+    SubmitRun: POST "/v1/runs",
+    access: Submit,
+    tag: "runs",
+    headers: [IDEMPOTENCY_KEY],
+    body: Submit,
+    answer: CreatedRun {
+        201 => "The run was committed by a quorum.",
+        200 if |run| run.duplicate => "The key was used before; this is the run created then.",
+    },
+    errors: [Conflict, QueueFull],
+    handler: submit_run,
+}
+
+async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Problem> {
+    let body = call.unparsed_body().await?;
+    let key = call.request.idempotency_key(call.caller.token)?;
+    let input = body.parse()?;
+    call.api.check_disk_space()?;
+    // The image is only a hint for the planner, and must not make the submit wait for an upgrade.
+    let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
+    let mut run = new_run(input)?;
+    run.jobs[0].image = image.into();
+    let command = Command::from(domain::SubmitRun {
+        key,
+        digest: Sha256::digest(&body.bytes).into(),
+        sender: call.caller.sender(),
+        run,
+        max_open_jobs: call.api.max_open_jobs(),
+    });
+    created_run(call.propose(command).await?)
+}
+
+fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
+    match reply {
+        Reply::Run { id, number, duplicate } => Ok(CreatedRun { id: id.to_string(), number, duplicate }),
+        other => Err(Problem::unexpected_reply(other)),
+    }
+}
+
+/// Checks a submit and converts it to a run of one job, with a new id.
+pub fn new_run(input: Submit) -> Result<NewRun, Problem> {
+    check_submit(&input)?;
+    let requirements = input.requirements()?.stored();
+    let name = if input.name.is_empty() { "ad hoc".to_owned() } else { input.name };
+    let step = StepSpec {
+        name: "script".to_owned(),
+        action: Action::Run { script: input.script, shell: String::new(), working_directory: String::new() },
+        ..StepSpec::default()
+    };
+    let spec = JobSpec {
+        container: Container { image: input.image, ..Container::default() },
+        env: input.env.into_iter().collect(),
+        timeout_seconds: input.timeout_seconds,
+        steps: vec![step],
+        artifacts: input.artifacts,
+        ..JobSpec::default()
+    };
+    let bytes = codec::encode(&spec).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+    if bytes.len() > limits::MAX_AD_HOC_BYTES {
+        let detail =
+            format!("the job takes {} bytes, the limit is {}", bytes.len(), limits::MAX_AD_HOC_BYTES);
+        return Err(Problem::new(Code::TooLarge, detail));
+    }
+    let job = NewJob {
+        name: name.clone(),
+        labels: input.labels.into_iter().collect(),
+        resources: Resources { cpu_millis: input.cpu_millis, memory_mib: input.memory_mib },
+        priority: input.priority,
+        requirements,
+        ..NewJob::named("job")
+    };
+    let id = RunId::from_parts(now(), rand::random());
+    Ok(NewRun {
+        id,
+        name,
+        title: String::new(),
+        path: String::new(),
+        jobs: vec![job],
+        specs: vec![SpecBytes(bytes.into())],
+        concurrency: None,
+        error: None,
+        warnings: Default::default(),
+        actions: Default::default(),
+    })
+}
+
+fn check_submit(input: &Submit) -> Result<(), Problem> {
+    let fail = |field: &str, why: &str| Err(Problem::invalid(field, why));
+    if input.script.trim().is_empty() {
+        return fail("script", "must not be empty");
+    }
+    if !(-MAX_PRIORITY..=MAX_PRIORITY).contains(&input.priority) {
+        return fail("priority", "expected -100 to 100");
+    }
+    if !(1..=MAX_TIMEOUT_SECONDS).contains(&input.timeout_seconds) {
+        return fail("timeout_seconds", "expected 1 to 604800 (7 days)");
+    }
+    if !(MIN_CPU_MILLIS..=MAX_CPU_MILLIS).contains(&input.cpu_millis) {
+        return fail("cpu_millis", "expected 100 to 256000");
+    }
+    if !(MIN_MEMORY_MIB..=MAX_MEMORY_MIB).contains(&input.memory_mib) {
+        return fail("memory_mib", "expected 16 to 4194304 (4 TiB)");
+    }
+    if input.name.len() > MAX_NAME_BYTES || input.name.contains(char::is_control) {
+        return fail("name", "expected at most 200 bytes without control characters");
+    }
+    if input.image.len() > MAX_IMAGE_BYTES
+        || input.image.starts_with('-')
+        || input.image.contains(char::is_whitespace)
+    {
+        return fail("image", "expected at most 512 bytes without spaces or a leading -");
+    }
+    if input
+        .env
+        .iter()
+        .any(|(key, value)| key.is_empty() || key.contains(['=', '\0']) || value.contains('\0'))
+    {
+        return fail("env", "names must not be empty or contain =, and nothing may contain NUL");
+    }
+    workflow::check_artifacts(&input.artifacts).map_err(|why| Problem::invalid("artifacts", why))?;
+    storage::artifacts::check(&input.artifacts).map_err(|error| Problem::invalid("artifacts", error))?;
+    check_labels(&input.labels).map_err(|why| Problem::invalid("labels", why))
+}
+
+operation! {
+    /// Cancel a run
+    ///
+    /// Jobs that have not started finish at once; running jobs are told to end. Jobs whose `if` also holds
+    /// for a cancelled run (`always()`, `cancelled()`) still run, so that they can clean up. Without `force`,
+    /// the run ends when the last of them has ended.
+    CancelRun: POST "/v1/runs/{run}/cancel" { run: String },
+    access: Submit,
+    tag: "runs",
+    query: { force: bool = flag("True to end all jobs, including those with `if: always()`.") },
+    answer: CancelReply { 202 => "The request was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: cancel_run,
+}
+
+async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
+    let run = call.path_run().await?;
+    let force = call.request.param("force")?.unwrap_or(false);
+    call.commit(Command::from(domain::CancelRun { run, force })).await?;
+    Ok(CancelReply { cancelling: run.to_string() })
+}
+
+operation! {
+    /// Pause a run
+    ///
+    /// Jobs that have not started are held. Running containers are paused as soon as their nodes have applied
+    /// the request; `paused_at` of the job then says since when. They keep their slots, and time limits do
+    /// not count the pause. A paused run can be cancelled like any other.
+    PauseRun: POST "/v1/runs/{run}/pause" { run: String },
+    access: Submit,
+    tag: "runs",
+    answer: PauseReply { 202 => "The request was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: pause_run,
+}
+
+async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
+    let run = call.path_run().await?;
+    call.commit(Command::from(domain::PauseRun { run, sender: call.caller.sender() })).await?;
+    Ok(PauseReply { pausing: run.to_string() })
+}
+
+operation! {
+    /// Resume a paused run
+    ResumeRun: POST "/v1/runs/{run}/resume" { run: String },
+    access: Submit,
+    tag: "runs",
+    answer: ResumeReply { 202 => "The request was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: resume_run,
+}
+
+async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> {
+    let run = call.path_run().await?;
+    call.commit(Command::from(domain::ResumeRun { run })).await?;
+    Ok(ResumeReply { resuming: run.to_string() })
+}
+
+operation! {
+    /// Approve a run from a fork
+    ///
+    /// A run for commits from someone who may not push waits for this approval, unless its repository has
+    /// `approve_forks` set to false.
+    ApproveRun: POST "/v1/runs/{run}/approve" { run: String },
+    access: Submit,
+    tag: "runs",
+    answer: ApproveReply { 202 => "The approval was committed by a quorum." },
+    errors: [NotFound, Conflict],
+    handler: approve_run,
+}
+
+async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Problem> {
+    let run = call.path_run().await?;
+    call.commit(Command::from(domain::ApproveRun { run, sender: call.caller.sender() })).await?;
+    Ok(ApproveReply { approving: run.to_string() })
+}
+
+operation! {
+    /// Rerun a finished run as a new one
+    ///
+    /// With `jobs=failed` or `job`, only the chosen jobs and all that depend on them run again. The new run
+    /// takes over the others with their outcomes, outputs and artifacts.
+    RerunRun: POST "/v1/runs/{run}/rerun" { run: String },
+    access: Submit,
+    tag: "runs",
+    query: {
+        jobs: String = one_of("Which jobs to run again. Default: `all`.", &RERUN_JOBS),
+        job: String = text("ID of one job of the run to run again. Not with `jobs`.", JOB_ID, JOB),
+    },
+    headers: [IDEMPOTENCY_KEY],
+    answer: CreatedRun {
+        201 => "The new run was committed by a quorum.",
+        200 if |run| run.duplicate => "The key was used before; this is the run created then.",
+    },
+    errors: [NotFound, Conflict, QueueFull],
+    handler: rerun_run,
+}
+
+async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
+    let of = call.path_run().await?;
+    let key = call.request.idempotency_key(call.caller.token)?;
+    let (scope, sender) = (rerun_scope(call, of)?, call.caller.sender());
+    call.api.admit_new_jobs()?;
+    let id = RunId::from_parts(now(), rand::random());
+    let command = match scope {
+        None => Command::from(domain::Rerun { id, of, sender, key }),
+        Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
+    };
+    created_run(call.change(command).await?)
+}
+
+/// None if all jobs are to run again.
+fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Problem> {
+    let job =
+        call.request.param::<String>("job")?.map(|text| call.queries().resolve_job(&text)).transpose()?;
+    match (call.request.choice("jobs", &RERUN_JOBS)?, job) {
+        (Some(_), Some(_)) => Err(Problem::invalid("job", "cannot be combined with jobs")),
+        (_, Some(job)) if job.run != of => {
+            Err(Problem::invalid("job", format!("{job} is not a job of run {of}")))
+        }
+        (_, Some(job)) => Ok(Some(RerunScope::Job(job.index))),
+        (jobs, None) => Ok((jobs == Some("failed")).then_some(RerunScope::Failed)),
+    }
+}
+
+operation! {
+    /// Watch a run until it ends
+    ///
+    /// Streams events named `run`: the whole run as `getRun` returns it, but without annotations, at first
+    /// and after each change. Event ids are log entries. The stream ends after the event that has an outcome.
+    /// It is interrupted when the token expires or is revoked and when the node stops. After reconnecting,
+    /// the first event has the complete current state.
+    WatchRun: GET "/v1/runs/{run}/events" { run: String },
+    access: Read,
+    tag: "runs",
+    answer: Raw as [Media::Text("text/event-stream")] { 200 => "The events." },
+    errors: [NotFound, Unavailable],
+    handler: watch_run,
+}
+
+/// Sends the run's state now and after each change, until the run or the token ends. Event ids are log
+/// indices. Each event has the complete state, so a client that reconnects has missed nothing after the first
+/// one.
+async fn watch_run(call: &Call<'_, WatchRun>) -> Result<Raw, Problem> {
+    let key = call.path_run().await?;
+    let mut last = RunView { annotations: Vec::new(), ..find_view(call, key).await? };
+    let (sender, receiver) = mpsc::channel::<Result<warp::sse::Event, Infallible>>(16);
+    let mut applied = call.api.store.applied();
+    let (store, stream_interrupted) = (call.api.store.clone(), call.api.stream_interrupted(call.caller));
+    let viewer = Some(call.caller.token);
+    let feed = async move {
+        let mut index = *applied.borrow_and_update();
+        loop {
+            let Ok(event) = warp::sse::Event::default().id(index.to_string()).event("run").json_data(&last)
+            else {
+                return;
+            };
+            if sender.send(Ok(event)).await.is_err() || last.outcome.is_some() {
+                return;
+            }
+            last = loop {
+                tokio::select! {
+                    () = sender.closed() => return,
+                    changed = applied.changed() => if changed.is_err() { return },
+                }
+                index = *applied.borrow_and_update();
+                let queries = Queries::new(store.state(), viewer);
+                // Annotations are left out, because events are sent often.
+                match queries.run(key).map(|run| queries.run_view_with_jobs(key, run)) {
+                    Some(next) if next != last => break next,
+                    Some(_) => {}
+                    None => return,
+                }
+            };
+        }
+    };
+    call.api.tasks.spawn(async move {
+        tokio::select! {
+            () = stream_interrupted => {}
+            () = feed => {}
+        }
+    });
+    let events = warp::sse::keep_alive().stream(ReceiverStream::new(receiver));
+    Ok(Raw(warp::sse::reply(events).into_response()))
+}

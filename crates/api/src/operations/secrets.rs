@@ -1,0 +1,131 @@
+//! Secrets of repositories and of their environments. They are stored sealed, listed by name, and never
+//! shown.
+
+use domain::{Command, PutEnvironmentSecret, PutLimitedSecret, RemoveEnvironmentSecret, RepoName};
+use secrets::Purpose;
+
+use super::registration;
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::declaration::parameters::{Parameter, any_text};
+use crate::dto;
+use crate::dto::{MAX_SECRET_BYTES, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved};
+use crate::problem::Problem;
+use crate::request::Request;
+
+const ENVIRONMENT: Parameter = any_text(
+    "Select the secrets of this environment, which only its jobs get. Default: those of the repository.",
+    "production",
+);
+
+/// Limit for the name of a secret or variable, in bytes.
+const MAX_NAME_BYTES: usize = 255;
+
+operation! {
+    /// List the names of a repository's secrets
+    ListSecrets: GET "/v1/repos/{repo}/secrets" { repo: String },
+    access: Admin,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    answer: SecretNames { 200 => "The names. Values are never shown." },
+    errors: [NotFound],
+    handler: list_secrets,
+}
+
+async fn list_secrets(call: &Call<'_, ListSecrets>) -> Result<SecretNames, Problem> {
+    let repo = call.path_repo()?;
+    let environment = call.request.param::<String>("environment")?;
+    call.queries().secrets_view(repo, environment.as_deref())
+}
+
+operation! {
+    /// Store a secret for a repository's jobs, sealed
+    PutSecret: PUT "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
+    access: Admin,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    body: dto::PutSecret,
+    answer: PutSecretReply {
+        201 => "The secret was stored.",
+        200 if |put| put.existed => "The secret existed and was replaced.",
+    },
+    errors: [NotFound, Conflict],
+    handler: put_secret,
+}
+
+async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Problem> {
+    let repo: RepoName = call.request.path_param("repo")?;
+    let (name, environment) =
+        (setting_name(call.request, "secret")?, call.request.param::<String>("environment")?);
+    let dto::PutSecret { value, limits } = call.body().await?;
+    if let Some(bytes) =
+        value.as_ref().map(String::len).filter(|bytes| !(1..=MAX_SECRET_BYTES).contains(bytes))
+    {
+        let why = format!("{bytes} bytes, expected 1 to {MAX_SECRET_BYTES}");
+        return Err(Problem::invalid("value", why));
+    }
+    let limits = limits.map(SecretLimitsView::parse).transpose();
+    let limits = limits.map_err(|why| Problem::invalid("limits.events", why))?;
+    let id = call.queries().resolve_repo(&repo)?;
+    call.queries().require_environment(id, environment.as_deref())?;
+    let existed = call.queries().secret_names(id, environment.as_deref()).contains(&name);
+    let lower = environment.as_deref().map(str::to_lowercase);
+    let purpose =
+        lower.as_deref().map_or(Purpose::Jobs(&name), |environment| Purpose::Environment(environment, &name));
+    let value =
+        value.map(|value| registration::seal(call.api, repo.as_str(), purpose, &value)).transpose()?;
+    let command = match (value, limits, environment) {
+        (value, Some(limits), environment) => {
+            PutLimitedSecret { repo: id, environment, name: name.clone(), value, limits }.into()
+        }
+        (Some(value), None, None) => Command::from(domain::PutSecret { repo: id, name: name.clone(), value }),
+        (Some(value), None, Some(environment)) => {
+            PutEnvironmentSecret { repo: id, environment, name: name.clone(), value }.into()
+        }
+        (None, None, _) => return Err(Problem::invalid("value", "required, unless the request has limits")),
+    };
+    call.commit(command).await?;
+    Ok(PutSecretReply { name, existed })
+}
+
+operation! {
+    /// Remove a secret
+    RemoveSecret: DELETE "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
+    access: Admin,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    answer: SecretRemoved { 200 => "The secret was removed." },
+    errors: [NotFound],
+    handler: remove_secret,
+}
+
+async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
+    let repo = call.path_repo()?;
+    let name = setting_name(call.request, "secret")?;
+    let command = match call.request.param::<String>("environment")? {
+        None => Command::from(domain::RemoveSecret { repo, name: name.clone() }),
+        Some(environment) => RemoveEnvironmentSecret { repo, environment, name: name.clone() }.into(),
+    };
+    call.commit(command).await?;
+    Ok(SecretRemoved { removed: name })
+}
+
+/// The name of a secret or variable from the path. The rules are GitHub's: upper-case letters, digits and
+/// `_`; the prefix `GITHUB_` is reserved, except for `GITHUB_TOKEN`, which no forge provides here.
+pub(super) fn setting_name(request: &Request, what: &'static str) -> Result<String, Problem> {
+    let name: String = request.path_param(what)?;
+    let first = |c: char| c.is_ascii_uppercase() || c == '_';
+    let is_valid = name.len() <= MAX_NAME_BYTES
+        && name.starts_with(first)
+        && name.chars().all(|c| first(c) || c.is_ascii_digit())
+        && (what == "secret" && name == "GITHUB_TOKEN" || !name.starts_with("GITHUB_"));
+    if is_valid {
+        return Ok(name);
+    }
+    let except = if what == "secret" { ", except for GITHUB_TOKEN" } else { "" };
+    let why = format!(
+        "expected 1 to {MAX_NAME_BYTES} upper-case letters, digits and _, not beginning with a digit or \
+         GITHUB_{except}"
+    );
+    Err(Problem::invalid(what, why))
+}

@@ -1,0 +1,91 @@
+//! Creates and finds the sessions of browsers, and one-time links that start one (docs/adr/0026).
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use domain::{CloseSession, ClusterState, Digest, OpenSession, Right, Session, Timestamp};
+use expansion::clock::now;
+
+use crate::auth;
+use crate::auth::Caller;
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto::SignInLink;
+use crate::problem::{Code, Problem, expect_done};
+use crate::services::Api;
+
+/// How long a link from the API can be used: one hour.
+const LINK_LIFETIME_MILLIS: u64 = 3600 * 1000;
+
+/// A valid session or link.
+pub struct SignedIn {
+    pub key: Digest,
+    pub session: Session,
+    pub caller: Caller,
+}
+
+fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
+    bytes.iter().zip(pad).map(|(byte, pad)| byte ^ pad).collect()
+}
+
+/// Finds the session or link for the code that a browser has sent.
+pub async fn find(api: &Api, code: &str) -> Result<Option<SignedIn>, Problem> {
+    let key = auth::hash(code);
+    // Another node may have created the session a moment ago.
+    if !api.store.state().sessions.contains(&key) {
+        api.store.linearizable().await?;
+    }
+    Ok(authenticate(&api.store.state(), key, code))
+}
+
+fn authenticate(state: &ClusterState, key: Digest, code: &str) -> Option<SignedIn> {
+    let session = state.sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
+    let secret = String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok()?;
+    let caller = auth::check_secret(state, &secret, Right::Read, "session", now()).ok()?;
+    Some(SignedIn { key, session, caller })
+}
+
+/// Creates a session, or a link if `link_until` is set. Returns the code for the browser.
+pub async fn open(
+    api: &Api,
+    caller: &Caller,
+    link_until: Option<Timestamp>,
+    from: Option<Digest>,
+) -> Result<String, Problem> {
+    let secret = caller.bearer.secret().as_bytes();
+    let pad: Vec<u8> = secret.iter().map(|_| rand::random()).collect();
+    let code = URL_SAFE_NO_PAD.encode(xor(secret, &pad));
+    let command = OpenSession { key: auth::hash(&code), pad, link_until, from };
+    let mut reply = api.change(caller, command.clone().into()).await;
+    // Retry once: browsers switch nodes right after a leader fails, and their link works only one time.
+    if reply.as_ref().is_err_and(|problem| problem.code == Code::OutcomeUnknown) {
+        reply = api.change(caller, command.into()).await;
+    }
+    expect_done(reply?).map(|()| code)
+}
+
+pub async fn close(api: &Api, caller: &Caller, key: Digest) -> Result<(), Problem> {
+    expect_done(api.change(caller, CloseSession { key }.into()).await?)
+}
+
+operation! {
+    /// Create a one-time link that signs a browser in with this token
+    CreateSignInLink: POST "/v1/sign-in-links",
+    access: Read,
+    tag: "tokens",
+    answer: SignInLink { 201 => "The link works once, within an hour." },
+    handler: create_sign_in_link,
+}
+
+async fn create_sign_in_link(call: &Call<'_, CreateSignInLink>) -> Result<SignInLink, Problem> {
+    link(call.api, call.caller, now().plus_millis(LINK_LIFETIME_MILLIS), None).await
+}
+
+pub async fn link(
+    api: &Api,
+    caller: &Caller,
+    until: Timestamp,
+    from: Option<Digest>,
+) -> Result<SignInLink, Problem> {
+    let code = open(api, caller, Some(until), from).await?;
+    Ok(SignInLink { path: format!("/sign-in/{code}"), expires_at: until.0 })
+}

@@ -1,0 +1,96 @@
+//! Creates, lists and revokes API tokens. A secret is shown once, when its token is created.
+
+use domain::{Command, TokenId};
+use expansion::clock::now;
+use raft_store::{JoinTicket, Role};
+
+use crate::auth;
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenView};
+use crate::page::Page;
+use crate::problem::Problem;
+
+/// Default lifetime of a join token, in seconds.
+const JOIN_TOKEN_SECONDS: u64 = 3600;
+
+operation! {
+    /// List the tokens, without their secrets
+    ListTokens: GET "/v1/tokens",
+    access: Admin,
+    tag: "tokens",
+    answer: Page<TokenView> { 200 => "All tokens; `next` is null." },
+    handler: list_tokens,
+}
+
+async fn list_tokens(call: &Call<'_, ListTokens>) -> Result<Page<TokenView>, Problem> {
+    Ok(Page::complete(call.queries().token_views()))
+}
+
+operation! {
+    /// Create a token
+    ///
+    /// A token with the right `join` gives no access to the API. It lets one node join the cluster: `troupe
+    /// node --join TOKEN`.
+    CreateToken: POST "/v1/tokens",
+    access: Admin,
+    tag: "tokens",
+    body: NewToken,
+    answer: CreatedToken { 201 => "The token was created. Its secret is shown only in this answer." },
+    handler: create_token,
+}
+
+async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, Problem> {
+    let input = call.body().await?;
+    if input.expires_in_seconds == Some(0) {
+        return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
+    }
+    // Names are shown in lists of tokens, which may be printed to a terminal.
+    if input.name.contains(char::is_control) {
+        return Err(Problem::invalid("name", "control characters are not allowed"));
+    }
+    let Some(right) = input.right.api_right() else { return create_join(call, input).await };
+    let secret = format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()));
+    let id = TokenId::from_parts(now(), rand::random());
+    let command = Command::from(domain::CreateToken {
+        id,
+        name: input.name,
+        hash: auth::hash(&secret),
+        right,
+        expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
+    });
+    call.commit(command).await?;
+    Ok(CreatedToken { id: id.to_string(), token: secret })
+}
+
+/// Creates a token with which one node can join the cluster.
+async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken, Problem> {
+    let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
+    // A node that joins contacts one of these addresses. The leader comes first.
+    let members = call.api.store.members().await;
+    let addrs =
+        members.into_iter().filter(|m| !m.leaving && m.role != Role::Admitted).map(|m| m.cluster_addr);
+    let ticket = JoinTicket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
+    let id = TokenId::from_parts(now(), rand::random());
+    let expires_at = now().plus_millis(seconds.saturating_mul(1000));
+    let (name, hash) = (input.name, ticket.hash());
+    call.commit(Command::from(domain::CreateJoinToken { id, name, hash, expires_at })).await?;
+    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string() })
+}
+
+operation! {
+    /// Revoke a token and end the streams that it opened
+    RevokeToken: DELETE "/v1/tokens/{token}" { token: String },
+    access: Admin,
+    tag: "tokens",
+    answer: TokenRevoked { 200 => "The token no longer gives access." },
+    errors: [NotFound, Conflict],
+    handler: revoke_token,
+}
+
+async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
+    let id: TokenId = call.request.path_param("token")?;
+    call.commit(Command::from(domain::RevokeToken { id })).await?;
+    Ok(TokenRevoked { revoked: id.to_string() })
+}

@@ -1,0 +1,88 @@
+//! Variables of repositories and of their environments: the values of `vars` in workflows. They are not secret.
+
+use domain::{Command, PutEnvironmentVariable, RemoveEnvironmentVariable};
+
+use super::secrets::setting_name;
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::declaration::parameters::{Parameter, any_text};
+use crate::dto;
+use crate::dto::{PutVariableReply, VariableRemoved, VariableView};
+use crate::page::Page;
+use crate::problem::Problem;
+
+const ENVIRONMENT: Parameter = any_text(
+    "Select the variables of this environment, which override those of the repository for its jobs. \
+     Default: those of the repository.",
+    "production",
+);
+
+operation! {
+    /// List a repository's variables by name
+    ListVariables: GET "/v1/repos/{repo}/variables" { repo: String },
+    access: Read,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    answer: Page<VariableView> { 200 => "All variables; `next` is null." },
+    errors: [NotFound],
+    handler: list_variables,
+}
+
+async fn list_variables(call: &Call<'_, ListVariables>) -> Result<Page<VariableView>, Problem> {
+    let repo = call.path_repo()?;
+    Ok(Page::complete(
+        call.queries().variable_views(repo, call.request.param::<String>("environment")?.as_deref())?,
+    ))
+}
+
+operation! {
+    /// Store a variable for a repository's workflows
+    PutVariable: PUT "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
+    access: Admin,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    body: dto::PutVariable,
+    answer: PutVariableReply {
+        201 => "The variable was stored.",
+        200 if |put| put.existed => "The variable existed and was changed.",
+    },
+    errors: [NotFound, Conflict],
+    handler: put_variable,
+}
+
+async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableReply, Problem> {
+    let repo = call.path_repo()?;
+    let (name, environment) =
+        (setting_name(call.request, "variable")?, call.request.param::<String>("environment")?);
+    let dto::PutVariable { value } = call.body().await?;
+    let existed =
+        call.queries().variable_views(repo, environment.as_deref())?.iter().any(|known| known.name == name);
+    let command = match environment {
+        None => Command::from(domain::PutVariable { repo, name: name.clone(), value }),
+        Some(environment) => PutEnvironmentVariable { repo, environment, name: name.clone(), value }.into(),
+    };
+    call.commit(command).await?;
+    Ok(PutVariableReply { name, existed })
+}
+
+operation! {
+    /// Remove a variable
+    RemoveVariable: DELETE "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
+    access: Admin,
+    tag: "repositories",
+    query: { environment: String = ENVIRONMENT },
+    answer: VariableRemoved { 200 => "The variable was removed." },
+    errors: [NotFound, Conflict],
+    handler: remove_variable,
+}
+
+async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
+    let repo = call.path_repo()?;
+    let name = setting_name(call.request, "variable")?;
+    let command = match call.request.param::<String>("environment")? {
+        None => Command::from(domain::RemoveVariable { repo, name: name.clone() }),
+        Some(environment) => RemoveEnvironmentVariable { repo, environment, name: name.clone() }.into(),
+    };
+    call.commit(command).await?;
+    Ok(VariableRemoved { removed: name })
+}

@@ -1,0 +1,41 @@
+//! The query layer. Handlers and pages read the replicated state only through [`Queries`], so this is the one
+//! place that decides what a caller may see.
+
+mod records;
+mod views;
+
+use std::sync::Arc;
+
+use domain::{ClusterState, TokenId};
+use tokio::sync::Semaphore;
+
+use crate::problem::Problem;
+
+/// One snapshot of the replicated state, as one caller sees it. Cheap to clone.
+#[derive(Clone)]
+pub struct Queries {
+    state: Arc<ClusterState>,
+    /// None for a request without a token, such as a webhook.
+    viewer: Option<TokenId>,
+}
+
+impl Queries {
+    pub(crate) fn new(state: Arc<ClusterState>, viewer: Option<TokenId>) -> Self {
+        Self { state, viewer }
+    }
+
+    /// Runs a search through whole tables away from the threads that answer requests.
+    pub async fn scan<T: Send + 'static>(
+        &self,
+        search: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        // Anyone can ask for badges, which must not use up the threads that read logs.
+        static SCAN_PERMITS: Semaphore = Semaphore::const_new(2);
+        let (queries, permit) = (self.clone(), SCAN_PERMITS.acquire().await.map_err(Problem::internal)?);
+        let search = move || {
+            let _permit = permit;
+            Ok(search(&queries))
+        };
+        storage::traced::blocking(search).await.map_err(Problem::internal)
+    }
+}

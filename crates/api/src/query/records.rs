@@ -1,0 +1,292 @@
+//! Queries that return records of the state.
+
+use std::ops::Bound;
+
+use domain::{
+    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind,
+    HoldReason, Job, JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId,
+    RepoName, RerunScope, Resources, Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
+};
+use storage::artifacts::catalog::{self, ListedArtifact};
+
+use super::Queries;
+use crate::problem::{Code, Problem};
+
+/// The cluster.
+impl Queries {
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.state.cluster
+    }
+
+    /// The time of the last applied command.
+    pub fn cluster_time(&self) -> Timestamp {
+        self.state.now
+    }
+
+    pub fn release(&self) -> Release {
+        self.state.release
+    }
+
+    /// The name of the caller's token.
+    pub fn viewer_name(&self) -> Option<&str> {
+        Some(&self.state.tokens.get(&self.viewer?)?.name)
+    }
+
+    /// The name of the token for `token:ID`, else the sender as it is.
+    pub fn sender_name<'a>(&'a self, sender: &'a str) -> &'a str {
+        self.state.token_of_sender(sender).map_or(sender, |token| &token.name)
+    }
+
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = (&TokenId, &Token)> {
+        self.state.tokens.iter()
+    }
+
+    pub(crate) fn rule(&self, name: &str) -> Option<&NotificationRule> {
+        Some(&self.state.rules.get(&name.into())?.rule)
+    }
+}
+
+/// Nodes.
+impl Queries {
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.state.nodes.get(&id)
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = (&NodeId, &Node)> {
+        self.state.nodes.iter()
+    }
+
+    pub fn node_named(&self, name: &str) -> Result<(NodeId, &Node), Problem> {
+        let found = self.nodes().find(|(_, node)| node.name.as_str() == name);
+        found.map(|(id, node)| (*id, node)).ok_or_else(|| Problem::not_found("node", &name))
+    }
+
+    /// Finds a node by name or id.
+    pub(crate) fn resolve_node(&self, text: &str) -> Result<NodeId, Problem> {
+        self.node_named(text).map(|(id, _)| id).or_else(|missing| match text.parse::<NodeId>() {
+            Ok(id) => self.node(id).map(|_| id).ok_or(missing),
+            Err(_) if text.parse::<NodeName>().is_ok() => Err(missing),
+            Err(error) => Err(Problem::invalid("node", format!("not a node's name, and {error}"))),
+        })
+    }
+
+    pub(crate) fn resolve_removed_node(&self, text: &str) -> Option<NodeId> {
+        let mut removed = self.state.removed.iter();
+        removed.find(|(id, node)| node.name.as_str() == text || id.to_string() == text).map(|(id, _)| *id)
+    }
+
+    pub fn member_name(&self, id: NodeId) -> Option<&NodeName> {
+        self.state.member_name(id)
+    }
+
+    pub fn node_traits(&self, id: NodeId) -> &NodeProperties {
+        self.state.node_properties(id)
+    }
+
+    /// The resources and slots that jobs have reserved.
+    pub fn node_usage(&self, id: NodeId) -> (Resources, u16) {
+        self.state.used(id)
+    }
+
+    pub fn jobs_on_node(&self, id: NodeId) -> impl Iterator<Item = (JobId, &Job)> {
+        self.state.held_jobs(id)
+    }
+}
+
+/// Repositories.
+impl Queries {
+    pub fn repo(&self, id: RepoId) -> Option<&Repo> {
+        self.state.repos.get(&id)
+    }
+
+    pub fn repo_names(&self) -> impl Iterator<Item = (&RepoName, &RepoId)> {
+        self.state.repo_names.iter()
+    }
+
+    pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
+        self.state.find_repo(name)
+    }
+
+    pub fn resolve_repo(&self, name: &RepoName) -> Result<RepoId, Problem> {
+        self.find_repo(name).map(|(id, _)| id).ok_or_else(|| Problem::not_found("repository", name))
+    }
+
+    pub fn triggers(&self, repo: RepoId) -> Option<&Triggers> {
+        self.state.triggers.get(&repo).map(|triggers| -> &Triggers { triggers })
+    }
+
+    /// Whether a workflow of the default branch runs for an event. None if that is not known.
+    pub(crate) fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
+        self.state.has_listener(repo, kind, action)
+    }
+
+    pub fn environments(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
+        self.state.environments_of(repo)
+    }
+
+    /// Ignores the case of the name.
+    pub(crate) fn environment(&self, repo: RepoId, name: &str) -> Option<&Environment> {
+        self.environments(repo).find(|known| known.name.to_lowercase() == name.to_lowercase())
+    }
+
+    /// Fails with `NotFound` if there is a name, and no environment has it.
+    pub(crate) fn require_environment(&self, repo: RepoId, name: Option<&str>) -> Result<(), Problem> {
+        let Some(name) = name.filter(|name| self.environment(repo, name).is_none()) else { return Ok(()) };
+        let detail = format!("no environment {name:?}; register it first with `troupe environment set`");
+        Err(Problem::new(Code::NotFound, detail))
+    }
+
+    pub(crate) fn secret_names(&self, repo: RepoId, environment: Option<&str>) -> Vec<String> {
+        match environment {
+            None => self.state.secrets_of(repo).map(|(name, _)| name.to_owned()).collect(),
+            Some(environment) => self
+                .state
+                .secrets_of_environment(repo, environment)
+                .map(|(name, _)| name.to_owned())
+                .collect(),
+        }
+    }
+
+    pub(crate) fn caches(&self, repo: RepoId) -> impl Iterator<Item = (&CacheId, &CacheEntry)> {
+        self.state.caches_of(repo)
+    }
+
+    pub fn delivery(&self, id: DeliveryId) -> Option<&Delivery> {
+        self.state.deliveries.get(&id)
+    }
+
+    /// Newest first.
+    pub(crate) fn delivery_ids(
+        &self,
+        end: Bound<DeliveryId>,
+        only_pending: bool,
+    ) -> Box<dyn Iterator<Item = &DeliveryId> + Send + '_> {
+        let range = (Bound::Unbounded, end);
+        match only_pending {
+            true => Box::new(self.state.pending_deliveries.range(range).rev().map(|(id, ())| id)),
+            false => Box::new(self.state.deliveries.range(range).rev().map(|(id, _)| id)),
+        }
+    }
+
+    /// Oldest first.
+    pub fn pending_deliveries(&self) -> impl Iterator<Item = (DeliveryId, &Delivery)> {
+        self.state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, self.delivery(*id)?)))
+    }
+
+    pub fn pending_delivery_count(&self) -> usize {
+        self.state.pending_deliveries.len()
+    }
+}
+
+/// Runs.
+impl Queries {
+    pub fn run(&self, id: RunId) -> Option<&Run> {
+        self.state.runs.get(&id)
+    }
+
+    /// Oldest first.
+    pub fn runs(&self) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
+        self.state.runs.iter()
+    }
+
+    pub(crate) fn runs_until(&self, end: Bound<RunId>) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
+        self.state.runs.range((Bound::Unbounded, end))
+    }
+
+    pub(crate) fn find_run(&self, key: RunKey) -> Option<RunId> {
+        self.state.find_run(key)
+    }
+
+    pub(crate) fn run_repo(&self, id: RunId) -> Option<RepoId> {
+        self.state.repo_of(id)
+    }
+
+    pub fn is_paused(&self, id: RunId) -> bool {
+        self.state.paused_runs.contains(&id)
+    }
+
+    pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
+        self.state.jobs_of(run)
+    }
+
+    /// The jobs that may still run after the run is cancelled.
+    pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
+        self.state.jobs_surviving_cancel(run)
+    }
+
+    pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Problem> {
+        Ok(self.state.jobs_to_rerun(run, scope)?)
+    }
+}
+
+/// Jobs.
+impl Queries {
+    pub fn job(&self, id: JobId) -> Option<&Job> {
+        self.state.jobs.get(&id)
+    }
+
+    /// Oldest first.
+    pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &Job)> {
+        self.state.jobs.iter()
+    }
+
+    /// Parses `RUN.INDEX`, where the run may be a number.
+    pub(crate) fn resolve_job(&self, text: &str) -> Result<JobId, Problem> {
+        match text.split_once('.').map(|(run, index)| (run.parse(), index.parse())) {
+            Some((Ok(key @ RunKey::Number(_)), Ok(index))) => {
+                let run = self.find_run(key).ok_or_else(|| Problem::not_found("job", &text))?;
+                Ok(JobId { run, index })
+            }
+            _ => text.parse().map_err(|error| Problem::invalid("job", error)),
+        }
+    }
+
+    pub fn group_members(&self, group: JobId) -> impl Iterator<Item = (JobId, &Job)> {
+        self.state.members(group.run, group.index)
+    }
+
+    pub fn hold(&self, id: JobId) -> Option<HoldReason> {
+        self.state.hold_reason(id)
+    }
+
+    pub(crate) fn is_queued(&self, id: JobId) -> bool {
+        self.state.turn_of(id).is_some()
+    }
+
+    pub fn queue_length(&self) -> usize {
+        self.state.queue.len()
+    }
+
+    pub(crate) fn check_open_limits(&self, repo: Option<RepoId>, new_jobs: usize) -> Result<(), Problem> {
+        Ok(self.state.check_open_limits(repo, new_jobs)?)
+    }
+
+    /// The job of an earlier run whose results this one took over.
+    pub fn reused_from(&self, id: JobId) -> Option<JobId> {
+        self.state.reused.get(&id).copied()
+    }
+
+    pub fn step_specs(&self, id: JobId) -> Vec<StepSpec> {
+        crate::dto::step_specs(&self.state, id)
+    }
+
+    pub fn attempt(&self, id: AttemptId) -> Option<&Attempt> {
+        self.state.attempts.get(&id)
+    }
+
+    pub fn attempts(&self) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
+        self.state.attempts.iter()
+    }
+
+    pub fn attempts_of(&self, job: JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
+        self.state.attempts_of(job)
+    }
+
+    pub fn has_sealed_log(&self, id: AttemptId) -> bool {
+        self.state.logs.contains(&id)
+    }
+
+    pub(crate) fn artifacts(&self, id: AttemptId) -> Vec<ListedArtifact> {
+        catalog::attempt_artifacts(&self.state, id)
+    }
+}

@@ -1,0 +1,186 @@
+//! Queries that return the JSON types of the API.
+
+use std::ops::Bound;
+
+use domain::{
+    Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Job, JobId, NewJob, Node, NodeId, RepoId,
+    RepoName, Run, RunId, Timestamp, UnavailableNodes, WaitExplainer,
+};
+use raft_store::Status;
+use replication::{AtRisk, ClusterStorage, Health};
+use storage::artifacts::catalog;
+
+use super::Queries;
+use crate::dto::{
+    AttemptView, CacheView, ClusterView, DeliveryView, EventView, JobView, LostOutputView, NodeStorageView,
+    NodeView, PlanView, QueuePolicy, QueueView, RepoView, RuleView, RunArtifactView, RunView,
+    SecretLimitsView, SecretNames, StorageView, TokenView, TurnView, VariableView, WhyView,
+};
+use crate::health::Condition;
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+
+impl Queries {
+    pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
+        ClusterView::from_state(&self.state, applied, status, has_leader)
+    }
+
+    pub(crate) fn token_views(&self) -> Vec<TokenView> {
+        let join = self.state.join_tokens.iter().map(|(id, token)| TokenView::from_join_token(*id, token));
+        self.tokens().map(|(id, token)| TokenView::from_token(*id, token)).chain(join).collect()
+    }
+
+    pub(crate) fn rule_views(&self) -> Vec<RuleView> {
+        self.state
+            .rules
+            .iter()
+            .map(|(name, record)| RuleView::from_state(&self.state, name, record))
+            .collect()
+    }
+
+    /// This node's settings, with the values that the cluster has agreed on.
+    pub(crate) fn notify_settings(&self, own: &notify::Settings) -> notify::Settings {
+        own.with_cluster_settings(&self.state)
+    }
+
+    pub fn node_view(&self, id: NodeId, node: &Node, condition: Option<&Condition>) -> NodeView {
+        NodeView::from_state(&self.state, id, node, condition)
+    }
+
+    pub(crate) fn storage_view(&self, storage: &ClusterStorage) -> StorageView {
+        let Health { blobs, bytes, under_replicated, unavailable, unsealed_logs } =
+            storage.health(&self.state);
+        let (replicas, bucket) = (storage.replicas(&self.state), storage.uses_bucket(&self.state));
+        StorageView { replicas, bucket, blobs, bytes, under_replicated, unavailable, unsealed_logs }
+    }
+
+    pub(crate) fn node_storage_view(&self, storage: &ClusterStorage, node: NodeId) -> NodeStorageView {
+        let AtRisk { logs, artifacts, caches, to_copy } = storage.at_risk(&self.state, node);
+        NodeStorageView { logs, artifacts, caches, to_copy }
+    }
+
+    pub(crate) fn lost_output_view(&self, max_items: usize) -> LostOutputView {
+        LostOutputView::new(&self.state.lost_output(), max_items)
+    }
+
+    pub fn repo_view(&self, name: &RepoName) -> Result<RepoView, Problem> {
+        let (id, repo) = self.find_repo(name).ok_or_else(|| Problem::not_found("repository", name))?;
+        Ok(RepoView::from_repo(id, repo))
+    }
+
+    pub(crate) fn secrets_view(
+        &self,
+        repo: RepoId,
+        environment: Option<&str>,
+    ) -> Result<SecretNames, Problem> {
+        self.require_environment(repo, environment)?;
+        let names = self.secret_names(repo, environment);
+        let limits = names.iter().filter_map(|name| {
+            let limits = self.state.limits_of_secret(repo, environment, name)?;
+            Some((name.clone(), SecretLimitsView::from_limits(limits)))
+        });
+        Ok(SecretNames { limits: limits.collect(), names })
+    }
+
+    /// The variables of an environment, or those of the repository itself.
+    pub(crate) fn variable_views(
+        &self,
+        repo: RepoId,
+        environment: Option<&str>,
+    ) -> Result<Vec<VariableView>, Problem> {
+        self.require_environment(repo, environment)?;
+        let view =
+            |(name, value): (&str, &str)| VariableView { name: name.to_owned(), value: value.to_owned() };
+        Ok(match environment {
+            None => self.state.variables_of(repo).map(view).collect(),
+            Some(environment) => self.state.variables_of_environment(repo, environment).map(view).collect(),
+        })
+    }
+
+    pub(crate) fn cache_view(&self, entry: &CacheEntry) -> CacheView {
+        CacheView::from_state(&self.state, entry)
+    }
+
+    pub fn delivery_view(&self, id: DeliveryId, delivery: &Delivery) -> DeliveryView {
+        DeliveryView::from_state(&self.state, id, delivery)
+    }
+
+    /// Without jobs.
+    pub(crate) fn brief_run_view(&self, id: RunId, run: &Run) -> RunView {
+        RunView::brief(&self.state, id, run)
+    }
+
+    /// Without annotations.
+    pub(crate) fn run_view_with_jobs(&self, id: RunId, run: &Run) -> RunView {
+        RunView::with_jobs(&self.state, id, run)
+    }
+
+    pub fn full_run_view(&self, id: RunId, run: &Run) -> RunView {
+        RunView::full(&self.state, id, run)
+    }
+
+    pub(crate) fn run_artifact_views(&self, run: RunId) -> Vec<RunArtifactView> {
+        let state = &self.state;
+        let unnamed = catalog::last_attempts(state, run)
+            .flat_map(|attempt| self.artifacts(attempt))
+            .filter(|artifact| artifact.name.is_empty());
+        let all = unnamed.chain(catalog::run_artifacts(state, run, []).into_values());
+        all.map(|artifact| RunArtifactView::from_state(state, artifact)).collect()
+    }
+
+    /// Returns a function that builds views of jobs. They share the work of explaining why jobs wait.
+    pub fn job_viewer(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
+        let waits = WaitExplainer::new(&self.state, now);
+        move |id, job| JobView::from_state(&self.state, &waits, id, job)
+    }
+
+    pub(crate) fn job_page(
+        &self,
+        page: PageRequest<JobId>,
+        job_state: Option<&str>,
+        now: Timestamp,
+    ) -> Page<JobView> {
+        let view = self.job_viewer(now);
+        let newest_first = self.state.jobs.range((Bound::Unbounded, page.end())).rev();
+        let matching =
+            newest_first.filter(|(_, job)| job_state.is_none_or(|name| job.state.as_str() == name));
+        Page::take(page.limit, matching.map(|(id, job)| (*id, view(*id, job))))
+    }
+
+    /// Without files, whose lists are not in the state.
+    pub(crate) fn attempt_view(&self, id: AttemptId, attempt: &Attempt) -> AttemptView {
+        AttemptView::from_state(&self.state, id, attempt)
+    }
+
+    pub(crate) fn event_view(&self, change: &Change) -> EventView {
+        EventView::from_state(&self.state, change)
+    }
+
+    pub(crate) fn policy_view(&self) -> QueuePolicy {
+        QueuePolicy::from_policy(self.state.policy())
+    }
+
+    pub fn queue_view(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> QueueView {
+        QueueView::from_state(&self.state, now, absences, limit)
+    }
+
+    pub fn next_turns(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> Vec<TurnView> {
+        TurnView::first(&self.state, now, absences, limit)
+    }
+
+    pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: UnavailableNodes) -> Option<WhyView> {
+        WhyView::from_state(&self.state, &WaitExplainer::with_absences(&self.state, now, absences), id)
+    }
+
+    pub(crate) fn plan_view(
+        &self,
+        repo: Option<RepoId>,
+        job: &NewJob,
+        now: Timestamp,
+        absences: UnavailableNodes,
+        refusal: Option<String>,
+    ) -> PlanView {
+        let explanation = WaitExplainer::with_absences(&self.state, now, absences).explain_new(repo, job);
+        PlanView::from_state(&self.state, explanation, job.priority, refusal)
+    }
+}

@@ -1,0 +1,343 @@
+//! Reads one request within limits: path, query, headers, and a body that is never buffered beyond its limit.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures::{Stream, StreamExt};
+use serde::de::DeserializeOwned;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use warp::http::{HeaderMap, Method, header};
+
+use super::problem::{Code, Problem};
+
+/// Limits the memory used by the bodies of all requests except webhooks, in bytes.
+const MAX_BODY_MEMORY: usize = 256 << 20;
+/// Limits of a JSON body. A parsed value takes up to a hundred times its text. Nothing that the cluster stores
+/// comes near these limits.
+const MAX_VALUES: usize = 65_536;
+const MAX_OBJECTS: usize = 22_000;
+
+/// Limits the memory used by the bodies of all requests except webhooks.
+#[must_use]
+pub fn body_memory_budget() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(MAX_BODY_MEMORY))
+}
+
+/// The bytes of a body as they arrive.
+pub type Body = Pin<Box<dyn Stream<Item = Result<Bytes, warp::Error>> + Send + Sync>>;
+
+/// Converts a body from warp.
+pub fn boxed<B: Buf + 'static>(
+    body: impl Stream<Item = Result<B, warp::Error>> + Send + Sync + 'static,
+) -> Body {
+    Box::pin(body.map(|part| part.map(|mut part| part.copy_to_bytes(part.remaining()))))
+}
+
+/// The values in a request's path for the names in the operation's path.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PathValues(pub(crate) Vec<(&'static str, String)>);
+
+impl PathValues {
+    /// The value for a name; empty if the path has no such name.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        self.0.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    }
+}
+
+/// A request whose body has not been read yet.
+pub struct Request {
+    pub method: Method,
+    /// The segments of the path, percent-decoded.
+    pub segments: Vec<String>,
+    /// Values for the names in the operation's path; set once the operation is found.
+    pub(super) path_values: PathValues,
+    /// The decoded pairs of the query, in order.
+    pub query: Vec<(String, String)>,
+    pub headers: HeaderMap,
+    body: Body,
+    /// The memory budget shared by all bodies, and the part that this request holds until it is answered.
+    budget: Option<Arc<Semaphore>>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Request {
+    /// Parses path and query.
+    ///
+    /// # Errors
+    /// `Invalid` for a path that is not valid UTF-8 after decoding.
+    pub fn new(
+        method: Method,
+        path: &str,
+        query: &str,
+        headers: HeaderMap,
+        body: Body,
+    ) -> Result<Self, Problem> {
+        let segments = path
+            .trim_matches('/')
+            .split('/')
+            .map(|part| {
+                decode_segment(part).ok_or_else(|| Problem::invalid("path", "not valid UTF-8 after decoding"))
+            })
+            .collect::<Result<_, _>>()?;
+        let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        Ok(Self {
+            method,
+            segments,
+            path_values: PathValues::default(),
+            query,
+            headers,
+            body,
+            budget: None,
+            permit: None,
+        })
+    }
+
+    /// Makes [`Request::bytes`] take one permit from `budget` for each byte.
+    #[must_use]
+    pub fn within(self, budget: &Arc<Semaphore>) -> Self {
+        Self { budget: Some(Arc::clone(budget)), ..self }
+    }
+
+    /// Reads the whole body.
+    ///
+    /// # Errors
+    /// 415 if it is compressed, 413 above `limit` bytes, 408 after `timeout`, 400 if it ends early, 503
+    /// if the memory budget is used up.
+    pub async fn bytes(&mut self, limit: u64, timeout: Duration) -> Result<Vec<u8>, Problem> {
+        let Some(budget) = self.budget.clone() else {
+            return self.read_body(limit, timeout, |_| Ok(())).await;
+        };
+        let (whole, permit) = self.bytes_within(limit, timeout, &budget).await?;
+        self.permit = permit;
+        Ok(whole)
+    }
+
+    /// Reads the whole body, taking one permit from `budget` for each byte. They limit the memory of all bodies
+    /// together.
+    ///
+    /// # Errors
+    /// As [`Request::bytes`], and 503 if there are not enough permits.
+    pub async fn bytes_within(
+        &mut self,
+        limit: u64,
+        timeout: Duration,
+        budget: &Arc<Semaphore>,
+    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
+        let full =
+            || Problem::new(Code::Unavailable, "too many large bodies are being read; try again later");
+        let mut permit: Option<OwnedSemaphorePermit> = None;
+        let take = |bytes: usize| {
+            let more =
+                u32::try_from(bytes).ok().and_then(|n| Arc::clone(budget).try_acquire_many_owned(n).ok());
+            let more = more.ok_or_else(full)?;
+            match &mut permit {
+                Some(permit) => permit.merge(more),
+                None => permit = Some(more),
+            }
+            Ok(())
+        };
+        let whole = self.read_body(limit, timeout, take).await?;
+        Ok((whole, permit))
+    }
+
+    async fn read_body(
+        &mut self,
+        limit: u64,
+        timeout: Duration,
+        mut take: impl FnMut(usize) -> Result<(), Problem>,
+    ) -> Result<Vec<u8>, Problem> {
+        if self.headers.get(header::CONTENT_ENCODING).is_some_and(|value| value != "identity") {
+            return Err(Problem::new(Code::UnsupportedEncoding, "compressed bodies are not accepted"));
+        }
+        let too_large = || Problem::new(Code::TooLarge, format!("the body is larger than {limit} bytes"));
+        let declared = self.headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
+        if declared.and_then(|text| text.parse::<u64>().ok()).is_some_and(|length| length > limit) {
+            return Err(too_large());
+        }
+        let read = async {
+            let mut whole = Vec::new();
+            while let Some(part) = self.body.next().await {
+                let part = part.map_err(|_| Problem::new(Code::Invalid, "the body ended early"))?;
+                if (whole.len() + part.len()) as u64 > limit {
+                    return Err(too_large());
+                }
+                take(part.len())?;
+                whole.extend_from_slice(&part);
+            }
+            Ok(whole)
+        };
+        let late = || Problem::new(Code::RequestTimeout, "timed out receiving the body");
+        tokio::time::timeout(timeout, read).await.map_err(|_| late())?
+    }
+
+    /// The `Idempotency-Key`, prefixed with the token's id; empty if there is none.
+    ///
+    /// # Errors
+    /// `Invalid` if it is empty, too long or not text.
+    pub fn idempotency_key(&self, token: domain::TokenId) -> Result<String, Problem> {
+        match self.headers.get("idempotency-key").map(|value| value.to_str()) {
+            None => Ok(String::new()),
+            Some(Ok(text)) if (1..=200).contains(&text.len()) => Ok(format!("{token}:{text}")),
+            Some(_) => Err(Problem::invalid("Idempotency-Key", "expected 1 to 200 visible characters")),
+        }
+    }
+
+    /// The header's value, if it is text.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+
+    /// Parses a value from the path.
+    ///
+    /// # Errors
+    /// `Invalid`, with the name from the API description.
+    pub fn path_param<T: std::str::FromStr<Err: std::fmt::Display>>(&self, name: &str) -> Result<T, Problem> {
+        self.path_values.get(name).parse().map_err(|error| Problem::invalid(name, error))
+    }
+
+    /// Checks that the query has only known parameters, each at most once.
+    ///
+    /// # Errors
+    /// `Invalid`, naming the parameter.
+    pub fn check_query(&self, known: &[&str]) -> Result<(), Problem> {
+        for (at, (name, _)) in self.query.iter().enumerate() {
+            if !known.contains(&name.as_str()) {
+                let allowed = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(Problem::invalid(name, format!("unknown parameter (allowed: {allowed})")));
+            }
+            if self.query[..at].iter().any(|(earlier, _)| earlier == name) {
+                return Err(Problem::invalid(name, "given twice"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses a parameter of the query.
+    ///
+    /// # Errors
+    /// `Invalid`, naming the parameter.
+    pub fn param<T: std::str::FromStr<Err: std::fmt::Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Problem> {
+        let Some((_, text)) = self.query.iter().find(|(key, _)| key == name) else { return Ok(None) };
+        let shown: String = text.chars().take(100).collect();
+        text.parse().map(Some).map_err(|error| Problem::invalid(name, format!("{shown:?}: {error}")))
+    }
+
+    /// Reads a parameter of the query that takes one of these names.
+    ///
+    /// # Errors
+    /// `Invalid`, naming the parameter and the choices.
+    pub fn choice(&self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, Problem> {
+        self.param::<String>(name)?.map(|text| choose(name, &text, choices)).transpose()
+    }
+}
+
+/// Finds the value of a field or parameter among the names that it takes.
+pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Result<&'static str, Problem> {
+    choices.iter().copied().find(|choice| *choice == text).ok_or_else(|| {
+        let shown: String = text.chars().take(100).collect();
+        Problem::invalid(field, format!("{shown:?} is not one of {}", choices.join(", ")))
+    })
+}
+
+/// Parses a JSON body.
+///
+/// # Errors
+/// `Invalid`, with the position and what was expected.
+pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    check_value_count(body)?;
+    serde_json::from_slice(body).map_err(|error| Problem::invalid("body", error))
+}
+
+/// Counts the values of a body before it is parsed.
+fn check_value_count(json: &[u8]) -> Result<(), Problem> {
+    let (mut values, mut objects, mut in_text) = (0, 0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => in_text = !in_text,
+            b'\\' => _ = bytes.next(),
+            b'{' if !in_text => objects += 1,
+            b'[' | b',' if !in_text => values += 1,
+            _ => {}
+        }
+    }
+    if objects > MAX_OBJECTS || values + objects > MAX_VALUES {
+        let limits = format!("the limits are {MAX_VALUES} values and {MAX_OBJECTS} objects");
+        return Err(Problem::invalid("body", format!("too many values, {limits}")));
+    }
+    Ok(())
+}
+
+fn decode_segment(part: &str) -> Option<String> {
+    let escaped = part.replace('+', "%2B");
+    let pair = format!("x={escaped}").replace('&', "%26");
+    let (_, value) = url::form_urlencoded::parse(pair.as_bytes()).next()?;
+    (!value.contains('\u{fffd}')).then(|| value.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request_with_body(parts: &[&'static [u8]]) -> Request {
+        let parts: Vec<Result<Bytes, warp::Error>> =
+            parts.iter().map(|part| Ok(Bytes::from_static(part))).collect();
+        let (body, headers) = (boxed(futures::stream::iter(parts)), HeaderMap::new());
+        Request {
+            method: Method::POST,
+            segments: Vec::new(),
+            path_values: PathValues::default(),
+            query: Vec::new(),
+            headers,
+            body,
+            budget: None,
+            permit: None,
+        }
+    }
+
+    #[test]
+    fn body_with_too_many_values_is_refused_unparsed() {
+        let parse =
+            |text: String| json::<serde_json::Value>(text.as_bytes()).map(drop).map_err(|why| why.code);
+        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES - 1))), Ok(()));
+        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES))), Err(Code::Invalid));
+        assert_eq!(parse(format!("[{}0]", r#"{"a":0},"#.repeat(MAX_OBJECTS + 1))), Err(Code::Invalid));
+        // A text is one value, whatever it contains.
+        assert_eq!(parse(format!(r#"["\\", "{}"]"#, r#"\",{["#.repeat(MAX_VALUES))), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn body_keeps_its_room_until_its_request_is_dropped() {
+        let (budget, timeout) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
+        let (mut first, mut second) =
+            (request_with_body(&[b"abc"]).within(&budget), request_with_body(&[b"de"]).within(&budget));
+        assert!(first.bytes(8, timeout).await.is_ok());
+        assert_eq!(second.bytes(8, timeout).await.map_err(|why| why.code), Err(Code::Unavailable));
+        drop(first);
+        assert_eq!(budget.available_permits(), 4);
+    }
+
+    #[tokio::test]
+    async fn bodies_over_the_shared_limit_are_refused_until_space_is_free() {
+        let (budget, timeout) = (Arc::new(Semaphore::new(10)), Duration::from_secs(60));
+        let read = async |parts: &[&'static [u8]]| {
+            request_with_body(parts).bytes_within(8, timeout, &budget).await.map_err(|refused| refused.code)
+        };
+        let first = read(&[b"abc", b"de"]).await;
+        assert_eq!(first.as_ref().map(|(body, _)| &body[..]), Ok(&b"abcde"[..]));
+        assert_eq!(read(&[b"abc", b"def"]).await.map(drop), Err(Code::Unavailable));
+        assert_eq!(budget.available_permits(), 5, "what was refused holds nothing");
+        assert_eq!(read(&[b"abcde"]).await.map(drop), Ok(()));
+        assert_eq!(read(&[b"abc", b"defgh"]).await.map(drop), Err(Code::Unavailable));
+        drop(first);
+        assert_eq!(read(&[b"abc", b"defghi"]).await.map(drop), Err(Code::TooLarge));
+        assert_eq!(read(&[b"abcd", b"efgh"]).await.map(drop), Ok(()));
+        assert_eq!(budget.available_permits(), 10);
+    }
+}

@@ -1,0 +1,52 @@
+//! Builds responses.
+
+use futures::stream::BoxStream;
+use serde::Serialize;
+use warp::Reply as _;
+use warp::http::{HeaderName, HeaderValue, StatusCode, header};
+use warp::reply::Response;
+
+use crate::problem::Problem;
+
+pub(crate) const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+pub type Answer = Result<Response, Problem>;
+
+pub fn json(status: StatusCode, value: &impl Serialize) -> Answer {
+    let body = serde_json::to_vec(value).map_err(Problem::internal)?;
+    let mut response = with_content_type(Response::new(body.into()), "application/json");
+    *response.status_mut() = status;
+    Ok(response)
+}
+
+pub(crate) fn with_content_type(mut response: Response, content_type: &'static str) -> Response {
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+/// Does nothing if the value is not valid in a header.
+pub fn set_header(response: &mut Response, name: HeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response.headers_mut().insert(name, value);
+    }
+}
+
+pub(crate) fn stream<B, E>(body: BoxStream<'static, Result<B, E>>, content_type: &'static str) -> Response
+where
+    B: Into<bytes::Bytes> + 'static,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    // The mutex makes the stream `Sync`, which warp demands of a response body.
+    let mut body = std::sync::Mutex::new(body);
+    let body = futures::stream::poll_fn(move |context| {
+        body.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner).as_mut().poll_next(context)
+    });
+    with_content_type(warp::reply::stream(body).into_response(), content_type)
+}
+
+/// A response with server-sent events that are already formatted.
+pub(crate) fn event_stream(events: BoxStream<'static, Result<String, std::convert::Infallible>>) -> Response {
+    let mut response = stream(events, "text/event-stream");
+    set_header(&mut response, header::CACHE_CONTROL, "no-cache");
+    response
+}

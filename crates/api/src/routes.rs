@@ -1,0 +1,63 @@
+//! Checks each request's token and query, and passes it to the handler of its operation.
+
+use std::sync::Arc;
+
+use warp::http::{HeaderValue, Method, header};
+use warp::reply::Response;
+
+use crate::context::Context;
+use crate::declaration::Access;
+use crate::problem::{Code, Problem};
+use crate::request::Request;
+use crate::response::{Answer, set_header};
+use crate::routing::{self, RoutingError};
+use crate::services::Api;
+
+pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
+    let is_repo = |name: &str| name.parse().is_ok_and(|name| api.queries(None).find_repo(&name).is_some());
+    let operation = match routing::find(&request.method, &request.segments, is_repo) {
+        Ok((operation, path_values)) => {
+            request.path_values = path_values;
+            operation
+        }
+        Err(RoutingError::Path) => {
+            let path: String = request.segments.join("/").chars().take(80).collect();
+            let detail = format!("this API has no path /{path}; GET /v1/openapi.json lists all paths");
+            return Err(Problem::new(Code::NoRoute, detail));
+        }
+        Err(RoutingError::Method(allowed)) => {
+            return Ok(method_not_allowed(&request.method, &allowed.join(", ")));
+        }
+    };
+    match operation.access {
+        Access::Anyone(handler) | Access::Signature(handler) => {
+            request.check_query(&operation.query_names())?;
+            handler(api, &mut request).await
+        }
+        Access::Token(right, handler) => {
+            let caller = api.authorize(&request, right, &operation.id())?;
+            if !operation.is_about_health {
+                api.check_tokens_are_current()?;
+            }
+            request.check_query(&operation.query_names())?;
+            handler(Context { api, caller: &caller, request: &mut request })
+                .await
+                .map(disable_proxy_buffering)
+        }
+    }
+}
+
+/// Tells nginx to pass events on at once. By default, it collects them.
+fn disable_proxy_buffering(mut response: Response) -> Response {
+    if response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    }
+    response
+}
+
+fn method_not_allowed(method: &Method, allowed: &str) -> Response {
+    let detail = format!("this path does not support {method}, only {allowed}");
+    let mut response = Problem::new(Code::MethodNotAllowed, detail).into_response();
+    set_header(&mut response, header::ALLOW, allowed);
+    response
+}

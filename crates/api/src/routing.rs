@@ -1,0 +1,146 @@
+//! Finds the operation for a method and a path.
+
+use std::sync::LazyLock;
+
+use warp::http::Method;
+
+use crate::declaration::{Declaration, Operation as _, parameters};
+use crate::operations::{self, repos};
+use crate::request::PathValues;
+
+/// Each operation with the parts of its path. Every request is compared with all of them.
+static PATHS: LazyLock<Vec<(&Declaration, Vec<&str>)>> = LazyLock::new(|| {
+    let all = operations::ALL.iter().copied();
+    all.map(|operation| (operation, operation.path.trim_start_matches('/').split('/').collect())).collect()
+});
+
+/// Why no operation was found.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RoutingError {
+    /// The API has no such path.
+    Path,
+    /// The path exists, but only with these methods.
+    Method(Vec<&'static str>),
+}
+
+/// Finds the operation for a method and a path's segments. HEAD is handled like GET.
+///
+/// If several paths match, the one with the most fixed parts wins, whatever the method:
+/// `/v1/repos/a/dispatch` is never the repository `a/dispatch`, which is written `/v1/repos/a%2Fdispatch`.
+/// The exception is in [`is_repo_name`], for which `is_repo` says whether a name is registered.
+///
+/// # Errors
+/// [`RoutingError`].
+pub(crate) fn find(
+    method: &Method,
+    segments: &[String],
+    is_repo: impl Fn(&str) -> bool,
+) -> Result<(&'static Declaration, PathValues), RoutingError> {
+    let matching = PATHS.iter().filter_map(|(operation, parts)| {
+        let (fixed, path_values) = match_path(parts, segments)?;
+        let names_repo = operation.path == repos::ListWorkflows::DECLARATION.path
+            && is_repo_name(method, &segments[2..], &is_repo);
+        (!names_repo).then_some((fixed, *operation, path_values))
+    });
+    let all: Vec<_> = matching.collect();
+    let max_fixed = all.iter().map(|(fixed, ..)| *fixed).max().ok_or(RoutingError::Path)?;
+    let method = if *method == Method::HEAD { &Method::GET } else { method };
+    let mut others = Vec::new();
+    for (_, operation, path_values) in all.into_iter().filter(|(fixed, ..)| *fixed == max_fixed) {
+        if operation.method == *method {
+            return Ok((operation, path_values));
+        }
+        others.push(operation.method.as_str());
+        if operation.method == Method::GET {
+            others.push("HEAD");
+        }
+    }
+    Err(RoutingError::Method(others))
+}
+
+/// Whether `acme/workflows` is a repository rather than the workflows of `acme`. Such names are common, and
+/// programs for release 0.1 write them without `%2F`.
+fn is_repo_name(method: &Method, parts: &[String], is_repo: impl Fn(&str) -> bool) -> bool {
+    !parts.iter().any(|part| part.contains('/'))
+        && (matches!(*method, Method::PUT | Method::DELETE) || is_repo(&parts.join("/")))
+}
+
+/// If the path matches: the number of its fixed parts, and the values for its names.
+fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, PathValues)> {
+    if parts.len() > segments.len() {
+        return None;
+    }
+    let (mut fixed, mut path_values, mut at) = (0, Vec::new(), 0);
+    for (index, part) in parts.iter().enumerate() {
+        let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
+            if segments.get(at)? != part {
+                return None;
+            }
+            (fixed, at) = (fixed + 1, at + 1);
+            continue;
+        };
+        let after = parts.len() - index - 1;
+        // A long name takes all segments except those needed by the parts after it.
+        let end = if parameters::MULTI_SEGMENT.contains(&name) {
+            segments.len().checked_sub(after)?
+        } else {
+            at + 1
+        };
+        let value = segments.get(at..end).filter(|taken| !taken.is_empty())?.join("/");
+        path_values.push((name, value));
+        at = end;
+    }
+    (at == segments.len()).then_some((fixed, PathValues(path_values)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(method: Method, path: &str) -> Result<(String, PathValues), RoutingError> {
+        let segments: Vec<_> =
+            path.trim_matches('/').split('/').map(|part| part.replace("%2F", "/")).collect();
+        find(&method, &segments, |name| name == "a/b/workflows")
+            .map(|(operation, path_values)| (operation.id(), path_values))
+    }
+
+    #[test]
+    fn long_names_leave_segments_for_the_parts_after_them() {
+        for (path, operation, name, value) in [
+            ("/v1/repos/a", "getRepo", "repo", "a"),
+            ("/v1/repos/a/b/c", "getRepo", "repo", "a/b/c"),
+            ("/v1/repos/a%2Fdispatch", "getRepo", "repo", "a/dispatch"),
+            ("/v1/repos/a/workflows", "listWorkflows", "repo", "a"),
+            ("/v1/repos/a/b/workflows", "getRepo", "repo", "a/b/workflows"),
+            ("/v1/repos/a%2Fb/workflows", "listWorkflows", "repo", "a/b"),
+            ("/v1/repos/dispatch", "getRepo", "repo", "dispatch"),
+            ("/v1/attempts/j/1/artifacts/x/y", "readArtifact", "path", "x/y"),
+            ("/v1/attempts/j/1/artifacts/log", "readArtifact", "path", "log"),
+        ] {
+            let (id, path_values) = found(Method::GET, path).unwrap();
+            assert_eq!((&*id, path_values.get(name)), (operation, value), "{path}");
+        }
+        let (id, path_values) = found(Method::POST, "/v1/hooks/a/b").unwrap();
+        assert_eq!((&*id, path_values.get("repo")), ("receiveWebhook", "a/b"));
+        let (id, path_values) = found(Method::PUT, "/v1/repos/a/workflows").unwrap();
+        assert_eq!((&*id, path_values.get("repo")), ("putRepo", "a/workflows"));
+    }
+
+    #[test]
+    fn a_path_belongs_to_one_template_whatever_the_method() {
+        assert_eq!(found(Method::PUT, "/v1/repos/a/dispatch"), Err(RoutingError::Method(vec!["POST"])));
+        assert_eq!(
+            found(Method::POST, "/v1/repos/a"),
+            Err(RoutingError::Method(vec!["GET", "HEAD", "PUT", "DELETE"]))
+        );
+        assert_eq!(found(Method::PATCH, "/healthz"), Err(RoutingError::Method(vec!["GET", "HEAD"])));
+        assert!(found(Method::HEAD, "/v1/runs").is_ok());
+    }
+
+    #[test]
+    fn unknown_paths_are_not_found() {
+        for path in ["/", "/v1", "/v1/nothing", "/v1/hooks", "/v1/runs/a/b/c", "/v1/jobs/a/log", "/v2/runs"] {
+            assert_eq!(found(Method::GET, path), Err(RoutingError::Path), "{path}");
+        }
+    }
+}

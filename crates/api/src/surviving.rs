@@ -1,0 +1,40 @@
+//! Finds out which logs, artifacts and caches a new cluster would lack if it began on one data directory.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+
+use domain::{AttemptId, Blob, ClusterState, CopyLocation, Digest, LostOutput};
+use storage::blobs::Blobs;
+use storage::logs::LogStore;
+
+/// The output that a backup or a disk has.
+#[derive(Debug, Default)]
+pub struct AvailableOutput {
+    pub blobs: BTreeSet<Digest>,
+    /// Logs that are not sealed.
+    pub logs: BTreeSet<AttemptId>,
+}
+
+impl AvailableOutput {
+    /// Adds what a data directory has, which need not exist. Does not check the bytes. Blocking.
+    pub fn add_disk(&mut self, state: &ClusterState, data_dir: &Path) -> io::Result<()> {
+        let blobs = Blobs::new(data_dir.join("blobs"));
+        let digests = state.used_blobs().map(|blob| blob.digest);
+        self.blobs.extend(digests.filter(|digest| blobs.path(digest).exists()));
+        for folder in ["attempts", "log-copies"] {
+            let files = LogStore::new(data_dir.join(folder), 0).list()?;
+            self.logs.extend(files.into_iter().map(|file| file.attempt));
+        }
+        Ok(())
+    }
+
+    /// What is neither here nor in the bucket.
+    pub fn lost(&self, state: &ClusterState) -> LostOutput {
+        let has_blob = |blob: Blob| {
+            self.blobs.contains(&blob.digest)
+                || state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)
+        };
+        state.output_lost_without(has_blob, |id| self.logs.contains(&id))
+    }
+}

@@ -1,0 +1,208 @@
+//! Stores an attempt's artifacts and adds them to the cluster's index. Finds those of its run.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Outcome, PutArtifact, Refusal};
+use replication::IndexError;
+use storage::artifacts::catalog::{self, ListedArtifact};
+use storage::artifacts::{
+    Contents, Error, Layout, ProgressCallback, Selection, SharedDirectory, record_uploads,
+};
+use storage::traced::spawn_blocking;
+use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
+
+use super::container_files::ContainerFiles;
+use super::context::StepContext;
+use crate::disk::directories::AttemptDirectory;
+use crate::inputs::workspace::Workspace;
+use crate::node::services::NodeServices;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UploadError {
+    #[error(transparent)]
+    Files(#[from] Error),
+    #[error(
+        "name: {owner} has already uploaded an artifact {name:?}; use another name, or `overwrite: true`"
+    )]
+    NameTaken { name: String, owner: String },
+    #[error("cannot add the artifact: {0}")]
+    Index(IndexError),
+    #[error("cannot add the artifact: the attempt may no longer run on this node")]
+    NoLease,
+    #[error(transparent)]
+    Panic(#[from] JoinError),
+}
+
+impl UploadError {
+    /// `Lost` if another node may succeed, for example after a full disk.
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            Self::Files(Error::Io { source, .. }) if source.kind() == io::ErrorKind::QuotaExceeded => {
+                Outcome::Failed
+            }
+            Self::Index(IndexError::Refused(_)) => Outcome::Failed,
+            Self::Files(Error::Io { .. }) | Self::Index(_) | Self::NoLease => Outcome::Lost,
+            Self::Files(_) | Self::NameTaken { .. } | Self::Panic(_) => Outcome::Failed,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Upload {
+    pub node: Arc<NodeServices>,
+    pub attempt: AttemptId,
+    pub fence: Fence,
+    pub name: String,
+    /// See [`PutArtifact::upload`].
+    pub number: u64,
+    pub overwrite: bool,
+    pub retention_days: Option<u32>,
+    /// The attempt's loose files so far.
+    pub earlier_files: Vec<Artifact>,
+}
+
+impl Upload {
+    /// The entry of this upload. After a restart of the node, it may be there from the start.
+    pub fn indexed_entry(&self) -> Option<ArtifactEntry> {
+        self.entry().filter(|entry| entry.upload == self.number)
+    }
+
+    fn entry(&self) -> Option<ArtifactEntry> {
+        self.node.replica.state().artifacts.get(&(self.attempt, self.name.as_str().into())).copied()
+    }
+
+    /// Selects files and stores them on this node. Returns warnings, and no contents if there are no files.
+    pub async fn store(
+        &self,
+        select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
+    ) -> Result<(Vec<String>, Option<Contents>), UploadError> {
+        let (upload, cancel) = (self.clone(), CancellationToken::new());
+        let _stop_with_the_step = cancel.clone().drop_guard();
+        let stored = spawn_blocking(move || {
+            let selection = select()?;
+            if selection.is_empty() {
+                return Ok((selection.warnings, None));
+            }
+            upload.check_name()?;
+            let contents = match upload.node.replica.state().replicates_blobs() {
+                true => Contents::Packed(selection.pack(&upload.node.blobs, upload.quota_watcher(cancel))?),
+                false => Contents::Loose(upload.write_loose_files(&selection)?),
+            };
+            Ok((selection.warnings, Some(contents)))
+        });
+        stored.await?
+    }
+
+    /// Stores files in the form that needs no entry in the index.
+    pub async fn store_loose(
+        self,
+        select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
+    ) -> Result<Vec<Artifact>, UploadError> {
+        Ok(spawn_blocking(move || self.write_loose_files(&select()?)).await??)
+    }
+
+    fn write_loose_files(&self, selection: &Selection) -> Result<Vec<Artifact>, Error> {
+        let files = selection.store_loose(&self.name, &self.earlier_files, &self.node.blobs)?;
+        record_uploads(&self.node.attempt_directory(self.attempt), &files)?;
+        Ok(files)
+    }
+
+    /// Refuses a name that is taken, before the files are packed in vain.
+    fn check_name(&self) -> Result<(), UploadError> {
+        let state = self.node.replica.state();
+        let mut all = catalog::run_artifacts(
+            &state,
+            self.attempt.job.run,
+            ListedArtifact::loose(self.attempt, &self.earlier_files),
+        );
+        let is_other = |one: &ListedArtifact| {
+            (one.attempt, one.entry.map(|entry| entry.upload)) != (self.attempt, Some(self.number))
+        };
+        let Some(other) = all.remove(&self.name).filter(|one| !self.overwrite && is_other(one)) else {
+            return Ok(());
+        };
+        let job = state.jobs.get(&other.attempt.job).map_or("", |job| &job.name);
+        Err(UploadError::NameTaken { name: other.name, owner: format!("job {job}") })
+    }
+
+    /// Ends the upload at the first block that is over the quota, or when nobody waits for it any more.
+    fn quota_watcher(&self, cancel: CancellationToken) -> ProgressCallback {
+        let freed = self.entry().map_or(0, |entry| entry.pack.stored_bytes());
+        let used = self.node.replica.state().artifact_quota_used(self.attempt).saturating_sub(freed);
+        let quota = self.node.artifacts_quota().unwrap_or(u64::MAX);
+        Box::new(move |stored| {
+            if used.saturating_add(stored) > quota {
+                let why = format!(
+                    "it needs at least {stored} bytes, and the repository uses {used} of its {quota} (artifacts.repository_mib)"
+                );
+                return Err(io::Error::new(io::ErrorKind::QuotaExceeded, why));
+            }
+            if cancel.is_cancelled() { Err(io::Error::other("the step has ended")) } else { Ok(()) }
+        })
+    }
+
+    /// Adds a packed artifact to the index. Returns loose files, which the attempt's report must list.
+    pub async fn add_to_index(&self, contents: Contents) -> Result<Vec<Artifact>, UploadError> {
+        let pack = match contents {
+            Contents::Packed(pack) => Box::new(pack),
+            Contents::Loose(files) => return Ok(files),
+        };
+        let artifact = PutArtifact {
+            attempt: self.attempt,
+            fence: self.fence,
+            node: self.node.options.node,
+            name: self.name.as_str().into(),
+            upload: self.number,
+            pack,
+            overwrite: self.overwrite,
+            retention_days: self.retention_days,
+            quota: self.node.artifacts_quota(),
+        };
+        match self.node.storage.add_artifact(artifact).await {
+            Ok(()) => Ok(Vec::new()),
+            Err(IndexError::Refused(Refusal::NameTaken { name, owner, .. })) => {
+                Err(UploadError::NameTaken { name, owner })
+            }
+            Err(error) => Err(UploadError::Index(error)),
+        }
+    }
+}
+
+/// The artifacts that a step can download, by name.
+pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, ListedArtifact> {
+    catalog::run_artifacts(
+        &ctx.node.replica.state(),
+        ctx.attempt.job.run,
+        ListedArtifact::loose(ctx.attempt, &ctx.uploaded),
+    )
+}
+
+/// The job's directories without its container.
+pub(crate) fn layout(node: &NodeServices, directories: &AttemptDirectory, workspace: &Workspace) -> Layout {
+    let shared = |on_node: &Path, to: &str| SharedDirectory {
+        on_node: on_node.to_owned(),
+        in_job: node.path_in_job(on_node, to).into(),
+    };
+    let [event, temp] = directories.shared_mounts().map(|mount| shared(&mount.from, &mount.to));
+    Layout {
+        workspace: shared(&directories.workspace, &workspace.path),
+        temp,
+        event: event.in_job,
+        home: None,
+    }
+}
+
+/// The job's directories, with its container if these paths need it.
+pub(super) async fn layout_for_paths(
+    ctx: &StepContext,
+    paths: &str,
+) -> Result<(Layout, Option<ContainerFiles>), String> {
+    let layout = layout(&ctx.node, &ctx.directories, &ctx.workspace);
+    let container_files = if layout.needs_container(paths) { ContainerFiles::open(ctx).await? } else { None };
+    let home = container_files.as_ref().map(|container_files| Path::new("/").join(&container_files.home));
+    Ok((Layout { home, ..layout }, container_files))
+}

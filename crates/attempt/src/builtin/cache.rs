@@ -1,0 +1,253 @@
+//! `actions/cache`: finds caches by key and scope, restores them, and saves them at the end of a successful
+//! job.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::{Blob, BuiltinAction, CacheEntry, RepoId};
+use expansion::contexts;
+use serde::{Deserialize, Serialize};
+use storage::blobs::BlobWriter;
+use storage::caches::archive::Archive;
+use storage::caches::{self, ArchiveSummary, CacheAccess, Destinations, Paths, Root, key};
+use storage::traced::{blocking, spawn_blocking};
+
+use super::container_files::ContainerFiles;
+use super::context::{RawInputs, StepContext};
+use super::inputs::check_inputs;
+use crate::steps::results::{BuiltinOutput, PostStep};
+
+/// Timeout for telling the cluster about a cache.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The cache to save at the end of the job.
+#[derive(Debug, Serialize, Deserialize)]
+struct PendingCacheSave {
+    key: String,
+    path: String,
+}
+
+/// `actions/cache`.
+pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
+    let (mut done, hit) = find_and_restore(ctx, with).await?;
+    if !hit {
+        let input = |name: &str| {
+            let found = with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+            found.map(|(_, value)| value.clone()).unwrap_or_default()
+        };
+        let state = serde_json::to_string(&PendingCacheSave { key: input("key"), path: input("path") });
+        done.post = Some(PostStep { on_success: true, state: state.map_err(|e| e.to_string())? });
+    }
+    Ok(done)
+}
+
+/// `actions/cache/restore`.
+pub(super) async fn restore(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
+    Ok(find_and_restore(ctx, with).await?.0)
+}
+
+/// `actions/cache/save`.
+pub(super) async fn save(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
+    let inputs = check_inputs(ctx, BuiltinAction::CacheSave, with).await;
+    save_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
+}
+
+/// Saves the cache at the end of the job.
+pub(super) async fn post(ctx: &StepContext, _: &RawInputs, state: &str) -> Result<BuiltinOutput, String> {
+    let PendingCacheSave { key, path } =
+        serde_json::from_str(state).map_err(|e| format!("cannot read the saved state of the cache: {e}"))?;
+    save_or_warn(ctx, &key, &path).await
+}
+
+/// A cache that cannot be saved only causes a warning.
+async fn save_or_warn(ctx: &StepContext, key: &str, path: &str) -> Result<BuiltinOutput, String> {
+    if let Err(why) = save_cache(ctx, key.trim(), path).await {
+        ctx.output.warn(&format!("the cache was not saved: {why}")).await;
+    }
+    Ok(BuiltinOutput::default())
+}
+
+fn access(ctx: &StepContext) -> Result<CacheAccess, String> {
+    let access = contexts::cache_access(&ctx.node.replica.state(), ctx.attempt.job);
+    Ok(access
+        .filter(|_| ctx.repo.is_some())
+        .ok_or("this run belongs to no repository, so it has no caches")?)
+}
+
+/// Restores a cache if there is one. The flag says whether the first key matched exactly.
+async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(BuiltinOutput, bool), String> {
+    let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
+    let (lookup_only, fail_on_miss) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
+    let keys = key::parse_keys(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
+    let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
+        Ok(paths) => Some(paths),
+        Err(error) if inputs.get("path").is_empty() => return Err(error.to_string()),
+        // It may be valid on GitHub, and a job works without its cache.
+        Err(error) => {
+            ctx.output.warn(&format!("cannot restore a cache: {error}")).await;
+            None
+        }
+    };
+    let access = access(ctx)?;
+    if !access.mode().restores() {
+        ctx.output
+            .write_line(&format!("Cache not restored: the job's cache-mode is {}", access.mode().as_str()))
+            .await;
+    }
+    let state = ctx.node.replica.state();
+    let found = paths.and_then(|paths| {
+        access.find(&state, paths.version(), &keys).map(|(entry, hit)| (entry.clone(), hit, paths))
+    });
+    drop(state);
+    let mut done = BuiltinOutput::default();
+    done.outputs.insert("cache-primary-key".to_owned(), keys[0].clone());
+    let restored = match found {
+        None => None,
+        Some((entry, hit, _)) if lookup_only => {
+            ctx.output.write_line(&format!("Cache found and can be restored from key: {}", entry.key)).await;
+            Some((entry, hit))
+        }
+        Some((entry, hit, paths)) => match restore_files(ctx, &entry, paths).await {
+            Ok(()) => {
+                record_use(ctx, access.repo(), &entry).await;
+                ctx.output
+                    .write_line(&format!("Cache restored from key: {} ({} bytes)", entry.key, entry.size))
+                    .await;
+                Some((entry, hit))
+            }
+            Err(why) => {
+                ctx.output
+                    .warn(&format!("cannot restore cache {}, continuing without it: {why}", entry.key))
+                    .await;
+                None
+            }
+        },
+    };
+    let Some((entry, hit)) = restored else {
+        if fail_on_miss {
+            return Err(format!("fail-on-cache-miss: there is no cache for the keys {}", keys.join(", ")));
+        }
+        ctx.output.write_line(&format!("Cache not found for input keys: {}", keys.join(", "))).await;
+        done.outputs.insert("cache-hit".to_owned(), String::new());
+        return Ok((done, false));
+    };
+    done.outputs.insert("cache-hit".to_owned(), hit.to_string());
+    done.outputs.insert("cache-matched-key".to_owned(), entry.key);
+    Ok((done, hit))
+}
+
+/// Records the use of a cache. It decides which caches are removed first, and nothing else depends on it.
+async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
+    let CacheEntry { scope, key, version, .. } = entry.clone();
+    let proposal = ctx.node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
+    if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {
+        tracing::debug!(%error, "cannot record the use of a cache");
+    }
+}
+
+/// Fetches a cache and restores its files.
+async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> Result<(), String> {
+    // The whole archive is verified first, because a job would go on with half of a cache.
+    let archive = ctx.node.storage.obtain(entry.blob()).await.map_err(|e| e.to_string())?;
+    let container_files = container_for(ctx, &paths).await?;
+    let home =
+        container_files.as_ref().map(|container_files| container_files.home.clone()).unwrap_or_default();
+    let (workspace, limits, size) = (ctx.directories.workspace.clone(), ctx.node.options.cache, entry.size);
+    let (owner, write_guard) = (ctx.owner().await.map_err(|e| e.to_string())?, ctx.write_guard.clone());
+    let unpack = move |container: &mut dyn io::Write| {
+        let _write_guard = write_guard;
+        let places = Destinations { workspace: &workspace, owner, home: &home, container };
+        caches::unpack(archive, size, &paths, limits, places).map(drop).map_err(io::Error::other)
+    };
+    let unpacked = match container_files {
+        Some(container_files) => container_files.upload_tar(unpack).await,
+        None => blocking(|| unpack(&mut io::sink())).await,
+    };
+    unpacked.map_err(|e| e.to_string())
+}
+
+/// Saves the files that match the paths, and tells the cluster.
+async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), String> {
+    key::check(key).map_err(|e| e.to_string())?;
+    let paths = Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?;
+    let (access, version) = (access(ctx)?, paths.version());
+    if let Err(denied) = access.check_save() {
+        ctx.output.write_line(&format!("Cache not saved: {denied}")).await;
+        return Ok(());
+    }
+    if access.is_saved(&ctx.node.replica.state(), key, version) {
+        ctx.output.write_line(&format!("Cache with key {key} already exists, not saving.")).await;
+        return Ok(());
+    }
+    let container_files = container_for(ctx, &paths).await?;
+    let (node, workspace, limits) =
+        (Arc::clone(&ctx.node), ctx.directories.workspace.clone(), ctx.node.options.cache);
+    let packed = spawn_blocking(move || {
+        let (kept, put) = pack(node.blobs.begin()?, &workspace, container_files, &paths, limits)
+            .map_err(io::Error::other)?;
+        Ok::<_, io::Error>((put.finish()?, kept))
+    });
+    let (blob @ Blob { size, .. }, kept) =
+        packed.await.map_err(|join| join.to_string())?.map_err(|e| e.to_string())?;
+    for line in &kept.left_out {
+        ctx.output.write_line(&format!("not saved: {line}")).await;
+    }
+    if kept.left_out_count > kept.left_out.len() as u64 {
+        ctx.output.write_line(&format!("not saved in total: {}", kept.left_out_count)).await;
+    }
+    if kept.entries == 0 {
+        return Err("none of the paths exists".to_owned());
+    }
+    if size > ctx.node.caches_quota() {
+        return Err(format!(
+            "it has {size} bytes, more than the limit of {} for all caches of a repository",
+            ctx.node.caches_quota()
+        ));
+    }
+    let entry = access.entry(key.to_owned(), version, blob, ctx.node.options.node);
+    ctx.node
+        .storage
+        .add_cache(access.repo(), entry, ctx.node.caches_quota())
+        .await
+        .map_err(|e| e.to_string())?;
+    ctx.output
+        .write_line(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes))
+        .await;
+    Ok(())
+}
+
+/// Blocking.
+fn pack(
+    to: BlobWriter,
+    workspace: &Path,
+    container_files: Option<ContainerFiles>,
+    paths: &Paths,
+    limits: caches::Limits,
+) -> Result<(ArchiveSummary, BlobWriter), caches::Error> {
+    let failed = |source| caches::Error::Io { action: "read files of the container".to_owned(), source };
+    let mut archive = Archive::new(to, limits)?;
+    archive.add_workspace(workspace, paths)?;
+    if let Some(container_files) = container_files {
+        for (root, base) in [(Root::Home, container_files.home.as_str()), (Root::Container, "")] {
+            for head in paths.search_roots(root) {
+                if let Some(tar) =
+                    container_files.download_tar(format!("{base}/{head}").as_ref()).map_err(failed)?
+                {
+                    archive.add_container(tar, root, &head, paths)?;
+                }
+            }
+        }
+    }
+    archive.finish()
+}
+
+/// The job's container. None if all paths are in the workspace.
+async fn container_for(ctx: &StepContext, paths: &Paths) -> Result<Option<ContainerFiles>, String> {
+    if paths.search_roots(Root::Home).is_empty() && paths.search_roots(Root::Container).is_empty() {
+        return Ok(None);
+    }
+    let none = "this node runs jobs as plain processes: only paths in the workspace can be cached";
+    Ok(Some(ContainerFiles::open(ctx).await?.ok_or(none)?))
+}

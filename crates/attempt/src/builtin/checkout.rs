@@ -1,0 +1,394 @@
+//! `actions/checkout`: puts a commit of the run's repository, or of another one, into the workspace.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use domain::{BuiltinAction, Merge, Repo, Resource};
+use egress::Trust;
+use expansion::contexts::urls;
+use git::{
+    ActionRepository, Checkout, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, Submodules, checkout,
+    is_commit_id,
+};
+use rustix::fs::OFlags;
+use sha2::{Digest, Sha256};
+use storage::traced::blocking;
+use workflow::Remote;
+
+use super::context::{RawInputs, StepContext};
+use super::credentials::{Credentials, PushConfig};
+use super::fork_guard;
+use super::inputs::{ActionInputs, check_inputs};
+use crate::steps::results::BuiltinOutput;
+
+/// The container's path of the mirror's objects, which checkouts share.
+pub(crate) const GIT_OBJECTS_MOUNT: &str = "/troupe-objects";
+
+/// Maximum number of lines in `sparse-checkout`.
+const MAX_PATTERNS: usize = 1000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct CheckoutRequest {
+    /// Another repository than the run's own. Otherwise empty.
+    repository: String,
+    /// For fetching submodules or another repository, and for pushing.
+    credentials: Credentials,
+    /// Whether later steps can push.
+    persist: bool,
+    path: String,
+    git_ref: String,
+    depth: u32,
+    tags: bool,
+    clean: bool,
+    sparse: Vec<String>,
+    cone: bool,
+    submodules: SubmoduleDepth,
+    lfs: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SubmoduleDepth {
+    None,
+    Direct,
+    All,
+}
+
+impl CheckoutRequest {
+    /// `own` has the names of the run's repository: the one here and the one on its forge.
+    fn from_inputs(inputs: &ActionInputs, own: [&str; 2]) -> Result<Self, String> {
+        let text = |name| inputs.get(name).to_owned();
+        let is_true_or_empty = |name| inputs.get(name).is_empty() || inputs.is_true(name);
+        let repository = match inputs.get("repository") {
+            name if name.is_empty() || own.iter().any(|own| name.eq_ignore_ascii_case(own)) => "",
+            name if Remote::parse(&format!("{name}@x")).is_some_and(|of| of.repository == name) => name,
+            name => return Err(format!("repository: expected OWNER/NAME, found {name:?}")),
+        };
+        Ok(Self {
+            repository: repository.to_owned(),
+            credentials: Credentials {
+                token: text("token"),
+                key: text("ssh-key"),
+                user: text("ssh-user"),
+                known_hosts: text("ssh-known-hosts"),
+            },
+            persist: !inputs.has("persist-credentials") || inputs.is_true("persist-credentials"),
+            path: text("path"),
+            git_ref: text("ref"),
+            depth: match inputs.get("fetch-depth") {
+                "" => 1,
+                // The published action fetches all commits for a negative number or a word.
+                depth => depth.parse::<f64>().unwrap_or_default() as u32,
+            },
+            tags: inputs.is_true("fetch-tags"),
+            clean: is_true_or_empty("clean"),
+            sparse: parse_sparse_patterns(inputs.get("sparse-checkout"))
+                .map_err(|why| format!("sparse-checkout: {why}"))?,
+            cone: is_true_or_empty("sparse-checkout-cone-mode"),
+            submodules: match inputs.get("submodules").to_ascii_lowercase().as_str() {
+                "true" => SubmoduleDepth::Direct,
+                "recursive" => SubmoduleDepth::All,
+                _ => SubmoduleDepth::None,
+            },
+            lfs: inputs.is_true("lfs"),
+        })
+    }
+
+    /// What later steps can push with.
+    fn persisted_credentials(&self) -> Credentials {
+        if self.persist { self.credentials.clone() } else { Credentials::default() }
+    }
+}
+
+/// A path relative to the workspace, without `.` and `..`. It may be absolute.
+fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, String> {
+    let whole = safe_fs::normalized(&Path::new(workspace).join(path));
+    let rest =
+        whole.strip_prefix(workspace).map_err(|_| format!("path: {path:?} is not in the workspace"))?;
+    Ok(rest.to_string_lossy().into_owned())
+}
+
+/// One pattern per line.
+fn parse_sparse_patterns(text: &str) -> Result<Vec<String>, String> {
+    let all: Vec<String> =
+        text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    if all.len() > MAX_PATTERNS || all.iter().any(|pattern| pattern.len() > 1024) {
+        return Err(format!("expected at most {MAX_PATTERNS} lines of 1,024 bytes"));
+    }
+    match all.iter().find(|pattern| pattern.starts_with('-')) {
+        Some(bad) => Err(format!("expected no leading -, found {bad:?}")),
+        None => Ok(all),
+    }
+}
+
+/// Whether an earlier checkout is there. As on GitHub, `clean` matters only then.
+async fn holds_checkout(ctx: &StepContext, path: &str) -> Result<bool, String> {
+    let (workspace, git) = (ctx.directories.workspace.clone(), Path::new(path).join(".git"));
+    let exists = blocking(move || {
+        let root = safe_fs::open_root(&workspace)?;
+        // An invalid path is refused later by the checkout itself.
+        Ok(safe_fs::open_beneath(root.as_fd(), &git, OFlags::PATH).is_ok())
+    })
+    .await;
+    exists.map_err(|error: io::Error| format!("cannot open the workspace: {error}"))
+}
+
+pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
+    let (id, repo) =
+        ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
+    let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
+    let inputs = check_inputs(ctx, BuiltinAction::Checkout, with).await;
+    let mut request =
+        CheckoutRequest::from_inputs(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
+    request.path = relative_to_workspace(&ctx.workspace.path, &request.path)?;
+    let allows_forks = inputs.is_true(fork_guard::ALLOW_UNSAFE_INPUT);
+    if !request.repository.is_empty() {
+        if !allows_forks {
+            fork_guard::check_repository(
+                &ctx.node.replica.state(),
+                &ctx.event,
+                &request.repository,
+                &request.git_ref,
+            )?;
+        }
+        return check_out_other_repository(ctx, request).await;
+    }
+    let url = ctx.node.mirrors.clone_url(repo)?;
+    let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
+    let web = if url.is_http() { None } else { web_url(repo) };
+    let PushConfig { origin, config } =
+        request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), owner).await?;
+    let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
+    // Fetch a commit by its id, so that one that is no longer on a branch is found too.
+    let commit = git_ref.to_ascii_lowercase();
+    let (built_ref, built_commit) = ctx.event.ref_and_commit();
+    // The forge may not have the merge of a pull request, or may have another one by now.
+    let names_merge =
+        |merge: &Merge| commit == merge.commit || git_ref == merge.git_ref && !merge.object.is_empty();
+    let merge = ctx.event.merge.as_deref().filter(|merge| git_ref.is_empty() || names_merge(merge));
+    let (wanted_ref, wanted_commit) = match (git_ref.is_empty() || merge.is_some(), is_commit_id(&commit)) {
+        (true, _) => (ctx.event.git_ref.clone(), ctx.event.commit.clone()),
+        (false, true) => (String::new(), commit),
+        (false, false) => (git_ref, String::new()),
+    };
+    let (node, credential_scope) = (&ctx.node, repo.credential_scope(&ctx.event, &url.repository()));
+    let sparse =
+        (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
+    let submodules = match request.submodules {
+        SubmoduleDepth::None => None,
+        nesting => Some(Submodules {
+            mirrors: node.mirrors.clone(),
+            repo: *id,
+            url: url.clone(),
+            credential_scope: credential_scope.clone(),
+            // Mirrors that were filled with credentials are shared, so a fork must not even try its own.
+            job_url: request
+                .credentials
+                .fetch_url(web.as_ref().unwrap_or(&url))?
+                .filter(|_| ctx.event.may_use(Resource::Submodules)),
+            recursive: nesting == SubmoduleDepth::All,
+        }),
+    };
+    let large_files = request.lfs.then(|| LargeFiles { url: url.clone(), credential_scope });
+    let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
+    let since = Instant::now();
+    let ResolvedRef { git_ref, commit } = match merge {
+        Some(merge) => {
+            node.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
+            ResolvedRef { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
+        }
+        None => node.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
+    };
+    // An earlier job may have pushed a tag since this node has fetched the commit.
+    if (depth == 0 || tags)
+        && let Err(error) = node.mirrors.refresh(&source, since).await
+    {
+        ctx.output.warn(&format!("branches and tags may be out of date: {error}")).await;
+    }
+    let mirror: PathBuf = node.mirrors.dir(*id);
+    if merge.is_none() {
+        fork_guard::check_commit(&node.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
+    }
+    // The published action gives the ref as the step spells it.
+    let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
+    let outputs = [("ref", spelled), ("commit", &commit)];
+    let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
+    // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
+    let shares_objects = ctx.event.may_use(Resource::GitObjects) && ctx.engine.is_none();
+    let staged = Checkout {
+        objects_seen_at: shares_objects.then(|| node.path_in_job(&mirror.join("objects"), GIT_OBJECTS_MOUNT)),
+        over: None,
+        mirror,
+        origin,
+        config,
+        // One directory per order: an aborted step leaves its directory behind until the attempt ends.
+        staging: ctx.directories.staging.join(ctx.order.to_string()),
+        workspace: ctx.directories.workspace.clone(),
+        path,
+        git_ref,
+        commit,
+        depth,
+        tags,
+        sparse,
+        submodules,
+        large_files,
+        owner,
+        timeout: node.options.git_timeout,
+        writing: Some(ctx.write_guard.clone()),
+    };
+    write_checkout(ctx, staged, request.clean).await?;
+    Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
+}
+
+/// Checks out. Unless it must be `clean`, the untracked files of an earlier checkout of the same repository stay.
+async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -> Result<(), String> {
+    let record =
+        ctx.directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&request.path))));
+    let (mirror, commit) = (request.mirror.to_string_lossy().into_owned(), request.commit.clone());
+    if !clean && holds_checkout(ctx, &request.path).await? {
+        let earlier = tokio::fs::read_to_string(&record).await.unwrap_or_default();
+        request.over = match earlier.split_once(' ') {
+            Some((earlier, from)) if from == mirror => Some(earlier.to_owned()),
+            // Another repository. The same one has a second mirror with its history.
+            Some((_, from)) if Path::new(from).with_extension("") != request.mirror.with_extension("") => {
+                None
+            }
+            _ => Some(commit.clone()),
+        };
+    }
+    for line in checkout(request).await.map_err(|e| e.to_string())? {
+        ctx.output.write_line(&line).await;
+    }
+    let written = tokio::fs::write(&record, format!("{commit} {mirror}")).await;
+    written.map_err(|error| format!("cannot write {}: {error}", record.display()))
+}
+
+/// The URL of the run's repository on its forge's web server, if that is known.
+fn web_url(repo: &Repo) -> Option<CloneUrl> {
+    let server = urls::forge_urls(repo).server;
+    CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository(repo))).ok()
+}
+
+/// Checks out a commit of another repository of the same forge. Reads only what the step's `token`
+/// or `ssh-key` allows: the job has no right to the credentials of the run's repository.
+async fn check_out_other_repository(
+    ctx: &StepContext,
+    request: CheckoutRequest,
+) -> Result<BuiltinOutput, String> {
+    // Not from the environment: the job could name any server there.
+    let server =
+        ctx.repo.as_ref().map(|(_, repo)| urls::forge_urls(repo).server).filter(|server| !server.is_empty());
+    let server = server.ok_or("repository: the run's own repository has no URL with http or https")?;
+    if request.submodules != SubmoduleDepth::None || request.lfs {
+        return Err(
+            "repository: submodules and lfs are supported only for the run's own repository".to_owned()
+        );
+    }
+    let url = CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), request.repository));
+    let url = url.map_err(|error| format!("repository: {error}"))?;
+    let url = request.credentials.fetch_url(&url)?.unwrap_or(url);
+    let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
+    let fetched = ctx.node.mirrors.fetch_other_repository(
+        &repository,
+        &request.git_ref,
+        request.depth != 1 || request.tags,
+    );
+    let (mirror, ResolvedRef { git_ref, commit }) = fetched.await.map_err(|error| match error {
+        git::Error::NoSuchCommit { .. } if request.credentials == Credentials::default() => {
+            format!("{error}; a private repository needs `token` or `ssh-key`")
+        }
+        error => error.to_string(),
+    })?;
+    let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
+    let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url, owner).await?;
+    let outputs = [("ref", &request.git_ref), ("commit", &commit)];
+    let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
+    let sparse =
+        (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
+    let staged = Checkout {
+        objects_seen_at: None,
+        over: None,
+        mirror,
+        origin,
+        config,
+        staging: ctx.directories.staging.join(ctx.order.to_string()),
+        workspace: ctx.directories.workspace.clone(),
+        path: request.path,
+        git_ref,
+        commit,
+        depth: request.depth,
+        tags: request.tags,
+        sparse,
+        submodules: None,
+        large_files: None,
+        owner,
+        timeout: ctx.node.options.git_timeout,
+        writing: Some(ctx.write_guard.clone()),
+    };
+    write_checkout(ctx, staged, request.clean).await?;
+    Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(with: &[(&str, &str)]) -> Result<CheckoutRequest, String> {
+        let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        CheckoutRequest::from_inputs(&ActionInputs(with), ["app", "team/app"])
+    }
+
+    #[test]
+    fn odd_depths_and_flags_mean_what_they_mean_to_the_published_action() -> Result<(), String> {
+        for (text, depth) in [("-1", 0), ("all", 0), ("2.5", 2)] {
+            assert_eq!(request(&[("fetch-depth", text)])?.depth, depth, "{text}");
+        }
+        let odd =
+            request(&[("clean", "yes"), ("lfs", "1"), ("submodules", "yes"), ("persist-credentials", "")])?;
+        assert_eq!(
+            (odd.clean, odd.lfs, odd.submodules, odd.persist),
+            (false, false, SubmoduleDepth::None, false)
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn inputs_are_known_or_refused_by_name() -> Result<(), String> {
+        let all = [
+            ("path", "sub"),
+            ("ref", "v1"),
+            ("fetch-depth", "0"),
+            ("repository", "Team/App"),
+            ("clean", "false"),
+            ("submodules", "Recursive"),
+            ("lfs", "true"),
+            ("fetch-tags", "true"),
+            ("sparse-checkout", " src \n\n!docs\n"),
+            ("sparse-checkout-cone-mode", "false"),
+            ("token", "x"),
+        ];
+        let found = request(&all)?;
+        assert_eq!((found.path.as_str(), found.git_ref.as_str(), found.depth), ("sub", "v1", 0));
+        assert_eq!(found.persisted_credentials().token, "x");
+        assert!(!found.clean && request(&[])?.clean);
+        assert_eq!(
+            (found.submodules, found.lfs, found.tags, found.cone),
+            (SubmoduleDepth::All, true, true, false)
+        );
+        assert_eq!(found.sparse, ["src", "!docs"]);
+        assert_eq!(
+            ["", "/w/a", "./b/../a/"].map(|path| relative_to_workspace("/w", path).ok()),
+            ["", "a", "a"].map(|it| Some(it.to_owned()))
+        );
+        assert!(["..", "/wide", "a/../../b"].iter().all(|path| relative_to_workspace("/w", path).is_err()));
+        for (bad, name) in [
+            (("repository", "other/../app"), "repository"),
+            (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
+        ] {
+            let why = request(&[bad]).err().ok_or("it was taken")?;
+            assert!(why.starts_with(name), "{why}");
+        }
+        Ok(())
+    }
+}

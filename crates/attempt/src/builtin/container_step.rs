@@ -1,0 +1,390 @@
+//! Runs steps with a container of their own (`uses: docker://IMAGE`). It has the workspace, the network and
+//! the limits of the job's container, which waits meanwhile.
+//!
+//! The workspace is mounted at the job's own paths and at `/github/workspace`, as on GitHub.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarExecutor, SidecarSpec};
+use domain::ActionSource;
+use futures::StreamExt;
+use init::wire::{FILES, MAX_FILE};
+use rustix::fs::OFlags;
+use storage::logs::Stream;
+use storage::traced::{blocking, spawn_blocking};
+use tracing::Instrument;
+use workflow::steps::{Args, Image, input_variable};
+
+use super::context::{RawInputs, StepContext};
+use crate::inputs::workspace::{GITHUB_HOME, GITHUB_WORKSPACE};
+use crate::node::images::ImageSource;
+use crate::node::services::NodeServices;
+use crate::node::toolkit;
+use crate::steps::results::ContainerStepOutput;
+
+/// GitHub's path of the files through which a step sets outputs and variables.
+const COMMAND_FILES_MOUNT: &str = "/github/file_commands";
+
+/// The error is a message for people.
+pub(crate) async fn run(
+    ctx: &StepContext,
+    image: Image,
+    credentials: Option<(String, String)>,
+    entrypoint: String,
+    args: Args,
+    with: &RawInputs,
+) -> Result<ContainerStepOutput, String> {
+    let node = &ctx.node;
+    let sidecars = node
+        .executor
+        .sidecars()
+        .ok_or("this node runs jobs as plain processes, so it cannot run container steps")?;
+    let (entrypoint, command) = parse_command(&entrypoint, args);
+    let files = ctx.directories.staging.join(format!("files-{}", ctx.order));
+    let number = u16::try_from(ctx.order).map_err(|_| "the job has too many steps".to_owned())?;
+    let part = ContainerRole::Step(number);
+    let already_exists = find_container(node, ctx, &part).await?.is_some();
+    // From here on the container may exist, whatever happens to this step.
+    let mut stop = StopGuard { ctx, part: Some(part.clone()) };
+    if already_exists {
+        ctx.output.write_line("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
+    } else {
+        let (created, home) = (files.clone(), ctx.directories.step_home());
+        let created =
+            spawn_blocking(move || create_command_files(&created).and_then(|()| make_writable(&home))).await;
+        created
+            .map_err(|join| join.to_string())?
+            .map_err(|e| format!("cannot make files for the step: {e}"))?;
+    }
+    let mut mounts = vec![
+        Mount::writable(files.clone(), COMMAND_FILES_MOUNT),
+        Mount::writable(ctx.directories.step_home(), GITHUB_HOME),
+    ];
+    mounts.extend(ctx.workspace.all_mounts(&ctx.directories));
+    mounts.push(Mount::writable(ctx.directories.workspace.clone(), GITHUB_WORKSPACE));
+    mounts.extend(ctx.directories.shared_mounts());
+    mounts.extend(ctx.engine.iter().chain(&ctx.objects).cloned());
+    let access = toolkit::read_access(ctx.directories.clone()).await;
+    let access = access.map_err(|e| format!("cannot read the job's runtime token: {e}"))?;
+    mounts.extend(access.is_some().then(|| toolkit::mount(&ctx.directories)));
+    let caches = expansion::contexts::cache_access(&ctx.node.replica.state(), ctx.attempt.job);
+    let defaults =
+        access.zip(caches).map(|(access, caches)| access.variables(ctx.attempt, &caches)).unwrap_or_default();
+    let is_pulled = matches!(image, Image::Name(_));
+    let image = match image {
+        Image::Name(name) => {
+            let name = image_name(&name).to_owned();
+            sidecars.ensure_image_as(&name, credentials.as_ref()).await.map_err(|e| e.to_string())?;
+            name
+        }
+        Image::Dockerfile { source, directory, file } => {
+            // After a restart, reuse the image of the running container. The step may have changed the Dockerfile.
+            let image_file = ctx.directories.staging.join(format!("image-{}", ctx.order));
+            match tokio::fs::read_to_string(&image_file).await {
+                Ok(image) if already_exists => image,
+                _ => {
+                    let image = build_image(ctx, sidecars, source.as_deref(), &directory, &file).await?;
+                    let written = tokio::fs::write(&image_file, &image).await;
+                    written.map_err(|error| format!("cannot write {}: {error}", image_file.display()))?;
+                    image
+                }
+            }
+        }
+    };
+    let devices = node.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
+    let spec = SidecarSpec {
+        attempt: ctx.attempt,
+        fence: ctx.fence,
+        part,
+        image,
+        permit: ctx.directories.permit.clone(),
+        mounts,
+        workdir: Some(ctx.workspace.path.clone()),
+        env: environment(
+            &[vec![("HOME".to_owned(), GITHUB_HOME.to_owned())], defaults, ctx.env.clone()].concat(),
+            with,
+        ),
+        entrypoint,
+        command,
+        resources: ctx.resources,
+        pids: node.options.pids,
+        slot: ctx.slot,
+        extras: ContainerExtras {
+            devices,
+            cpu_weight_millis: ctx.cpu_weight_millis,
+            ..ContainerExtras::default()
+        },
+        lease: ctx.lease.clone(),
+    };
+    let source =
+        ImageSource { executor: &*node.executor, name: &spec.image, credentials: credentials.as_ref() };
+    let start = || sidecars.start_sidecar(spec.clone(), true);
+    let started = if is_pulled { source.with_repull(start).await } else { start().await };
+    let (id, mut output) = started.map_err(|e| e.to_string())?;
+    while let Some(bytes) = output.next().await {
+        match bytes {
+            Ok(bytes) => ctx.output.write(Stream::Stdout, bytes.to_vec()).await,
+            Err(error) => {
+                ctx.output.warn(&format!("some output of the step was lost: {error}")).await;
+                break;
+            }
+        }
+    }
+    let exit = node.executor.wait(&id).await.map_err(|e| e.to_string())?;
+    if exit.oom_killed {
+        ctx.output.write_line(&ctx.size.out_of_memory_message()).await;
+    }
+    // The container is removed after its result is stored. Until then a restarted node must find it, or the
+    // step would run again.
+    stop.part = None;
+    let read = spawn_blocking(move || read_command_files(&files)).await;
+    let (files, bad_files) = read.map_err(|join| join.to_string())??;
+    Ok(ContainerStepOutput { exit_code: i32::try_from(exit.code).unwrap_or(i32::MAX), files, bad_files })
+}
+
+/// The step's container, if it was started before a restart.
+async fn find_container(
+    node: &NodeServices,
+    ctx: &StepContext,
+    part: &ContainerRole,
+) -> Result<Option<ContainerId>, String> {
+    let all = node.executor.list().await.map_err(|e| e.to_string())?;
+    let owner = (ctx.attempt, ctx.fence);
+    Ok(all.into_iter().find(|f| (f.attempt, f.fence) == owner && f.part == *part).map(|found| found.id))
+}
+
+/// Entrypoint and arguments.
+type CommandLine = (Option<Vec<String>>, Option<Vec<String>>);
+
+fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
+    let entrypoint = Some(entrypoint.trim()).filter(|program| !program.is_empty());
+    let args = match args {
+        Args::List(args) => Some(args),
+        Args::Text(text) if text.trim().is_empty() => None,
+        Args::Text(text) => Some(split_arguments(&text)),
+    };
+    (entrypoint.map(|program| vec![program.to_owned()]), args)
+}
+
+/// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and backslashes escape only before
+/// them.
+fn split_arguments(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut chars = text.trim().chars().peekable();
+    while let Some(next) = chars.next() {
+        if matches!(next, ' ' | '\t') && !is_quoted {
+            words.extend(word.take());
+            continue;
+        }
+        let word = word.get_or_insert_default();
+        match next {
+            '\\' => {
+                let count = 1 + std::iter::from_fn(|| chars.next_if_eq(&'\\')).count();
+                let escapes = chars.peek() == Some(&'"');
+                word.push_str(&"\\".repeat(if escapes { count / 2 } else { count }));
+                word.extend(chars.next_if(|_| escapes && count % 2 == 1));
+            }
+            '"' if is_quoted && chars.next_if_eq(&'"').is_some() => word.push('"'),
+            '"' => is_quoted = !is_quoted,
+            other => word.push(other),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+/// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
+async fn build_image(
+    ctx: &StepContext,
+    sidecars: &dyn SidecarExecutor,
+    source: Option<&ActionSource>,
+    directory: &str,
+    file: &str,
+) -> Result<String, String> {
+    let (root, repository) = match source {
+        Some(source) => (ctx.directories.actions.clone(), source.directory()),
+        None => (ctx.directories.workspace.clone(), ".".to_owned()),
+    };
+    // As on GitHub, the directory of the Dockerfile is what the build sees.
+    let whole = Path::new(&repository).join(directory).join(file);
+    let (context, name) = (whole.parent().unwrap_or(Path::new("")), whole.file_name().unwrap_or_default());
+    let (send, mut lines) = tokio::sync::mpsc::unbounded_channel();
+    let say = move |line: Vec<u8>| drop(send.send(line));
+    let (context, name) = (context.to_owned(), name.to_string_lossy().into_owned());
+    // The job may still change everything below. It must not lead the build to other files of this machine.
+    let opened = blocking(move || {
+        safe_fs::open_beneath(safe_fs::open_root(&root)?.as_fd(), &context, OFlags::PATH | OFlags::DIRECTORY)
+    })
+    .await;
+    let opened =
+        opened.map_err(|error| format!("cannot open the directory of {}: {error}", whole.display()))?;
+    let context = format!("/proc/self/fd/{}/.", opened.as_raw_fd());
+    let built = async {
+        let built = sidecars.build_image(Path::new(&context), &name, ctx.resources, &say).await;
+        drop(say);
+        built
+    };
+    let forwarding = async {
+        while let Some(line) = lines.recv().await {
+            ctx.output.write(Stream::Stdout, line).await;
+        }
+    };
+    let (built, ()) = tokio::join!(built, forwarding);
+    built.map_err(|error| format!("cannot build the image of {}: {error}", whole.display()))
+}
+
+/// The step's environment, with its inputs as `INPUT_` variables and the paths of the command files.
+fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, String)> {
+    let mut env = Vec::new();
+    // If a name occurs twice, keep only the last value, because programs differ in which one they read.
+    for (at, (name, value)) in step_env.iter().enumerate() {
+        if step_env[at + 1..].iter().all(|(later, _)| later != name) {
+            env.push((name.clone(), value.clone()));
+        }
+    }
+    env.extend(with.iter().map(|(input, value)| (input_variable(input), value.clone())));
+    env.extend(FILES.map(|(file, variable)| (variable.to_owned(), format!("{COMMAND_FILES_MOUNT}/{file}"))));
+    env
+}
+
+/// Makes sure that a directory exists, and that any user of the container can write to it. Blocking.
+fn make_writable(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    fs::set_permissions(directory, Permissions::from_mode(0o777))
+}
+
+/// Creates empty files that any user of the container can write. Blocking.
+fn create_command_files(directory: &Path) -> io::Result<()> {
+    safe_fs::remove_tree(directory)?;
+    make_writable(directory)?;
+    for (file, _) in FILES {
+        let path = directory.join(file);
+        File::create(&path)?;
+        fs::set_permissions(&path, Permissions::from_mode(0o666))?;
+    }
+    Ok(())
+}
+
+/// Reads the step's files. The second value has a bit for each file that is too large or cannot be read. Does
+/// not follow symbolic links that the step may have put there. Blocking.
+fn read_command_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
+    let root =
+        safe_fs::open_root(directory).map_err(|e| format!("cannot open the files of the step: {e}"))?;
+    let (mut all, mut bad) = (<[Vec<u8>; 5]>::default(), 0);
+    for (at, ((file, _), bytes)) in FILES.into_iter().zip(&mut all).enumerate() {
+        match read_file(root.as_fd(), file) {
+            Some(found) => *bytes = found,
+            None => bad |= 1 << at,
+        }
+    }
+    Ok((all, bad))
+}
+
+/// A missing file counts as empty.
+fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+    let opened = match safe_fs::open_beneath(root, Path::new(file), flags) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(Vec::new()),
+        opened => File::from(opened.ok()?),
+    };
+    let mut bytes = Vec::new();
+    if !opened.metadata().ok()?.is_file() {
+        return None;
+    }
+    opened.take(MAX_FILE as u64 + 1).read_to_end(&mut bytes).ok()?;
+    (bytes.len() <= MAX_FILE).then_some(bytes)
+}
+
+/// Stops and removes the container of an abandoned step when dropped. Later work in the workspace waits for
+/// that.
+struct StopGuard<'a> {
+    ctx: &'a StepContext,
+    /// None once the container no longer needs to be stopped.
+    part: Option<ContainerRole>,
+}
+
+impl Drop for StopGuard<'_> {
+    fn drop(&mut self) {
+        let Some(part) = self.part.take() else { return };
+        let (node, owner) = (Arc::clone(&self.ctx.node), (self.ctx.attempt, self.ctx.fence));
+        let tracker = self.ctx.write_guard.task_tracker().clone();
+        let task = async move {
+            let all = node.executor.list().await.unwrap_or_default();
+            let same =
+                all.into_iter().find(|found| (found.attempt, found.fence) == owner && found.part == part);
+            if let Some(found) = same {
+                stop_and_remove(&node, &found.id).await;
+            }
+        };
+        tracker.spawn(task.in_current_span());
+    }
+}
+
+/// Errors are only logged, because the end of the attempt removes the container at the latest.
+async fn stop_and_remove(node: &NodeServices, id: &ContainerId) {
+    for done in [node.executor.stop(id, node.options.grace).await, node.executor.remove(id).await] {
+        if let Err(error) = done {
+            tracing::warn!(?id, %error, "cannot end the container of a step yet");
+        }
+    }
+}
+
+/// The image in `docker://IMAGE`.
+pub(crate) fn image_name(uses: &str) -> &str {
+    uses.strip_prefix("docker://").unwrap_or(uses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(all: &[(&str, &str)]) -> RawInputs {
+        all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn container_step_command_and_environment_come_from_the_step() {
+        let words = |words: &[&str]| Some(words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>());
+        let text = |args: &str| Args::Text(args.to_owned());
+        let found = parse_command("/bin/sh", text("-c \"echo 'a b'\" x"));
+        assert_eq!(found, (words(&["/bin/sh"]), words(&["-c", "echo 'a b'", "x"])));
+        assert_eq!(parse_command("", text(" ")), (None, None));
+        assert_eq!(parse_command("", Args::List(Vec::new())), (None, Some(Vec::new())));
+        let found = split_arguments(r#" it's v1\.2 "" a\"b \\"c d" "e""f" "open end"#);
+        assert_eq!(found, ["it's", r"v1\.2", "", "a\"b", r"\c d", "e\"f", "open end"]);
+        let step_env =
+            [("A", "0"), ("B", "2"), ("A", "1")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let env = environment(&step_env, &with(&[("my input", "x")]));
+        assert_eq!(env.iter().filter(|(name, _)| name == "A").count(), 1);
+        let has = |name: &str, value: &str| env.contains(&(name.to_owned(), value.to_owned()));
+        assert!(
+            has("A", "1") && has("INPUT_MY_INPUT", "x") && has("GITHUB_ENV", "/github/file_commands/env")
+        );
+    }
+
+    #[test]
+    fn files_are_read_through_no_link_and_not_without_end() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let files = dir.path().join("files");
+        create_command_files(&files)?;
+        fs::write(files.join("output"), "a=b")?;
+        fs::remove_file(files.join("state"))?;
+        let (read, bad) = read_command_files(&files)?;
+        assert_eq!((read[0].as_slice(), bad), (&b"a=b"[..], 0));
+        fs::write(dir.path().join("secret"), "x")?;
+        std::os::unix::fs::symlink(dir.path().join("secret"), files.join("state"))?;
+        fs::write(files.join("summary"), vec![b'x'; MAX_FILE + 1])?;
+        let (read, bad) = read_command_files(&files)?;
+        let bad = FILES.iter().enumerate().filter(|(at, _)| bad & (1 << at) != 0).map(|(_, (_, name))| *name);
+        assert_eq!(bad.collect::<Vec<_>>(), ["GITHUB_STEP_SUMMARY", "GITHUB_STATE"]);
+        assert!(read[1..].iter().all(Vec::is_empty), "nothing of them is taken");
+        create_command_files(&files)?;
+        assert_eq!(read_command_files(&files)?, (<[Vec<u8>; 5]>::default(), 0));
+        Ok(())
+    }
+}

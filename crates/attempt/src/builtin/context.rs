@@ -1,0 +1,83 @@
+//! What a step that the node runs can use, and where its output goes.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+use containers::{Lease, Mount};
+use domain::{Artifact, AttemptId, Event, Fence, Repo, RepoId, Resources};
+use storage::logs::Stream;
+use tokio::sync::mpsc;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::disk::directories::AttemptDirectory;
+use crate::inputs::size::JobSize;
+use crate::inputs::workspace::Workspace;
+use crate::node::services::NodeServices;
+
+/// Evaluated inputs of an action, by name.
+pub(crate) type RawInputs = BTreeMap<String, String>;
+
+/// Everything that an action can use.
+#[derive(Clone)]
+pub(crate) struct StepContext {
+    pub(crate) node: Arc<NodeServices>,
+    pub(crate) attempt: AttemptId,
+    pub(crate) fence: Fence,
+    pub(crate) slot: u16,
+    pub(crate) lease: Lease,
+    /// Resources of the job's own container.
+    pub(crate) resources: Resources,
+    pub(crate) cpu_weight_millis: Option<u32>,
+    /// The resources of the whole job, including its services.
+    pub(crate) size: JobSize,
+    pub(crate) workspace: Workspace,
+    pub(crate) repo: Option<(RepoId, Repo)>,
+    pub(crate) event: Arc<Event>,
+    pub(crate) directories: AttemptDirectory,
+    /// The socket of the job's own Docker engine.
+    pub(crate) engine: Option<Mount>,
+    /// The git objects that checkouts share with the mirror.
+    pub(crate) objects: Option<Mount>,
+    /// Number of the order, unique in the attempt.
+    pub(crate) order: u32,
+    /// The step's environment, including the variables that no step can change.
+    pub(crate) env: Vec<(String, String)>,
+    /// Loose files that earlier steps of this attempt uploaded.
+    pub(crate) uploaded: Vec<Artifact>,
+    pub(crate) output: OutputSender,
+    /// Held while anything is written into the workspace, even after this future was dropped.
+    pub(crate) write_guard: TaskTrackerToken,
+}
+
+impl StepContext {
+    /// The job's user and group on this machine. None if that is this process's user.
+    pub(super) async fn owner(&self) -> std::io::Result<Option<(u32, u32)>> {
+        // The init has created the spool as that user.
+        let spool = tokio::fs::symlink_metadata(&self.directories.spool).await?;
+        Ok((spool.uid() != rustix::process::geteuid().as_raw()).then(|| (spool.uid(), spool.gid())))
+    }
+}
+
+pub(crate) type OutputChunk = (Stream, Vec<u8>);
+
+#[derive(Debug, Clone)]
+pub(crate) struct OutputSender(pub(crate) mpsc::Sender<OutputChunk>);
+
+impl OutputSender {
+    pub(crate) async fn write_line(&self, line: &str) {
+        self.write(Stream::Stdout, format!("{line}\n").into_bytes()).await;
+    }
+
+    /// Adds a warning, which also becomes an annotation of the job.
+    pub(crate) async fn warn(&self, line: &str) {
+        let escaped = line.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
+        self.write_line(&format!("::warning::{escaped}")).await;
+    }
+
+    /// Adds output. Secrets in it are masked and workflow commands take effect.
+    pub(crate) async fn write(&self, stream: Stream, bytes: Vec<u8>) {
+        // Sending fails when the attempt is over, and then nobody needs the output.
+        let _unsent = self.0.send((stream, bytes)).await;
+    }
+}

@@ -1,0 +1,164 @@
+//! Lets the steps after a checkout push to its repository, as on GitHub: with credentials in the configuration of the
+//! checkout.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::{AsFd, OwnedFd};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use git::CloneUrl;
+use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
+use rustix::io::Errno;
+use storage::traced::blocking;
+
+use super::context::StepContext;
+
+/// What a step can push with.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Credentials {
+    pub(super) token: String,
+    /// A private key for SSH, which takes precedence.
+    pub(super) key: String,
+    /// The user for SSH. Empty for `git`.
+    pub(super) user: String,
+    /// Lines as in `known_hosts`. Without them, the key that the server shows first is accepted.
+    pub(super) known_hosts: String,
+}
+
+/// What a checkout needs so that later steps can push.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct PushConfig {
+    /// URL of `origin`.
+    pub(super) origin: String,
+    /// Text for git's configuration file.
+    pub(super) config: String,
+}
+
+impl Credentials {
+    /// The URL with the SSH key, or None without a key. An HTTP URL becomes one for SSH, because keys work only
+    /// there.
+    fn with_key(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
+        if self.key.is_empty() {
+            return Ok(None);
+        }
+        let url =
+            CloneUrl::parse(&to_ssh_url(&url.redacted(), &self.user)).and_then(|url| url.with_key(&self.key));
+        url.map(Some).map_err(|error| format!("ssh-key: the URL for SSH {error}"))
+    }
+
+    /// The URL with these credentials. None if there are none that work with it.
+    pub(super) fn fetch_url(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
+        if !self.key.is_empty() || self.token.is_empty() || !url.is_http() {
+            return self.with_key(url);
+        }
+        url.clone().with_token(&self.token).map(Some).map_err(|error| format!("token: {error}"))
+    }
+
+    /// Prepares the credentials for a checkout of `url`, whose files belong to `owner`.
+    pub(super) async fn prepare(
+        self,
+        ctx: &StepContext,
+        url: &CloneUrl,
+        owner: Option<(u32, u32)>,
+    ) -> Result<PushConfig, String> {
+        if let Some(url) = self.with_key(url)? {
+            let command = self.store(ctx, owner).await.map_err(|e| format!("cannot store ssh-key: {e}"))?;
+            return Ok(PushConfig {
+                origin: url.redacted(),
+                config: git_config("core", "sshCommand", &command),
+            });
+        }
+        let origin = url.redacted();
+        if self.token.is_empty() {
+            return Ok(PushConfig { origin, config: String::new() });
+        }
+        let Some(login) = url.clone().with_token(&self.token).ok().and_then(|url| url.embedded_token())
+        else {
+            let why = "later steps cannot push with the token: the repository has no URL with http or https";
+            ctx.output.write_line(why).await;
+            return Ok(PushConfig { origin, config: String::new() });
+        };
+        let login = STANDARD.encode(login);
+        ctx.output.write_line(&format!("::add-mask::{login}")).await;
+        let section = format!("http \"{}/\"", server_url(&origin));
+        let config = git_config(&section, "extraheader", &format!("Authorization: Basic {login}"));
+        Ok(PushConfig { origin, config })
+    }
+
+    /// Writes the key where only the steps can read it, and returns the command for SSH.
+    async fn store(&self, ctx: &StepContext, owner: Option<(u32, u32)>) -> io::Result<String> {
+        let [_, temp] = ctx.directories.shared_mounts();
+        let seen = ctx.node.path_in_job(&temp.from, &temp.to);
+        let (key, known) = (format!("ssh-key-{}", ctx.order), format!("known-hosts-{}", ctx.order));
+        // ssh refuses a key file whose last line has no line end.
+        let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));
+        let files = [(key.clone(), text(&self.key)), (known.clone(), text(&self.known_hosts))];
+        blocking(move || {
+            let directory = safe_fs::open_root(&temp.from)?;
+            files.iter().try_for_each(|(name, text)| write_private_file(&directory, name, text, owner))
+        })
+        .await?;
+        let checking = if self.known_hosts.is_empty() { "accept-new" } else { "yes" };
+        Ok(format!(
+            "ssh -i '{seen}/{key}' -o IdentitiesOnly=yes -o CheckHostIP=no -o StrictHostKeyChecking={checking} \
+             -o 'UserKnownHostsFile={seen}/{known}'"
+        ))
+    }
+}
+
+/// Creates a file in a directory that the job can write to.
+fn write_private_file(
+    directory: &OwnedFd,
+    name: &str,
+    text: &str,
+    owner: Option<(u32, u32)>,
+) -> io::Result<()> {
+    // An interrupted try of this step may have left it.
+    if let Err(error) = unlinkat(directory, name, AtFlags::empty())
+        && error != Errno::NOENT
+    {
+        return Err(error.into());
+    }
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = openat(directory.as_fd(), name, flags, Mode::from(0o600))?;
+    if let Some((user, group)) = owner {
+        fchown(&file, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
+    }
+    File::from(file).write_all(text.as_bytes())
+}
+
+/// A setting in the format of git's configuration file.
+fn git_config(section: &str, name: &str, value: &str) -> String {
+    let value = value.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("[{section}]\n\t{name} = \"{value}\"\n")
+}
+
+/// The URL up to its path.
+fn server_url(url: &str) -> &str {
+    let host = url.find("://").map_or(0, |at| at + 3);
+    url[host..].find('/').map_or(url, |end| &url[..host + end])
+}
+
+/// The same repository over SSH, if the URL is one for HTTP. The port of the web server is not that of SSH.
+fn to_ssh_url(url: &str, user: &str) -> String {
+    let Some((_, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http")) else {
+        return url.to_owned();
+    };
+    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let host = host.split(':').next().unwrap_or(host);
+    let user = if user.is_empty() { "git" } else { user };
+    format!("{user}@{host}:{path}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_lead_to_the_same_repository() {
+        assert_eq!(server_url("https://h.example:8443/o/r.git"), "https://h.example:8443");
+        assert_eq!(to_ssh_url("https://h.example:8443/o/r.git", ""), "git@h.example:o/r.git");
+        assert_eq!(to_ssh_url("ssh://me@h.example/o/r", "x"), "ssh://me@h.example/o/r");
+    }
+}

@@ -1,0 +1,121 @@
+//! Keeps `actions/checkout` from putting a fork's code into a run that has more rights than the fork.
+//!
+//! The published action knows only the pull request of the event. This also covers commits that no event names, such as
+//! one that a comment asks for.
+
+use domain::{ClusterState, Event, EventKind, TrustLevel};
+use git::{Mirrors, Source};
+use workflow::contexts;
+
+/// The input that turns this check off.
+pub(super) const ALLOW_UNSAFE_INPUT: &str = "allow-unsafe-pr-checkout";
+
+/// The pull request that an event is about, as its payload has it.
+struct PullRequest {
+    number: String,
+    /// Empty if the fork was deleted.
+    head_repository: String,
+    is_own: bool,
+    /// Its head and the forge's merge, perhaps abbreviated.
+    commits: [String; 2],
+}
+
+impl PullRequest {
+    fn from_event(event: &Event) -> Option<Self> {
+        let payload = contexts::payload(event);
+        let text = |path: &[&str]| contexts::text_at(&payload, &[&["pull_request"], path].concat());
+        let head_repository = text(&["head", "repo", "full_name"]);
+        // On Gitea, everybody who may read a repository can open a pull request within it, without a branch.
+        let has_branch =
+            !text(&["head", "ref"]).starts_with("refs/pull/") || !text(&["head", "label"]).is_empty();
+        let is_own = has_branch
+            && !head_repository.is_empty()
+            && head_repository == text(&["base", "repo", "full_name"]);
+        let (number, commits) = (text(&["number"]), [text(&["head", "sha"]), text(&["merge_commit_sha"])]);
+        (!number.is_empty()).then_some(Self { number, head_repository, is_own, commits })
+    }
+
+    /// Whether a step that asked for `git_ref` and got `commit` has named this pull request.
+    fn matches_checkout(&self, git_ref: &str, commit: &str) -> bool {
+        match git_ref.strip_prefix("refs/pull/").or_else(|| git_ref.strip_prefix("refs/merge-requests/")) {
+            Some(rest) => rest.split('/').next() == Some(&self.number),
+            None => {
+                git_ref.is_empty()
+                    && self.commits.iter().any(|id| id.len() >= 12 && commit.starts_with(id.as_str()))
+            }
+        }
+    }
+}
+
+fn refusal_message(event: &Event, what: &str) -> String {
+    format!(
+        "refusing to check out {what} in a run for {}: code from a fork would get this run's rights; \
+         set `{ALLOW_UNSAFE_INPUT}: true` only if no later step runs that code",
+        event.kind.as_str()
+    )
+}
+
+/// Checks the inputs `repository` and `ref`, if the repository is not the run's own.
+pub(super) fn check_repository(
+    state: &ClusterState,
+    event: &Event,
+    repository: &str,
+    git_ref: &str,
+) -> Result<(), String> {
+    let followed = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &*run.event);
+    let is_guarded = event.trust() == TrustLevel::OutsideEvent || followed.is_some();
+    let names_fork = |request: PullRequest| {
+        let is_named = request.matches_checkout(git_ref, "")
+            || request.matches_checkout("", &git_ref.to_ascii_lowercase());
+        !request.is_own && (is_named || request.head_repository.eq_ignore_ascii_case(repository))
+    };
+    match is_guarded && PullRequest::from_event(followed.unwrap_or(event)).is_some_and(names_fork) {
+        true => Err(refusal_message(event, repository)),
+        false => Ok(()),
+    }
+}
+
+/// Checks the commit that the mirror has found for `wanted`.
+pub(super) async fn check_commit(
+    mirrors: &Mirrors,
+    event: &Event,
+    wanted: &Source,
+    commit: &str,
+    is_allowed: bool,
+) -> Result<(), String> {
+    let level = event.trust();
+    if level >= TrustLevel::Branch
+        || commit == event.commit
+        || level == TrustLevel::OutsideEvent && is_allowed
+    {
+        return Ok(());
+    }
+    let named =
+        PullRequest::from_event(event).filter(|request| request.matches_checkout(&wanted.git_ref, commit));
+    let is_own = match named.filter(|_| level == TrustLevel::OutsideEvent) {
+        Some(request) => request.is_own,
+        None => belongs_to_repository(mirrors, wanted, commit).await.map_err(|error| error.to_string())?,
+    };
+    let is_followed = event.kind == EventKind::WorkflowRun && commit == event.before;
+    if is_own || is_followed && is_allowed {
+        Ok(())
+    } else if level == TrustLevel::OutsideEvent || is_followed {
+        Err(refusal_message(event, commit))
+    } else {
+        Err(format!("ref: {commit} is on no branch and no tag, and this run is for a fork"))
+    }
+}
+
+/// Whether a branch or tag has the commit, or the head that the forge has merged into it.
+async fn belongs_to_repository(mirrors: &Mirrors, wanted: &Source, commit: &str) -> Result<bool, git::Error> {
+    let is_branch_or_tag = ["refs/heads/", "refs/tags/"].iter().any(|kind| wanted.git_ref.starts_with(kind));
+    match wanted.git_ref.strip_suffix("/merge").filter(|name| name.starts_with("refs/") && !is_branch_or_tag)
+    {
+        Some(request) => {
+            let head =
+                mirrors.ensure(&Source { git_ref: format!("{request}/head"), ..wanted.clone() }).await?;
+            mirrors.is_on_branch_or_tag(wanted, &head.commit).await
+        }
+        None => mirrors.is_on_branch_or_tag(wanted, commit).await,
+    }
+}

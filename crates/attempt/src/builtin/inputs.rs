@@ -1,0 +1,69 @@
+//! Checks the inputs of actions by name.
+
+use domain::BuiltinAction;
+
+use super::context::{RawInputs, StepContext};
+
+/// Known inputs by lower-case name.
+pub(super) struct ActionInputs(pub(super) Vec<(String, String)>);
+
+impl ActionInputs {
+    /// The value without surrounding white space. Empty if it was not given.
+    pub(super) fn get(&self, name: &str) -> &str {
+        self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
+    }
+
+    /// Lenient: any value other than `true` is false.
+    pub(super) fn is_true(&self, name: &str) -> bool {
+        self.get(name).eq_ignore_ascii_case("true")
+    }
+
+    /// Whether the step names the input, perhaps with an empty value.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(known, _)| known == name)
+    }
+}
+
+/// Returns the inputs that an action uses. Names those without effect in the log, and warns of all others.
+pub(super) async fn check_inputs(ctx: &StepContext, what: BuiltinAction, with: &RawInputs) -> ActionInputs {
+    let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
+    let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));
+    let (mut found, mut ignored_names) = (Vec::new(), Vec::new());
+    for (name, value) in with {
+        let lowercase = name.to_ascii_lowercase();
+        if known.contains(&lowercase.as_str()) {
+            found.push((lowercase, value.clone()));
+        } else if !ignored.contains(&lowercase.as_str()) {
+            ctx.output
+                .warn(&format!("{name}: {action} has no such input; it has {}", known.join(", ")))
+                .await;
+        } else if !value.trim().is_empty() {
+            ignored_names.push(name.as_str());
+        }
+    }
+    if !ignored_names.is_empty() {
+        ctx.output.write_line(&format!("ignored inputs: {}", ignored_names.join(", "))).await;
+    }
+    ActionInputs(found)
+}
+
+/// Parses `true` or `false`. An empty value is false.
+pub(super) fn parse_bool(name: &str, value: &str) -> Result<bool, String> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" => Ok(true),
+        "" | "false" => Ok(false),
+        _ => Err(format!("{name}: expected true or false, found {value:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flag_is_true_false_or_empty() -> Result<(), String> {
+        assert_eq!((parse_bool("a", "TRUE")?, parse_bool("a", "")?), (true, false));
+        assert!(parse_bool("a", "yes").is_err());
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! `actions/upload-artifact`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use domain::{Artifact, BuiltinAction};
+use storage::artifacts::catalog::ListedArtifact;
+use storage::artifacts::{Error, FetchArchive, JobFileSystem, Selection, StagingDirectory, named};
+use storage::traced::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use super::artifacts::{Upload, UploadError, layout_for_paths};
+use super::context::{RawInputs, StepContext};
+use super::inputs::{check_inputs, parse_bool};
+use crate::steps::results::BuiltinOutput;
+
+/// Up to this version, a second upload with the same name adds its files.
+pub(super) const LAST_APPENDING_VERSION: u16 = 3;
+
+pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Result<BuiltinOutput, String> {
+    let inputs = check_inputs(ctx, BuiltinAction::UploadArtifact, with).await;
+    let mut upload = Upload {
+        node: Arc::clone(&ctx.node),
+        attempt: ctx.attempt,
+        fence: ctx.fence,
+        name: if inputs.get("name").is_empty() { "artifact" } else { inputs.get("name") }.to_owned(),
+        number: ctx.order.into(),
+        overwrite: parse_bool("overwrite", inputs.get("overwrite"))?,
+        retention_days: parse_retention(ctx, inputs.get("retention-days")).await,
+        earlier_files: ctx.uploaded.clone(),
+    };
+    let hidden = parse_bool("include-hidden-files", inputs.get("include-hidden-files"))?;
+    let (paths, if_none) = (inputs.get("path"), inputs.get("if-no-files-found"));
+    if !matches!(if_none, "" | "warn" | "error" | "ignore") {
+        return Err(format!("if-no-files-found: expected warn, error or ignore, found {if_none:?}"));
+    }
+    let is_plain_file = !inputs.get("archive").is_empty() && !parse_bool("archive", inputs.get("archive"))?;
+    let cancel = CancellationToken::new();
+    let _stop_with_the_step = cancel.clone().drop_guard();
+    let select = || selector(ctx, paths.to_owned(), hidden, is_plain_file, cancel.clone());
+    if is_plain_file {
+        let select = select().await?;
+        let names =
+            spawn_blocking(move || select().map(|found| Vec::from_iter(found.paths().map(str::to_owned))));
+        // The artifact has the file's name.
+        match &names.await.map_err(|join| join.to_string())?.map_err(|e| e.to_string())?[..] {
+            [] => {}
+            [only] => upload.name.clone_from(only),
+            all => return Err(format!("archive: false needs a single file, but {} match", all.len())),
+        }
+    }
+    named::check_name(&upload.name).map_err(|e| e.to_string())?;
+    let part = Upload { name: part_name(&upload.name, ctx.attempt.job.index, ctx.order), ..upload.clone() };
+    if let Some(added) = [&upload, &part].into_iter().find(|one| one.indexed_entry().is_some()) {
+        return report_upload(ctx, added, Vec::new()).await;
+    }
+    let stored = match store(ctx, &upload, select().await?).await {
+        Err(UploadError::NameTaken { .. }) if version == LAST_APPENDING_VERSION => {
+            upload = part;
+            store(ctx, &upload, select().await?).await
+        }
+        stored => stored,
+    };
+    if let Some(loose) = stored.map_err(|e| e.to_string())? {
+        return report_upload(ctx, &upload, loose).await;
+    }
+    let why = format!("no files were found with the provided path: {}", paths.replace('\n', ", "));
+    match if_none {
+        "error" => return Err(why),
+        "ignore" => ctx.output.write_line(&why).await,
+        _ => ctx.output.warn(&why).await,
+    }
+    Ok(BuiltinOutput::default())
+}
+
+/// Returns the loose files of the artifact. None if no file is selected.
+async fn store(
+    ctx: &StepContext,
+    upload: &Upload,
+    select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
+) -> Result<Option<Vec<Artifact>>, UploadError> {
+    let (warnings, contents) = upload.store(select).await?;
+    for warning in warnings {
+        ctx.output.warn(&warning).await;
+    }
+    match contents {
+        Some(contents) => upload.add_to_index(contents).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// A stored artifact never changes. What is added to it becomes another one, with a name that no other step has.
+fn part_name(name: &str, job: u16, order: u32) -> String {
+    format!("{name}~{job}.{order}")
+}
+
+/// The name of the artifact that this one is a part of, or else its own.
+pub(super) fn base_name(name: &str) -> &str {
+    let is_mark = |mark: &str| {
+        mark.split_once('.')
+            .is_some_and(|(job, order)| job.parse::<u16>().is_ok() && order.parse::<u32>().is_ok())
+    };
+    name.rsplit_once('~').filter(|(_, mark)| is_mark(mark)).map_or(name, |(whole, _)| whole)
+}
+
+/// An invalid value is only a warning, because workflows for release 0.1 may have any.
+async fn parse_retention(ctx: &StepContext, days: &str) -> Option<u32> {
+    let parsed = days.parse().ok();
+    if parsed.is_none() && !days.is_empty() {
+        let why = format!("retention-days: expected a whole number, found {days:?}");
+        ctx.output.warn(&format!("{why}; the artifact is kept as long as its run")).await;
+    }
+    parsed.filter(|days| *days > 0)
+}
+
+/// Returns the blocking work that selects the files.
+async fn selector(
+    ctx: &StepContext,
+    paths: String,
+    hidden: bool,
+    is_plain_file: bool,
+    cancel: CancellationToken,
+) -> Result<impl FnOnce() -> Result<Selection, Error> + Send + use<>, String> {
+    let (layout, container_files) = layout_for_paths(ctx, &paths).await?;
+    let (limits, blobs) = (ctx.node.artifact_limits(), ctx.node.blobs.clone());
+    let (directory, write_guard) = (ctx.directories.staging.join("artifact"), ctx.write_guard.clone());
+    Ok(move || {
+        let stage = container_files.map(|container_files| {
+            let take: FetchArchive = Box::new(move |path| {
+                // The next step must wait until the stage is removed.
+                let _write_guard = &write_guard;
+                Ok(container_files
+                    .download_tar(path)?
+                    .map(|from| Box::new(CancellableReader { from, cancel: cancel.clone() }) as _))
+            });
+            StagingDirectory::new(directory, take, limits, blobs)
+        });
+        let selection =
+            named::select(JobFileSystem::open(layout, stage.transpose()?)?, &paths, hidden, limits)?;
+        Ok(if is_plain_file { selection.without_directories() } else { selection })
+    })
+}
+
+struct CancellableReader {
+    from: Box<dyn Read>,
+    cancel: CancellationToken,
+}
+
+impl Read for CancellableReader {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.cancel.is_cancelled() {
+            Err(io::Error::other("the step has ended"))
+        } else {
+            self.from.read(to)
+        }
+    }
+}
+
+async fn report_upload(
+    ctx: &StepContext,
+    upload: &Upload,
+    loose: Vec<Artifact>,
+) -> Result<BuiltinOutput, String> {
+    let packed =
+        upload.indexed_entry().map(|entry| ListedArtifact::packed(ctx.attempt, &upload.name, &entry));
+    let artifact = packed.or_else(|| ListedArtifact::loose(ctx.attempt, &loose).next());
+    let artifact = artifact.ok_or("another job has deleted the artifact")?;
+    let (files, bytes) = artifact.contents.totals();
+    ctx.output.write_line(&format!("Artifact {}: {files} files, {bytes} bytes", artifact.name)).await;
+    let mut outputs = BTreeMap::from([("artifact-id".to_owned(), artifact.id())]);
+    if let Some(entry) = artifact.entry {
+        outputs.insert("artifact-digest".to_owned(), hex::encode(entry.pack.manifest.digest));
+    }
+    let public = ctx.node.public_url();
+    if !public.is_empty() {
+        outputs.insert("artifact-url".to_owned(), format!("{public}/v1/attempts/{}/artifacts", ctx.attempt));
+    }
+    Ok(BuiltinOutput { outputs, artifacts: loose, ..BuiltinOutput::default() })
+}

@@ -1,0 +1,165 @@
+//! Implements [`Work`] with the containers of an executor.
+
+use std::sync::{Arc, OnceLock};
+
+use containers::{Executor, ListedContainer};
+use domain::limits::MAX_CONTENTS;
+use domain::{AttemptId, Fence, NodeContents, RepoId, Run};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use git::Mirrors;
+use replication::ClusterStorage;
+use storage::traced::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use crate::disk::directories;
+use crate::disk::trash::Trash;
+use crate::github_app::App;
+use crate::inputs::tokens;
+use crate::node::images::{self, PinnedImages};
+use crate::node::options::{Options, PublishedActions, SecretSource};
+use crate::node::services::NodeServices;
+use crate::running;
+use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
+
+/// Runs attempts in containers. Cheap to clone.
+#[derive(Clone)]
+pub struct ContainerWork(Arc<NodeServices>);
+
+impl ContainerWork {
+    #[must_use]
+    pub fn new(
+        options: Options,
+        storage: ClusterStorage,
+        executor: Arc<dyn Executor>,
+        mirrors: Mirrors,
+    ) -> Self {
+        Self(Arc::new(NodeServices {
+            trash: Arc::new(Trash::new(&options.attempts, options.budget)),
+            pinned_images: PinnedImages::default(),
+            options,
+            replica: Arc::clone(&storage.parts().replica),
+            executor,
+            logs: storage.parts().logs.clone(),
+            blobs: storage.parts().blobs.clone(),
+            storage,
+            mirrors,
+            secrets: OnceLock::new(),
+            published: OnceLock::new(),
+            github_app: OnceLock::new(),
+        }))
+    }
+
+    /// Lets jobs use actions of other repositories. Only the first call has an effect.
+    #[must_use]
+    pub fn with_published_actions(self, published: PublishedActions) -> Self {
+        self.0.published.get_or_init(|| published);
+        self
+    }
+
+    /// Gives jobs tokens of this GitHub App. Only the first call has an effect.
+    #[must_use]
+    pub fn with_github_app(self, app: App) -> Self {
+        self.0.github_app.get_or_init(|| app);
+        self
+    }
+
+    /// Sets where jobs get their secrets from. Call once, before the first attempt. Without it, jobs have no
+    /// secrets.
+    #[must_use]
+    pub fn with_secrets(self, secrets: SecretSource) -> Self {
+        let first = self.0.secrets.set(secrets).is_ok();
+        debug_assert!(first, "secrets come from one place");
+        self
+    }
+}
+
+impl Work for ContainerWork {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
+        running::run(Arc::clone(&self.0), task).boxed()
+    }
+
+    fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>> {
+        survivors(&self.0).boxed()
+    }
+
+    fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()> {
+        clean(&self.0, attempt, fence).boxed()
+    }
+
+    fn tidy(&self, slots: u16) -> BoxFuture<'_, ()> {
+        tidy(&self.0, slots).boxed()
+    }
+
+    fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned_images);
+        async move {
+            tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
+        }
+        .boxed()
+    }
+
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
+        contents(&self.0).boxed()
+    }
+}
+
+/// Attempts that have a container on this node, or a prepared directory without a container.
+async fn survivors(node: &NodeServices) -> Result<Vec<Survivor>, SurvivorsError> {
+    let failed = |why: String| SurvivorsError { why };
+    let containers = node.executor.list().await.map_err(|e| failed(e.to_string()))?;
+    let of = |c: ListedContainer| Survivor { attempt: c.attempt, fence: c.fence, slot: c.slot };
+    let mut found: Vec<_> = containers.into_iter().map(of).collect();
+    let root = node.options.attempts.clone();
+    let prepared = spawn_blocking(move || directories::list_prepared(&root)).await;
+    let prepared = prepared.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
+    found.extend(prepared.into_iter().map(|(attempt, fence)| Survivor { attempt, fence, slot: None }));
+    // Of two entries for the same attempt, keep the one with a slot.
+    found.sort_by_key(|s| (s.attempt, s.fence, s.slot.is_none()));
+    found.dedup_by_key(|s| (s.attempt, s.fence));
+    Ok(found)
+}
+
+async fn clean(node: &NodeServices, attempt: AttemptId, fence: Fence) {
+    node.remove_containers(attempt, fence).await;
+    let directory = node.attempt_directory(attempt);
+    tokens::revoke(node, &directory).await;
+    let trash = Arc::clone(&node.trash);
+    let removed = spawn_blocking(move || directories::clear(&directory, fence, &trash)).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        tracing::warn!(%attempt, ?removed, "cannot remove the directories of an attempt");
+    }
+}
+
+async fn tidy(node: &NodeServices, slots: u16) {
+    if let Err(error) = node.executor.forget_slots(slots).await {
+        tracing::warn!(%error, "cannot remove the networks of slots that no longer exist");
+    }
+    let used = |repo: RepoId| {
+        // Read the state now: it is newer than any mirror. A run can outlive its repository.
+        let state = node.replica.state();
+        let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
+        state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
+    };
+    if let Some(sidecars) = node.executor.sidecars()
+        && let Err(error) = sidecars.forget_volumes(&used).await
+    {
+        tracing::warn!(%error, "cannot remove volumes of deleted repositories");
+    }
+    match node.mirrors.remove_unused(used).await {
+        Ok(repos) if repos.is_empty() => {}
+        Ok(repos) => tracing::info!(?repos, "removed mirrors of deleted repositories"),
+        Err(error) => tracing::warn!(%error, "cannot remove mirrors of deleted repositories"),
+    }
+}
+
+async fn contents(node: &NodeServices) -> Option<NodeContents> {
+    let names = node.executor.images().await;
+    let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
+    let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
+    let (state, mirrors) = (node.replica.state(), node.mirrors.clone());
+    let sources = spawn_blocking(move || {
+        state.repos.iter().map(|(id, _)| *id).filter(|id| mirrors.has(*id)).take(MAX_CONTENTS).collect()
+    });
+    Some(NodeContents { images, sources: sources.await.ok()? })
+}

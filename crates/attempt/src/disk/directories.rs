@@ -1,0 +1,364 @@
+//! The directory of an attempt on disk, and the FIFO through which the node talks to the init.
+//!
+//! The job can write anything into `control/`, `temp/` and `workspace/`. So nothing below them is opened
+//! through a symbolic link, and nothing below them is mounted, because the engine follows links. Files that
+//! appear in the container's `control/` are kept outside of it ([`AttemptDirectory::shared_mounts`]) and mounted over
+//! placeholders.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use containers::Mount;
+use domain::{AttemptId, Fence};
+use init::permit::{self, Permit};
+use init::wire::{FORWARDS, Order, TOOLKIT};
+use rustix::fs::{FileType, Mode, OFlags};
+use storage::artifacts::REMEMBERED;
+use storage::logs::LogStore;
+use tokio::net::unix::pipe;
+
+use super::stored::{TOKEN, VARIABLES};
+use super::trash::Trash;
+
+/// The control directory's path in the container.
+pub(crate) const CONTROL_MOUNT: &str = "/troupe";
+/// The directory for temporary files, which the job and its engine share.
+pub(crate) const TEMP_MOUNT: &str = "/troupe/temp";
+
+/// The workspace's parent, at a path that does not depend on the repository.
+pub(crate) const WORKSPACE_PARENT_MOUNT: &str = "/troupe/around";
+
+/// The path of all actions in the container.
+pub(crate) const ACTIONS_MOUNT: &str = "/troupe/actions";
+
+/// The path of all versions of Node.js in the container. Each has a directory `nodeVERSION`.
+pub(crate) const RUNTIMES_MOUNT: &str = "/troupe/runtimes";
+
+/// The name of the socket in [`AttemptDirectory::engine`].
+pub(crate) const ENGINE_SOCKET: &str = "docker.sock";
+/// The event's payload, for the steps.
+const EVENT_FILE: &str = "event.json";
+/// A directory for temporary files of the steps.
+const TEMP_DIRECTORY: &str = "temp";
+const WAKEUP_FIFO: &str = "bell";
+const FENCE_FILE: &str = "fence";
+const PAUSE_FILE: &str = "paused";
+
+/// What this node must know of pauses after a restart. Stored on disk where the job cannot write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct PauseRecord {
+    /// When the container was paused, in time since boot. Zero while it runs.
+    pub(crate) since: Duration,
+    /// Total time of earlier pauses.
+    pub(crate) total: Duration,
+}
+
+/// The paths of an attempt.
+#[derive(Debug, Clone)]
+pub(crate) struct AttemptDirectory {
+    pub(crate) root: PathBuf,
+    pub(crate) control: PathBuf,
+    /// Kept outside of the control directory, but mounted into it for the init.
+    pub(crate) permit: PathBuf,
+    pub(crate) event: PathBuf,
+    pub(crate) temp: PathBuf,
+    pub(crate) workspace: PathBuf,
+    /// What the job sees as the parent of its workspace. The node never looks into it.
+    pub(crate) workspace_parent: PathBuf,
+    pub(crate) staging: PathBuf,
+    /// The files of actions from other repositories.
+    pub(crate) actions: PathBuf,
+    /// The runtimes of these actions, or links to them.
+    pub(crate) runtimes: PathBuf,
+    /// The socket of the job's own Docker engine.
+    pub(crate) engine: PathBuf,
+    /// The files of the job's cache and artifact services, which start before the rest is prepared.
+    pub(crate) toolkit: PathBuf,
+    pub(crate) spool: PathBuf,
+}
+
+impl AttemptDirectory {
+    pub(crate) fn new(root: PathBuf) -> Self {
+        let control = root.join("control");
+        Self {
+            workspace: root.join("workspace"),
+            workspace_parent: root.join("around"),
+            staging: root.join("staging"),
+            actions: root.join("actions"),
+            runtimes: root.join("runtimes"),
+            engine: root.join("engine"),
+            toolkit: root.join(TOOLKIT),
+            spool: control.join("spool"),
+            permit: root.join(permit::FILE),
+            event: root.join(EVENT_FILE),
+            temp: root.join(TEMP_DIRECTORY),
+            control,
+            root,
+        }
+    }
+
+    /// The directories that a new container must find empty.
+    fn job_directories(&self) -> [&PathBuf; 8] {
+        let Self { control, workspace, workspace_parent, staging, temp, actions, runtimes, engine, .. } =
+            self;
+        [control, workspace, workspace_parent, staging, temp, actions, runtimes, engine]
+    }
+
+    /// Mounts that every container of the attempt gets: the event and the temporary directory.
+    pub(crate) fn shared_mounts(&self) -> [Mount; 2] {
+        [(&self.event, EVENT_FILE), (&self.temp, TEMP_DIRECTORY)]
+            .map(|(from, name)| Mount::writable(from.clone(), format!("{CONTROL_MOUNT}/{name}")))
+    }
+
+    /// The home directory that container steps share. The job's own container cannot replace it by a link.
+    pub(crate) fn step_home(&self) -> PathBuf {
+        self.staging.join("home")
+    }
+
+    /// The mount of the permit, for the init of the job's container.
+    pub(crate) fn permit_mount(&self) -> Mount {
+        Mount::read_only(self.permit.clone(), format!("{CONTROL_MOUNT}/{}", permit::FILE))
+    }
+
+    /// Creates the attempt's directory, which no other user of this machine may enter. Blocking.
+    pub(crate) fn create_root(&self) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
+        fs::set_permissions(&self.root, Permissions::from_mode(0o700))
+    }
+
+    /// Creates everything that a new container needs. Removes what an earlier try left. Blocking.
+    pub(crate) fn prepare(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+        plan: &[u8],
+        permit: Permit,
+        payload: &str,
+    ) -> io::Result<()> {
+        for directory in self.job_directories() {
+            safe_fs::remove_tree(directory)?;
+        }
+        for file in [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE] {
+            remove_file(&self.root.join(file))?;
+        }
+        // The container may run as any user, so these directories are open to all. Other users of this
+        // machine cannot reach them: see `make`.
+        self.create_root()?;
+        fs::write(self.root.join(FENCE_FILE), format!("{attempt} {fence}"))?;
+        for directory in [&self.control, &self.workspace, &self.workspace_parent, &self.temp] {
+            fs::create_dir(directory)?;
+            fs::set_permissions(directory, Permissions::from_mode(0o777))?;
+        }
+        fs::create_dir(&self.engine)?;
+        fs::write(self.control.join("plan"), plan)?;
+        fs::write(&self.permit, permit.encode())?;
+        fs::write(&self.event, payload)?;
+        // Placeholders for the mounts.
+        for name in [permit::FILE, EVENT_FILE] {
+            File::create(self.control.join(name))?;
+        }
+        for name in [TEMP_DIRECTORY, TOOLKIT, "actions", "runtimes"] {
+            fs::create_dir(self.control.join(name))?;
+        }
+        for name in ["control", WAKEUP_FIFO] {
+            let fifo = self.control.join(name);
+            rustix::fs::mknodat(rustix::fs::CWD, &fifo, FileType::Fifo, Mode::from(0o666), 0)?;
+            fs::set_permissions(&fifo, Permissions::from_mode(0o666))?;
+        }
+        Ok(())
+    }
+
+    /// Writes an order for the init. Blocking.
+    pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
+        let path = self.control.join(Order::file(number));
+        remove_file(&path)?;
+        // Create a new file, so that nothing is written through something that the job has put there.
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path)?;
+        file.write_all(&order.encode())
+    }
+
+    /// Writes the ports that the init must forward. Call before the container starts. Blocking.
+    pub(crate) fn write_forwards(&self, text: &str) -> io::Result<()> {
+        fs::write(self.control.join(FORWARDS), text)
+    }
+
+    /// Opens the FIFO that the init writes to when it has more than output to report. Needs a Tokio runtime.
+    pub(crate) fn open_wakeup_fifo(&self) -> io::Result<pipe::Receiver> {
+        let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let fifo = File::from(rustix::fs::open(self.control.join(WAKEUP_FIFO), flags, Mode::empty())?);
+        pipe::Receiver::from_file(fifo)
+    }
+
+    /// Whether the init has started.
+    pub(crate) fn init_has_started(&self) -> bool {
+        fs::symlink_metadata(&self.spool).is_ok()
+    }
+
+    /// Overwrites the permit. Blocking.
+    pub(crate) fn permit(&self, permit: Permit) -> io::Result<()> {
+        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = File::from(rustix::fs::open(&self.permit, flags, Mode::empty())?);
+        file.write_all_at(&permit.encode(), 0)
+    }
+
+    /// Stores the state of pauses for a restart. Blocking.
+    pub(crate) fn write_pause_record(&self, record: PauseRecord) -> io::Result<()> {
+        let PauseRecord { since, total } = record;
+        fs::write(self.root.join(PAUSE_FILE), format!("{} {}", since.as_millis(), total.as_millis()))
+    }
+
+    /// Reads the stored state of pauses. Returns the default if it is missing or invalid. Blocking.
+    pub(crate) fn read_pause_record(&self) -> PauseRecord {
+        let text = fs::read_to_string(self.root.join(PAUSE_FILE)).unwrap_or_default();
+        let mut millis = text.split(' ').map(|word| word.parse().map(Duration::from_millis));
+        match (millis.next(), millis.next()) {
+            (Some(Ok(since)), Some(Ok(total))) => PauseRecord { since, total },
+            _ => PauseRecord::default(),
+        }
+    }
+
+    /// Sends a line to the init. Blocks only while the FIFO is opened.
+    pub(crate) fn send_to_init(&self, line: &str) -> io::Result<()> {
+        // Open for reading too, so that this succeeds before the init has opened the FIFO.
+        let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let mut fifo = File::from(rustix::fs::open(self.control.join("control"), flags, Mode::empty())?);
+        if !fifo.metadata()?.file_type().is_fifo() {
+            return Err(io::Error::other("the job has replaced its control FIFO"));
+        }
+        fifo.write_all(format!("{line}\n").as_bytes())
+    }
+}
+
+/// Lists the attempts that were prepared on this node, from their directories. Blocking.
+pub(crate) fn list_prepared(root: &Path) -> io::Result<Vec<(AttemptId, Fence)>> {
+    let entries = match fs::read_dir(root) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut found = Vec::new();
+    for entry in entries {
+        if let Ok(text) = fs::read_to_string(entry?.path().join(FENCE_FILE)) {
+            found.extend(parse_fence_file(&text));
+        }
+    }
+    Ok(found)
+}
+
+fn parse_fence_file(text: &str) -> Option<(AttemptId, Fence)> {
+    let (attempt, fence) = text.split_once(' ')?;
+    let (job, number) = attempt.split_once('/')?;
+    let attempt = AttemptId { job: job.parse().ok()?, number: number.parse().ok()? };
+    Some((attempt, Fence(fence.parse().ok()?)))
+}
+
+/// Removes everything except the log and a result that has not been reported. Blocking.
+pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
+    let stored = match fs::read_to_string(root.join(FENCE_FILE)) {
+        Ok(text) => parse_fence_file(&text),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+        Err(e) => return Err(e),
+    };
+    // The directory now belongs to a later attempt with the same number.
+    if stored.is_some_and(|(_, present)| present != fence) {
+        return Ok(());
+    }
+    let all = AttemptDirectory::new(root.to_owned());
+    trash.discard(all.job_directories().into_iter().chain([&all.toolkit]))?;
+    // Remove the fence last: as long as it exists, the cleanup is repeated.
+    for file in
+        [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE, VARIABLES, TOKEN, LogStore::REPLAY_LOG_FILE]
+    {
+        remove_file(&root.join(file))?;
+    }
+    remove_file(&root.join(FENCE_FILE))
+}
+
+/// No error if the file does not exist.
+fn remove_file(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use domain::{JobId, RunId};
+    use std::io::Read;
+
+    const PERMIT: Permit = Permit { until_ms: 5, paused_ms: 0 };
+    const ATTEMPT: AttemptId = AttemptId { job: JobId { run: RunId(9), index: 3 }, number: 2 };
+
+    fn entries(path: &Path) -> io::Result<Vec<String>> {
+        let names = fs::read_dir(path)?.map(|e| Ok(e?.file_name().to_string_lossy().into_owned()));
+        let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
+        names.sort();
+        Ok(names)
+    }
+
+    #[test]
+    fn prepared_attempts_are_listed_and_cleared_except_for_the_log() -> io::Result<()> {
+        let root = tempfile::tempdir()?;
+        assert!(list_prepared(&root.path().join("none"))?.is_empty());
+        let all = AttemptDirectory::new(root.path().join("a"));
+        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
+        fs::write(all.root.join("log"), "kept")?;
+        fs::write(all.workspace.join("left"), "over")?;
+        fs::write(all.root.join(VARIABLES), "[]")?;
+        assert!(!all.init_has_started());
+        assert_eq!(all.read_pause_record(), PauseRecord::default());
+        let record = PauseRecord { since: Duration::from_millis(7), total: Duration::from_secs(3600) };
+        all.write_pause_record(record)?;
+        assert_eq!(all.read_pause_record(), record);
+        assert_eq!(list_prepared(root.path())?, [(ATTEMPT, Fence(7))]);
+        // Preparing again removes everything of the first try.
+        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
+        assert!(entries(&all.workspace)?.is_empty());
+        let trash = Trash::new(root.path(), containers::eviction::Budget::default());
+        clear(&all.root, Fence(6), &trash)?;
+        assert!(all.control.exists(), "an older fence must not clear it");
+        clear(&all.root, Fence(7), &trash)?;
+        clear(&all.root, Fence(7), &trash)?;
+        assert_eq!(entries(&all.root)?, ["log"]);
+        Ok(())
+    }
+
+    #[test]
+    fn init_is_told_and_a_link_in_place_of_the_fifo_is_not_followed() -> io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let all = AttemptDirectory::new(root.path().join("a"));
+        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
+        let path = all.control.join("control");
+        let mut reader = File::options().read(true).write(true).open(&path)?;
+        all.send_to_init("host 0 1")?;
+        let mut line = [0; 9];
+        reader.read_exact(&mut line)?;
+        assert_eq!(&line, b"host 0 1\n");
+        let victim = root.path().join("victim");
+        fs::write(&victim, "untouched")?;
+        fs::remove_file(&path)?;
+        std::os::unix::fs::symlink(&victim, &path)?;
+        assert!(all.send_to_init("cancel").is_err());
+        fs::remove_file(&path)?;
+        fs::write(&path, "")?;
+        assert!(all.send_to_init("cancel").is_err());
+        assert_eq!(fs::read_to_string(&victim)?, "untouched");
+        Ok(())
+    }
+
+    #[test]
+    fn attempt_directory_is_private_even_if_it_existed() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let root = dir.path().join("attempt");
+        fs::create_dir(&root)?;
+        fs::set_permissions(&root, Permissions::from_mode(0o755))?;
+        let directories = AttemptDirectory::new(root.clone());
+        directories.create_root()?;
+        assert_eq!(fs::metadata(&root)?.permissions().mode() & 0o777, 0o700);
+        Ok(())
+    }
+}

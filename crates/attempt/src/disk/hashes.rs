@@ -1,0 +1,298 @@
+//! Computes `hashFiles` as GitHub does: the SHA-256 of the SHA-256 digests of all matching files, in the
+//! order of their paths. A symbolic link counts as its target file if that is in the workspace. Links to
+//! directories are followed only if the first pattern asks for it. Specified in actions/runner
+//! `src/Misc/expressionFunc/hashFiles`.
+//!
+//! The job controls these files, so each computation has limits and can be cancelled at any time.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use globset::{GlobBuilder, GlobMatcher};
+use rustix::fs::{FileType, OFlags};
+use sha2::{Digest, Sha256};
+use storage::artifacts::PatternBudget;
+use tokio_util::sync::CancellationToken;
+
+use super::symlinks;
+
+/// Limits of one computation. The time limit is GitHub's.
+const LIMITS: HashLimits = HashLimits { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
+/// As the first pattern, this asks to follow links to directories.
+const FOLLOW_LINKS_OPTION: &str = "--follow-symbolic-links";
+/// Maximum number of directory links on the way to one file.
+const MAX_DEPTH: usize = 20;
+/// Size of one read, in bytes.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+#[derive(Debug, Clone, Copy)]
+struct HashLimits {
+    files: usize,
+    bytes: u64,
+    time: Duration,
+}
+
+/// Hashes files of a workspace, which the job sees at `path_in_job`. Blocking.
+pub(crate) fn hash_files(
+    workspace: &Path,
+    path_in_job: &Path,
+    patterns: &[String],
+    stop: &CancellationToken,
+) -> Result<String, String> {
+    hash_within_limits(workspace, path_in_job, patterns, LIMITS, stop)
+}
+
+/// Reads a regular file of at most `limit` bytes in a workspace, through links that stay in it. Blocking.
+pub(crate) fn read_workspace_file(
+    workspace: &Path,
+    path_in_job: &Path,
+    path: &Path,
+    limit: u64,
+) -> Option<Vec<u8>> {
+    let (root, mut bytes) = (safe_fs::open_root(workspace).ok()?, Vec::new());
+    let file = open_regular_file(root.as_fd(), &symlinks::resolve(root.as_fd(), path, path_in_job)?).ok()?;
+    (file.take(limit + 1).read_to_end(&mut bytes).ok()? as u64 <= limit).then_some(bytes)
+}
+
+struct Pattern {
+    glob: GlobMatcher,
+    /// Whether matching files are excluded.
+    is_exclusion: bool,
+}
+
+/// The hash in hexadecimal, or an empty string if nothing matches. Blocking.
+///
+/// # Errors
+/// A message for people.
+fn hash_within_limits(
+    workspace: &Path,
+    path_in_job: &Path,
+    patterns: &[String],
+    limits: HashLimits,
+    stop: &CancellationToken,
+) -> Result<String, String> {
+    let (follows, patterns) = match patterns.split_first() {
+        Some((first, rest)) if first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION) => (true, rest),
+        _ => (false, patterns),
+    };
+    let patterns = parse_patterns(patterns, path_in_job)?;
+    let since = Instant::now();
+    let check_limits = || match () {
+        () if stop.is_cancelled() => Err("cancelled".to_owned()),
+        () if since.elapsed() >= limits.time => {
+            Err(format!("timed out after {} seconds", limits.time.as_secs()))
+        }
+        () => Ok(()),
+    };
+    let failed = |action: &str, path: &Path, error: &dyn std::fmt::Display| {
+        format!("cannot {action} {}: {error}", path.display())
+    };
+    let root = safe_fs::open_root(workspace).map_err(|e| failed("open", Path::new("the workspace"), &e))?;
+    let is_wanted = |path: &Path| {
+        patterns
+            .iter()
+            .rfind(|pattern| pattern.glob.is_match(path))
+            .is_some_and(|pattern| !pattern.is_exclusion)
+    };
+    // `files` has each file's name and real path. `left` has directories still to search, with the links that
+    // led there.
+    let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);
+    while let Some((name, from, chain)) = left.pop() {
+        let opened = match chain.is_empty() {
+            true => None,
+            false => Some(
+                safe_fs::open_beneath(root.as_fd(), &from, OFlags::DIRECTORY)
+                    .map_err(|e| failed("open", &name, &e))?,
+            ),
+        };
+        safe_fs::walk(opened.as_ref().map_or(root.as_fd(), AsFd::as_fd), |entry| {
+            let (path, real_path) = (name.join(entry.path), from.join(entry.path));
+            match entry.kind {
+                FileType::Directory => return Ok(true),
+                FileType::RegularFile if is_wanted(&path) => files.push((path, real_path)),
+                FileType::Symlink if follows || is_wanted(&path) => {
+                    if let Some(real) = symlinks::resolve(root.as_fd(), &real_path, path_in_job) {
+                        match file_type_at(root.as_fd(), &real) {
+                            Some(FileType::RegularFile) if is_wanted(&path) => files.push((path, real)),
+                            Some(FileType::Directory) if follows && chain.len() < MAX_DEPTH => {
+                                let to = real_path.parent().unwrap_or(Path::new("")).to_owned();
+                                let chain = [&chain[..], &[(from.clone(), to)]].concat();
+                                if !was_visited(&chain, &real) {
+                                    left.push((path, real, chain));
+                                }
+                            }
+                            _ => {}
+                        }
+                    }
+                }
+                _ => {}
+            }
+            if files.len() > limits.files || left.len() > limits.files {
+                return Err(WalkError(format!("more than {} files match", limits.files)));
+            }
+            check_limits().map(|()| false).map_err(WalkError)
+        })
+        .map_err(|WalkError(why)| why)?;
+    }
+    if files.is_empty() {
+        return Ok(String::new());
+    }
+    files.sort();
+    let (mut whole, mut left, mut chunk) = (Sha256::new(), limits.bytes, vec![0; CHUNK_BYTES]);
+    for (path, real_path) in files {
+        let mut file = open_regular_file(root.as_fd(), &real_path).map_err(|e| failed("open", &path, &e))?;
+        let mut one = Sha256::new();
+        loop {
+            check_limits()?;
+            let count = match file.read(&mut chunk) {
+                Ok(0) => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(|e| failed("read", &path, &e))?,
+            };
+            let more = format!("the matching files have more than {} bytes", limits.bytes);
+            left = left.checked_sub(count as u64).ok_or(more)?;
+            one.update(&chunk[..count]);
+        }
+        whole.update(one.finalize());
+    }
+    Ok(hex::encode(whole.finalize()))
+}
+
+/// The directory links that led to a place, each with its source and target.
+type LinkChain = Vec<(PathBuf, PathBuf)>;
+
+/// Whether a directory was already passed on the way. Following it would never end.
+fn was_visited(chain: &LinkChain, directory: &Path) -> bool {
+    chain.iter().any(|(from, to)| directory.starts_with(from) && to.starts_with(directory))
+}
+
+struct WalkError(String);
+
+impl From<safe_fs::Error> for WalkError {
+    fn from(error: safe_fs::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+fn file_type_at(root: BorrowedFd<'_>, path: &Path) -> Option<FileType> {
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let found = safe_fs::open_beneath(root, path, OFlags::PATH).ok()?;
+    Some(FileType::from_raw_mode(rustix::fs::fstat(found).ok()?.st_mode))
+}
+
+/// Opens a regular file. Something else may have taken its place since it was listed, and opening it must not
+/// block.
+fn open_regular_file(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
+    let file = File::from(safe_fs::open_beneath(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?);
+    match file.metadata()?.is_file() {
+        true => Ok(file),
+        false => Err(io::Error::other("it is no longer a regular file")),
+    }
+}
+
+/// Parses patterns, one per line. `!` excludes, `#` starts a comment. An absolute pattern matches only below
+/// `path_in_job`.
+fn parse_patterns(patterns: &[String], path_in_job: &Path) -> Result<Vec<Pattern>, String> {
+    let (mut all, mut budget) = (Vec::new(), PatternBudget::default());
+    for line in patterns.iter().flat_map(|text| text.lines()).map(str::trim) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        budget.take(line).map_err(|why| format!("the pattern {line:.200}: {why}"))?;
+        let (is_exclusion, glob) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+        let glob = match Path::new(glob).strip_prefix(path_in_job).ok().and_then(Path::to_str) {
+            Some("") => "**",
+            Some(below) => below,
+            None => glob,
+        };
+        let glob = glob.trim_start_matches("./").trim_end_matches('/');
+        // A pattern that names a directory includes everything in it.
+        for glob in [glob.to_owned(), format!("{glob}/**")] {
+            let built = GlobBuilder::new(&glob).literal_separator(true).build();
+            let glob = built.map_err(|e| format!("the pattern {line:?}: {e}"))?.compile_matcher();
+            all.push(Pattern { glob, is_exclusion });
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    fn hash(dir: &Path, patterns: &[&str]) -> String {
+        let patterns: Vec<_> = patterns.iter().map(|p| (*p).to_owned()).collect();
+        hash_within_limits(dir, Path::new("/workspace"), &patterns, LIMITS, &CancellationToken::new())
+            .unwrap_or_else(|why| why)
+    }
+
+    #[test]
+    fn hashing_has_limits_and_can_be_cancelled() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        // A sparse file without any data.
+        fs::File::create(dir.path().join("x.lock"))?.set_len(15 << 40)?;
+        fs::write(dir.path().join("y.lock"), "y")?;
+        let of = |limits, stop: &CancellationToken| {
+            hash_within_limits(dir.path(), Path::new("/workspace"), &["*.lock".to_owned()], limits, stop)
+                .err()
+                .unwrap_or_default()
+        };
+        let on = CancellationToken::new();
+        let bytes = of(HashLimits { bytes: 1 << 20, ..LIMITS }, &on);
+        assert_eq!(bytes, "the matching files have more than 1048576 bytes");
+        assert_eq!(of(HashLimits { files: 1, ..LIMITS }, &on), "more than 1 files match");
+        assert_eq!(of(HashLimits { time: Duration::ZERO, ..LIMITS }, &on), "timed out after 0 seconds");
+        assert!(hash(dir.path(), &[&"{".repeat(4000)]).ends_with("more than 32 pairs of braces"));
+        on.cancel();
+        assert_eq!(of(LIMITS, &on), "cancelled");
+        Ok(())
+    }
+
+    #[test]
+    fn only_regular_files_are_opened() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let fifo = dir.path().join("fifo");
+        rustix::fs::mknodat(rustix::fs::CWD, &fifo, FileType::Fifo, rustix::fs::Mode::from(0o600), 0)?;
+        let root = safe_fs::open_root(dir.path())?;
+        assert!(
+            open_regular_file(root.as_fd(), Path::new("fifo"))
+                .is_err_and(|e| e.to_string().contains("no longer a regular file"))
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn files_that_match_are_hashed_in_order_and_links_are_followed_within_the_workspace() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        fs::create_dir_all(dir.path().join("sub/deep"))?;
+        fs::write(dir.path().join("b.lock"), "b")?;
+        fs::write(dir.path().join("sub/deep/a.lock"), "a")?;
+        std::os::unix::fs::symlink("/etc/passwd", dir.path().join("link.lock"))?;
+        // printf 'b' | sha256sum, then of those bytes; and of both, in the order of paths.
+        let one = hex::encode(Sha256::digest(Sha256::digest("b")));
+        let both = hex::encode(Sha256::digest([Sha256::digest("b"), Sha256::digest("a")].concat()));
+        assert_eq!(hash(dir.path(), &["*.lock"]), one);
+        assert_eq!(hash(dir.path(), &["**/*.lock"]), both);
+        assert_eq!(hash(dir.path(), &["./sub", "b.lock"]), both);
+        assert_eq!(hash(dir.path(), &["**/*.lock\n!sub/**\n# remark"]), one);
+        assert_eq!(hash(dir.path(), &["link.lock", "none"]), "", "it leads out of the workspace");
+        assert_eq!(hash(dir.path(), &["/workspace/*.lock"]), one);
+        assert_eq!(hash(dir.path(), &["/workspace/**/*.lock\n!/workspace/sub"]), one);
+        assert_eq!(hash(dir.path(), &["/elsewhere/*.lock"]), "");
+        std::os::unix::fs::symlink("../b.lock", dir.path().join("sub/same.txt"))?;
+        assert_eq!(hash(dir.path(), &["sub/*.txt"]), one);
+        std::os::unix::fs::symlink("/workspace/sub", dir.path().join("again"))?;
+        assert_eq!(
+            hash(dir.path(), &["again/*.txt"]),
+            "",
+            "a link to a directory is not followed unless asked for"
+        );
+        assert_eq!(hash(dir.path(), &[FOLLOW_LINKS_OPTION, "again/*.txt"]), one);
+        assert!(hash(dir.path(), &["[z"]).contains("[z"));
+        Ok(())
+    }
+}

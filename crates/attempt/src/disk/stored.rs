@@ -1,0 +1,60 @@
+//! Stores what an attempt started with. A restarted node must use the same values, because the order of steps can
+//! depend on them. Blocking.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Files in the attempt's directory, where the job cannot write: the values of `vars`, and the token from the forge.
+pub(crate) const VARIABLES: &str = "variables.json";
+pub(crate) const TOKEN: &str = "token.json";
+
+/// The stored value, if there is one.
+pub(crate) fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Result<Option<T>> {
+    match fs::read(attempt.join(file)) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Stores a value. Only this process's user can read it.
+pub(crate) fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::Result<()> {
+    let mut new = tempfile::NamedTempFile::new_in(attempt)?;
+    new.write_all(&serde_json::to_vec(value)?)?;
+    new.as_file().sync_data()?;
+    new.persist(attempt.join(file))?;
+    Ok(())
+}
+
+/// The stored value. If there is none, stores and returns `now`.
+pub(crate) fn read_or_write<T: Serialize + DeserializeOwned>(
+    attempt: &Path,
+    file: &str,
+    now: T,
+) -> io::Result<T> {
+    if let Some(stored) = read(attempt, file)? {
+        return Ok(stored);
+    }
+    write(attempt, file, &now)?;
+    Ok(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_goes_on_with_the_variables_that_it_began_with() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let of = |value: &str| vec![("DEPLOY".to_owned(), value.to_owned())];
+        assert_eq!(read_or_write(dir.path(), VARIABLES, of("yes"))?, of("yes"));
+        assert_eq!(read_or_write(dir.path(), VARIABLES, of("no"))?, of("yes"));
+        fs::write(dir.path().join(VARIABLES), "{")?;
+        assert!(read_or_write(dir.path(), VARIABLES, of("no")).is_err());
+        Ok(())
+    }
+}

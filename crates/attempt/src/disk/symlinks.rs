@@ -1,0 +1,108 @@
+//! Resolves a symbolic link in a workspace, even an absolute one, as the job sees it. Never looks outside of
+//! the workspace.
+
+use std::collections::VecDeque;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{OFlags, readlinkat};
+use rustix::io::Errno;
+
+/// Maximum number of links on the way to one file, as in the kernel.
+const MAX_LINKS: usize = 40;
+
+/// The path below `root` that `path` leads to, without links. None if it leaves the workspace, which the job
+/// sees at `path_in_job`, or if nothing is there.
+pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
+    let (mut remaining, mut at, mut links) = (components(path)?, PathBuf::new(), 0);
+    while let Some(part) = remaining.pop_front() {
+        if part == ".." {
+            if !at.pop() {
+                return None;
+            }
+            continue;
+        }
+        let Some(target) = read_link(root, &at, &part).ok()? else {
+            at.push(part);
+            continue;
+        };
+        links += 1;
+        if links > MAX_LINKS {
+            return None;
+        }
+        let target = match target.is_absolute() {
+            true => {
+                at.clear();
+                target.strip_prefix(path_in_job).ok()?.to_owned()
+            }
+            false => target,
+        };
+        let mut new = components(&target)?;
+        new.append(&mut remaining);
+        remaining = new;
+    }
+    Some(at)
+}
+
+/// The components of a relative path, including `..`.
+fn components(path: &Path) -> Option<VecDeque<OsString>> {
+    let mut parts = VecDeque::new();
+    for part in path.components() {
+        match part {
+            Component::Normal(name) => parts.push_back(name.to_owned()),
+            Component::ParentDir => parts.push_back(OsString::from("..")),
+            Component::CurDir => {}
+            Component::RootDir | Component::Prefix(_) => return None,
+        }
+    }
+    Some(parts)
+}
+
+/// The target of a link. None if the file is not a link.
+fn read_link(root: BorrowedFd<'_>, directory: &Path, name: &OsStr) -> io::Result<Option<PathBuf>> {
+    let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
+    let directory = safe_fs::open_beneath(root, directory, OFlags::DIRECTORY | OFlags::PATH)?;
+    match readlinkat(directory.as_fd(), name, Vec::new()) {
+        Ok(target) => Ok(Some(PathBuf::from(OsString::from_vec(target.into_bytes())))),
+        Err(Errno::INVAL) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_link_is_followed_as_the_job_sees_it_and_never_out_of_the_workspace() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let at = |path: &str| dir.path().join(path);
+        std::fs::create_dir_all(at("a/b"))?;
+        std::fs::write(at("a/b/file"), "")?;
+        for (target, link) in [
+            ("a/b", "short"),
+            ("/workspace/a/b/file", "absolute"),
+            ("../short/file", "a/up"),
+            ("../outside", "out"),
+            ("/etc/passwd", "other"),
+            ("loop", "loop"),
+            ("a/none", "dangling"),
+        ] {
+            symlink(target, at(link))?;
+        }
+        let root = safe_fs::open_root(dir.path())?;
+        let real = |path: &str| resolve(root.as_fd(), Path::new(path), Path::new("/workspace"));
+        for path in ["a/b/file", "short/file", "absolute", "a/up"] {
+            assert_eq!(real(path), Some(PathBuf::from("a/b/file")), "{path}");
+        }
+        for path in ["out", "other", "loop", "dangling"] {
+            assert_eq!(real(path), None, "{path}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,175 @@
+//! Deletes the directories of ended attempts in the background. Deleting a large workspace can take minutes,
+//! and the next job must not wait for that.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use containers::eviction::{Budget, DiskSpace};
+use metrics::{counter, gauge};
+use storage::traced::spawn_blocking;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::metrics::{TRASH_DELETED, TRASH_WAITING};
+
+/// The trash is next to the attempts' directories, so that moving them stays on one file system.
+const DIRECTORY: &str = "trash";
+/// How many directories are deleted at the same time. Several slots fill the trash faster than one thread empties it.
+const MAX_PARALLEL_DELETIONS: usize = 4;
+/// The pause before a failed deletion is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+pub(crate) struct Trash {
+    directory: PathBuf,
+    /// Says when the disk is low.
+    budget: Budget,
+    filled: Notify,
+}
+
+impl Trash {
+    pub(crate) fn new(attempts: &Path, budget: Budget) -> Self {
+        Self { directory: attempts.join(DIRECTORY), budget, filled: Notify::new() }
+    }
+
+    /// Moves these trees into the trash, or else deletes them. None of them need exist. Blocking.
+    pub(crate) fn discard<'a>(&self, trees: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<()> {
+        let is_overfull = self.is_overfull();
+        if is_overfull {
+            tracing::info!(
+                "deleting a workspace before its slot is free: the disk is low and the trash is not empty"
+            );
+        }
+        let mut result = Ok(());
+        for tree in trees.into_iter().filter(|tree| !is_missing(tree)) {
+            // A move fails on a full disk, for example.
+            if is_overfull || self.move_in(tree).is_err() {
+                result = result.and(safe_fs::remove_tree(tree));
+            }
+        }
+        self.filled.notify_one();
+        result
+    }
+
+    /// Jobs that write faster than the disk deletes must wait in the end, or they would fill it.
+    fn is_overfull(&self) -> bool {
+        DiskSpace::measure(&self.directory).is_ok_and(|disk| self.budget.is_low(disk))
+            && fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
+    }
+
+    fn move_in(&self, tree: &Path) -> io::Result<()> {
+        // Workspaces are open to all users and may have secrets, so nobody else may enter the trash.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        fs::rename(tree, self.directory.join(format!("{:032x}", rand::random::<u128>())))
+    }
+
+    /// Deletes what is in the trash, also from before a restart, and what comes later, until it is stopped.
+    pub(crate) async fn keep_empty(&self, stop: CancellationToken) {
+        // Also ends the threads if this future is dropped.
+        let stop = stop.child_token();
+        let _stop_on_drop = stop.clone().drop_guard();
+        let mut deletions = JoinSet::new();
+        let (mut running, mut failed) = (BTreeSet::new(), BTreeSet::new());
+        let mut retry = tokio::time::interval(RETRY_DELAY);
+        retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        retry.reset();
+        while !stop.is_cancelled() {
+            let mut waiting = self.list().await;
+            gauge!(TRASH_WAITING).set(waiting.len() as f64);
+            waiting.retain(|tree| !running.contains(tree) && !failed.contains(tree));
+            for tree in waiting.into_iter().take(MAX_PARALLEL_DELETIONS.saturating_sub(deletions.len())) {
+                running.insert(tree.clone());
+                let stop = stop.clone();
+                deletions.spawn_blocking(move || {
+                    (safe_fs::remove_tree_until(&tree, &|| stop.is_cancelled()), tree)
+                });
+            }
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                Some(Ok((deleted, tree))) = deletions.join_next() => {
+                    running.remove(&tree);
+                    match deleted {
+                        Ok(()) => counter!(TRASH_DELETED).increment(1),
+                        Err(error) => {
+                            tracing::warn!(path = %tree.display(), %error, "cannot delete the files of an ended attempt; trying again later");
+                            failed.insert(tree);
+                        }
+                    }
+                }
+                () = self.filled.notified() => {}
+                _ = retry.tick() => failed.clear(),
+            }
+        }
+        deletions.shutdown().await;
+    }
+
+    async fn list(&self) -> Vec<PathBuf> {
+        let directory = self.directory.clone();
+        let list = move || fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect();
+        let listed: io::Result<Vec<PathBuf>> =
+            spawn_blocking(list).await.unwrap_or_else(|join| Err(io::Error::other(join)));
+        listed.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(path = %self.directory.display(), %error, "cannot list the trash; trying again later");
+            }
+            Vec::new()
+        })
+    }
+}
+
+fn is_missing(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    fn workspace(attempts: &Path) -> io::Result<PathBuf> {
+        let workspace = attempts.join("attempt/workspace");
+        fs::create_dir_all(workspace.join("modules"))?;
+        Ok(workspace)
+    }
+
+    #[test]
+    fn tree_is_moved_whole_into_a_private_trash() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
+        trash.discard([&workspace, &dir.path().join("missing")])?;
+        let moved: Vec<_> = fs::read_dir(&trash.directory)?.collect::<io::Result<_>>()?;
+        assert!(!workspace.exists() && moved.len() == 1 && moved[0].path().join("modules").exists());
+        assert_eq!(fs::metadata(&trash.directory)?.permissions().mode() & 0o777, 0o700);
+        Ok(())
+    }
+
+    #[test]
+    fn trash_holds_one_tree_while_the_disk_is_low() -> io::Result<()> {
+        for (low, expected) in [(0, 2), (u64::MAX, 1)] {
+            let dir = tempfile::tempdir()?;
+            let trash = Trash::new(dir.path(), Budget { low: Some(low), ..Budget::default() });
+            for _ in 0..2 {
+                let workspace = workspace(dir.path())?;
+                trash.discard([&workspace])?;
+                assert!(!workspace.exists());
+            }
+            assert_eq!(fs::read_dir(&trash.directory)?.count(), expected);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn tree_that_cannot_be_moved_is_deleted_in_place() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
+        fs::write(&trash.directory, "in the way")?;
+        trash.discard([&workspace])?;
+        assert!(!workspace.exists());
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! Sends a request to a forge. It has a time limit, calls only permitted addresses, follows no redirects, and
+//! reads only the start of the answer.
+
+use std::time::Duration;
+
+use expansion::clock;
+use forge::Forge;
+use forge::status::{Request, RetryDecision, classify_response};
+use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
+use reqwest::Client;
+
+/// Maximum bytes read of the answer to a status. Enough for the error message.
+const MAX_STATUS_RESPONSE_BYTES: usize = 16 * 1024;
+/// Maximum bytes read of an answer whose content is needed.
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
+
+/// Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct ForgeClient {
+    client: Client,
+}
+
+#[derive(Debug)]
+pub struct ForgeResponse {
+    /// What to do next.
+    pub next: RetryDecision,
+    /// Why the request must be repeated, if it must.
+    pub why: String,
+    /// The status code. 0 if the forge did not answer.
+    pub code: u16,
+    /// The `Link` header, which points to the next page of a list.
+    pub link: Option<String>,
+}
+
+impl ForgeClient {
+    /// `timeout` is the time limit for each request.
+    ///
+    /// # Errors
+    /// The certificates of this machine cannot be read.
+    pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
+        Ok(Self { client: client(timeout)? })
+    }
+
+    pub async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
+        self.exchange(forge, request, MAX_STATUS_RESPONSE_BYTES).await.0
+    }
+
+    /// Sends a request and returns the body of the answer.
+    pub async fn fetch(&self, forge: Forge, request: Request) -> (ForgeResponse, Vec<u8>) {
+        self.exchange(forge, request, MAX_RESPONSE_BYTES).await
+    }
+
+    async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
+        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None }, Vec::new());
+        if let Err(refused) = check_ip_literal(&request.url).await {
+            let next = RetryDecision::GiveUp { why: refused.to_string() };
+            return unsent(next, String::new());
+        }
+        let mut sending = match request.method {
+            "GET" => self.client.get(&request.url),
+            "DELETE" => self.client.delete(&request.url),
+            _ => self.client.post(&request.url).body(request.body),
+        };
+        for (name, value) in request.headers {
+            sending = sending.header(name, value);
+        }
+        match sending.send().await {
+            Ok(answer) => {
+                let code = answer.status().as_u16();
+                let headers = Headers(answer.headers().clone());
+                let body = read_body_prefix(answer, limit).await;
+                let now = clock::now().0 / 1000;
+                let next = classify_response(forge, code, &headers, &body, now);
+                let link = forge::Headers::get(&headers, "link").map(str::to_owned);
+                (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
+            }
+            Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
+        }
+    }
+}
+
+struct Headers(reqwest::header::HeaderMap);
+
+impl forge::Headers for Headers {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).and_then(|value| value.to_str().ok())
+    }
+}

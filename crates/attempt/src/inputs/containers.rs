@@ -1,0 +1,336 @@
+//! Describes the containers of a job: its own, its services and its Docker engine. Pure.
+
+use std::collections::BTreeSet;
+
+use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
+use containers::{ContainerExtras, ContainerRole, Error, options, shares};
+use domain::{Container, RepoId, Resources, Service, VolumeScope};
+use workflow::expression::Value;
+
+use super::folders::WorkspaceVolume;
+use super::size::JobSize;
+use super::workspace::Workspace;
+
+/// The containers of a job as its workflow describes them, with the resources of each. Pure.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct JobContainers {
+    /// Extras of the job's own container.
+    pub(crate) extras: ContainerExtras,
+    /// Where the job's own container also sees the workspace.
+    pub(crate) folders: Vec<WorkspaceVolume>,
+    /// Resources of the job's own container, without the services' share.
+    pub(crate) resources: Resources,
+    /// Credentials for the image of the job's own container.
+    pub(crate) credentials: Option<(String, String)>,
+    /// A Docker engine for the job alone.
+    pub(crate) engine: Option<JobEngine>,
+    /// Named volumes that the job gets only for itself.
+    pub(crate) temporary_volumes: BTreeSet<String>,
+    pub(crate) services: Vec<ServiceContainer>,
+    /// The job names no container, so its services must be reachable at `localhost`, as on a machine where
+    /// the engine publishes their ports.
+    pub(crate) is_on_host: bool,
+}
+
+/// Where steps expect the socket of an engine.
+pub(crate) const DOCKER_SOCKET: &str = "/var/run/docker.sock";
+
+#[derive(Debug, Clone)]
+pub(crate) struct ServiceContainer {
+    pub(crate) name: String,
+    pub(crate) container: Container,
+    pub(crate) extras: ContainerExtras,
+    pub(crate) folders: Vec<WorkspaceVolume>,
+    pub(crate) resources: Resources,
+    /// Each port with the port at which it is reachable on the job's `localhost`.
+    pub(crate) ports: Vec<(ServicePort, u16)>,
+}
+
+impl JobContainers {
+    /// Builds the containers of a job from evaluated texts. Skips services without an image. The error is a
+    /// message that names the container.
+    pub(crate) fn new(
+        own: &Container,
+        services: &[Service],
+        size: JobSize,
+        workspace: &Workspace,
+        volumes: Option<(RepoId, VolumeScope)>,
+        has_engine: bool,
+    ) -> Result<Self, String> {
+        let named = |what: &str, error: Error| format!("{what}: {error}");
+        let services: Vec<_> =
+            services.iter().filter(|service| !service.container.image.is_empty()).collect();
+        // Together, the containers of a job must weigh no more than it has reserved.
+        let count = 1 + services.len() as u32 + u32::from(has_engine);
+        let (job, weight) =
+            (size.limits, Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0));
+        let mut temporary_volumes = BTreeSet::new();
+        let mut read = |container: &Container, is_service| {
+            let mut container = container.clone();
+            let folders = WorkspaceVolume::extract_from_volumes(&mut container, workspace, is_service)?;
+            let extras = parse_extras(&container, volumes, &mut temporary_volumes)?;
+            Ok((ContainerExtras { cpu_weight_millis: weight, ..extras }, folders))
+        };
+        let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
+        let mut local_ports = LocalPorts::new(&services);
+        let mut all = Vec::new();
+        for Service { name, container } in services {
+            let what = format!("services.{name}");
+            let name = parse_service_name(name).map_err(|e| named(&what, e))?;
+            let (extras, folders) = read(container, true).map_err(|e| named(&what, e))?;
+            let ports = local_ports.assign(container).map_err(|e| named(&what, e))?;
+            all.push(ServiceContainer {
+                name,
+                container: container.clone(),
+                extras,
+                folders,
+                resources: job,
+                ports,
+            });
+        }
+        WorkspaceVolume::check_nesting(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
+            .map_err(|e| named("services", e))?;
+        let mut memory: Vec<_> = all.iter().map(|one| one.extras.options.memory).collect();
+        memory.extend(has_engine.then_some(None));
+        let (resources, mut shares) =
+            shares::divide_memory(job, &memory).map_err(|e| named("services", e))?;
+        let engine_share = if has_engine { shares.pop() } else { None };
+        let engine = engine_share.map(|share| JobEngine::new(&mut extras, share));
+        for (one, share) in all.iter_mut().zip(shares) {
+            one.resources = share;
+        }
+        let (credentials, is_on_host) = (credentials(own), own.image.is_empty());
+        Ok(Self {
+            extras,
+            folders,
+            resources,
+            credentials,
+            engine,
+            temporary_volumes,
+            services: all,
+            is_on_host,
+        })
+    }
+
+    /// The credentials of a service that uses this image, if there are any.
+    pub(crate) fn service_credentials(&self, image: &str) -> Option<(String, String)> {
+        let same = self.services.iter().filter(|service| service.container.image == image);
+        same.map(|service| &service.container).find_map(credentials)
+    }
+
+    /// The context `job`, without its status. If the job has a container, services are reachable by name and
+    /// keep their own ports.
+    pub(crate) fn context(&self, called: impl Fn(&ContainerRole) -> ContainerNames) -> Value {
+        let container = |ContainerNames { id, network }: ContainerNames| {
+            [("id", Value::text(id)), ("network", Value::text(network))]
+        };
+        let service = |one: &ServiceContainer| {
+            let port = |(port, at): &(ServicePort, u16)| {
+                let at = if self.is_on_host { *at } else { port.container };
+                (port.container.to_string(), Value::text(at.to_string()))
+            };
+            let ports = Value::object(one.ports.iter().map(port));
+            let own = container(called(&ContainerRole::Service(one.name.clone())));
+            (one.name.clone(), Value::object(own.into_iter().chain([("ports", ports)])))
+        };
+        Value::object([
+            ("container", Value::object(container(called(&ContainerRole::Job)))),
+            ("services", Value::object(self.services.iter().map(service))),
+        ])
+    }
+
+    pub(crate) fn service_folders(&self) -> Vec<WorkspaceVolume> {
+        self.services.iter().flat_map(|service| service.folders.clone()).collect()
+    }
+
+    pub(crate) fn has_services(&self) -> bool {
+        !self.services.is_empty()
+    }
+}
+
+/// Ports in use on `localhost`: those that services ask for, and those assigned so far.
+struct LocalPorts {
+    requested: BTreeSet<u16>,
+    assigned: BTreeSet<u16>,
+}
+
+impl LocalPorts {
+    fn new(services: &[&Service]) -> Self {
+        let ports = services.iter().flat_map(|service| &service.container.ports);
+        let requested = ports.filter_map(|text| text.parse().ok()).filter_map(|port: ServicePort| port.host);
+        Self { requested: requested.collect(), assigned: BTreeSet::new() }
+    }
+
+    /// Assigns a `localhost` port to each port of a service: the requested one, or else the service's own. If
+    /// another service has that port, the next free one.
+    fn assign(&mut self, container: &Container) -> Result<Vec<(ServicePort, u16)>, Error> {
+        let assign_port = |text: &String| {
+            let port: ServicePort = text.parse()?;
+            if port.udp {
+                return Ok((port, port.container));
+            }
+            let free = |at: &u16| !self.requested.contains(at) && !self.assigned.contains(at);
+            let requested = port.host.filter(|at| !self.assigned.contains(at));
+            let at = requested.or_else(|| (port.container..=u16::MAX).find(free)).unwrap_or(port.container);
+            self.assigned.insert(at);
+            Ok((port, at))
+        };
+        container.ports.iter().map(assign_port).collect()
+    }
+}
+
+/// Parses a container's options and volumes. Adds the names of volumes that end with the job to `temporary`.
+fn parse_extras(
+    container: &Container,
+    owner: Option<(RepoId, VolumeScope)>,
+    temporary: &mut BTreeSet<String>,
+) -> Result<ContainerExtras, Error> {
+    let mut extras =
+        ContainerExtras { options: options::parse(&container.options)?, ..ContainerExtras::default() };
+    let (repo, scope) = owner.unzip();
+    let scope = scope.unwrap_or(VolumeScope::Job);
+    for text in &container.volumes {
+        let volume = Volume::parse(text, repo)?;
+        if let Some((_, name)) = volume.name.as_ref().filter(|_| scope == VolumeScope::Job)
+            && !temporary.insert(name.clone())
+        {
+            let why = format!(
+                "{name}: this run cannot share a volume, because its trust level is too low; use a folder of the workspace"
+            );
+            return Err(Error::NotAllowed { action: "mount a volume", why });
+        }
+        extras.volumes.push(volume.scoped_to(scope));
+    }
+    Ok(extras)
+}
+
+pub(crate) fn credentials(container: &Container) -> Option<(String, String)> {
+    let (user, password) = &container.credentials;
+    (!user.is_empty() || !password.is_empty()).then(|| container.credentials.clone())
+}
+
+/// Where an engine keeps its images and containers. It cannot keep them in the file system of a container.
+const ENGINE_DATA: &str = "/var/lib/docker";
+
+/// The environment variable that tells the job's programs where the engine is.
+pub(crate) fn docker_host_variable() -> (String, String) {
+    ("DOCKER_HOST".to_owned(), format!("unix://{DOCKER_SOCKET}"))
+}
+
+/// The container of the engine.
+#[derive(Debug, Clone)]
+pub(crate) struct JobEngine {
+    pub(crate) extras: ContainerExtras,
+    pub(crate) resources: Resources,
+}
+
+impl JobEngine {
+    /// The job's container shares the engine's network, so the engine gets the names that the job's container would
+    /// have there.
+    pub(crate) fn new(job: &mut ContainerExtras, resources: Resources) -> Self {
+        let mut extras =
+            ContainerExtras { cpu_weight_millis: job.cpu_weight_millis, ..ContainerExtras::default() };
+        extras.options.hostname = job.options.hostname.take();
+        extras.options.aliases = std::mem::take(&mut job.options.aliases);
+        extras.volumes.push(Volume { name: None, path: ENGINE_DATA.to_owned(), read_only: false });
+        Self { extras, resources }
+    }
+}
+
+/// Removes the volume with which workflows mount the Docker socket of GitHub's runner. The socket of the job's own
+/// engine is at the same path.
+pub(crate) fn remove_socket_volume(container: &mut Container) {
+    let same = format!("{DOCKER_SOCKET}:{DOCKER_SOCKET}");
+    container.volumes.retain(|volume| *volume != same);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const JOB: Resources = Resources { cpu_millis: 500, memory_mib: 100 };
+
+    fn service(name: &str, image: &str, options: &str) -> Service {
+        let container =
+            Container { image: image.to_owned(), options: options.to_owned(), ..Container::default() };
+        Service { name: name.to_owned(), container }
+    }
+
+    #[test]
+    fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), String> {
+        const SIZE: JobSize =
+            JobSize { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false, has_memory_option: false };
+        let workspace = Workspace { path: "/w".to_owned(), mounts: Vec::new() };
+        let own = Container {
+            volumes: vec!["data:/data".to_owned()],
+            credentials: ("me".to_owned(), "secret".to_owned()),
+            ..Container::default()
+        };
+        let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
+        let found = JobContainers::new(
+            &own,
+            &services,
+            SIZE,
+            &workspace,
+            Some((RepoId(1), VolumeScope::Branches)),
+            false,
+        )?;
+        assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
+        assert_eq!((found.resources.memory_mib, found.services[0].resources.memory_mib), (70, 30));
+        assert_eq!((found.extras.volumes.len(), found.credentials.is_some()), (1, true));
+        let sharing = [Service {
+            name: "db".to_owned(),
+            container: Container { image: "x".to_owned(), ..own.clone() },
+        }];
+        let of_fork =
+            JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeScope::Job)), false);
+        assert!(of_fork.is_err_and(|why| why.contains("cannot share a volume")));
+        let bad = |service: Service| {
+            JobContainers::new(&Container::default(), &[service], SIZE, &workspace, None, false)
+                .err()
+                .unwrap_or_default()
+        };
+        let of_ports =
+            Container { image: "x".to_owned(), ports: vec!["x".to_owned()], ..Container::default() };
+        for (service, words) in [
+            (service("db", "x", "--privileged"), "services.db: "),
+            (service("a b", "x", ""), "services.a b: "),
+            (service("db", "x", "--memory 100m"), "services: "),
+            (Service { name: "web".to_owned(), container: of_ports }, "services.web: "),
+        ] {
+            let why = bad(service);
+            assert!(why.starts_with(words), "{why}");
+        }
+        let with_ports = |name: &str, ports: &[&str]| {
+            let mut service = service(name, "x", "");
+            service.container.ports = ports.iter().map(|port| (*port).to_owned()).collect();
+            service
+        };
+        let two =
+            [with_ports("a", &["5432", "8080:80"]), with_ports("b", &["5432:5432", "8080:80", "53/udp"])];
+        let found = JobContainers::new(&Container::default(), &two, SIZE, &workspace, None, false)?;
+        let at = |n: usize| {
+            found.services[n].ports.iter().map(|(port, at)| (port.container, *at)).collect::<Vec<_>>()
+        };
+        assert_eq!((at(0), at(1)), (vec![(5432, 5433), (80, 8080)], vec![(5432, 5432), (80, 80), (53, 53)]));
+        let mounting = |volumes: &[&str]| {
+            let mut service = service("db", "x", "");
+            service.container.volumes = volumes.iter().map(|volume| (*volume).to_owned()).collect();
+            service
+        };
+        assert_eq!(bad(mounting(&["/w/a:/a", "/w/b/./c:/b:ro", "/w/b/c/d:/d"])), "");
+        assert!(
+            bad(mounting(&["/w/a:/a", "/w/a/b:/b"])).contains("another folder that a service can change")
+        );
+        assert!(bad(mounting(&["/w/../etc:/a"])).contains("directories of the host cannot be mounted"));
+        assert!(bad(mounting(&["/w/a:/troupe"])).contains("nothing can be mounted there"));
+        let part = JobContainers::new(&mounting(&["/w/a:/a"]).container, &[], SIZE, &workspace, None, false);
+        assert!(part.is_err_and(|why| why.contains("only services")));
+        let own = Container { options: "--pid host".to_owned(), ..Container::default() };
+        assert!(
+            JobContainers::new(&own, &[], SIZE, &workspace, None, false)
+                .is_err_and(|why| why.starts_with("container: "))
+        );
+        Ok(())
+    }
+}

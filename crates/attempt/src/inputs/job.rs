@@ -1,0 +1,337 @@
+//! Everything that an attempt needs from the replicated state when it starts.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use containers::ContainerRole;
+use domain::{
+    Action, AttemptId, BuiltinAction, ClusterState, Event, JobId, JobSpec, Repo, RepoId, Resource, Variables,
+};
+use expansion::contexts::{self, JobFacts, environment};
+use expansion::job_secrets::{JobSecrets, SecretError};
+use storage::artifacts::SharedDirectory;
+use storage::logs::FilterSettings;
+use workflow::expression::Value;
+use workflow::steps;
+
+use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
+use super::plan;
+use super::size::JobSize;
+use super::tokens::Tokens;
+use super::workspace::{GITHUB_HOME, GITHUB_WORKSPACE, Workspace};
+use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
+use crate::node::services::NodeServices;
+
+/// Prefix for the names of secrets that were passed to a called workflow.
+const PASSED_PREFIX: &str = "given:";
+
+pub(crate) struct JobInputs {
+    pub(crate) spec: Arc<JobSpec>,
+    pub(crate) image: String,
+    /// The job's containers with their resources.
+    pub(crate) containers: JobContainers,
+    /// Environment of the container.
+    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) size: JobSize,
+    pub(crate) workspace: Workspace,
+    /// The repository whose installed tools the job may use and change.
+    pub(crate) tool_cache_repo: Option<RepoId>,
+    /// Log lines about secrets, volumes and an engine that this run is denied.
+    pub(crate) restriction_notices: Vec<String>,
+    pub(crate) event: Arc<Event>,
+    pub(crate) repo: Option<(RepoId, Repo)>,
+    /// Whether the job gets the cache and artifact services.
+    pub(crate) has_toolkit: bool,
+    /// Variables that no step can change.
+    fixed_variables: Variables,
+    contexts: Vec<(String, Value)>,
+    secrets: BTreeMap<String, String>,
+    /// Path of the workflow file.
+    workflow_path: Arc<str>,
+    /// Where the job sees published actions. It sees Node.js at `node_path_prefix` followed by the major version.
+    actions_path: String,
+    node_path_prefix: String,
+}
+
+impl JobInputs {
+    /// Reads the input of an attempt. `variables` are the values of `vars`, and `tokens` were made for the job. The
+    /// error is a message for people, without secrets.
+    pub(crate) fn read(
+        node: &NodeServices,
+        attempt: AttemptId,
+        slot: u16,
+        directories: &AttemptDirectory,
+        variables: &Variables,
+        tokens: Tokens,
+    ) -> Result<Self, String> {
+        let mut fixed_variables = Vec::new();
+        Self::build(node, attempt, slot, directories, variables, tokens, &mut fixed_variables)
+            .map_err(|why| mask_secrets(&why, &fixed_variables))
+    }
+
+    /// Does the work of [`JobInputs::read`]. Adds secrets to `secrets_to_mask` as soon as they are known, because
+    /// an error may quote values computed from them.
+    fn build(
+        node: &NodeServices,
+        attempt: AttemptId,
+        slot: u16,
+        directories: &AttemptDirectory,
+        variables: &Variables,
+        tokens: Tokens,
+        secrets_to_mask: &mut Vec<String>,
+    ) -> Result<Self, String> {
+        let state = node.replica.state();
+        let unknown = || format!("job {} is not in this node's state", attempt.job);
+        let job = state.jobs.get(&attempt.job).ok_or_else(unknown)?;
+        let run = state.runs.get(&attempt.job.run).ok_or_else(unknown)?;
+        let bytes = state.specs.get(&attempt.job).ok_or_else(unknown)?;
+        let spec: Arc<JobSpec> = codec::job_spec(&state, attempt.job)
+            .map_err(|error| format!("cannot read the specification of job {}: {error}", attempt.job))?
+            .map(Arc::new)
+            .ok_or_else(unknown)?;
+        let repo = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.clone())));
+
+        let workspace = Workspace::new(node, directories, run, repo.as_ref().map(|(_, repo)| repo));
+        let capacity = state.nodes.get(&node.options.node).map(|node| node.capacity).unwrap_or_default();
+        let size =
+            JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
+        let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
+        let [event_path, temp] =
+            directories.shared_mounts().map(|mount| node.path_in_job(&mount.from, &mount.to));
+        let secrets_repo = repo.as_ref().filter(|_| spec.expressions).map(|(id, _)| *id);
+        let mut job_secrets = open_secrets(node, &state, secrets_repo, attempt.job, &run.event);
+        if let Some(token) = tokens.forge {
+            // A stored secret of this name takes precedence.
+            job_secrets
+                .repository
+                .entry(contexts::TOKEN.to_owned())
+                .or_insert(token.map_err(SecretError::Token));
+        }
+        let value = |(name, value): (&String, &Result<String, _>)| Some((name.clone(), value.clone().ok()?));
+        let mut secrets: BTreeMap<String, String> = job_secrets.all().iter().filter_map(value).collect();
+        // Also mask repository secrets that an environment secret of the same name hides: a caller may have
+        // passed them on.
+        let hidden =
+            job_secrets.repository.iter().filter(|(name, _)| job_secrets.environment.contains_key(*name));
+        secrets.extend(
+            hidden
+                .filter_map(value)
+                .map(|(name, value)| (format!("{PASSED_PREFIX}{PASSED_PREFIX}{name}"), value)),
+        );
+        secrets_to_mask.extend(secrets.values().cloned());
+        let facts = JobFacts {
+            run,
+            first: state.first_runs.get(&attempt.job.run),
+            job: id,
+            attempt,
+            repo: repo.as_ref().map(|(_, repo)| repo),
+            node: node.options.name.as_str(),
+            workspace: &workspace.path,
+            event_path: &event_path,
+            temp: &temp,
+            debug: is_debug_enabled(&secrets),
+        };
+        let (fixed_variables, contexts) = if spec.expressions {
+            let contexts = contexts::job_contexts(&state, attempt.job, &facts, &job_secrets, variables)?;
+            // Values passed to a called workflow must be masked too.
+            for (name, value) in contexts::secret_values(&contexts) {
+                secrets_to_mask.push(value.clone());
+                secrets.entry(format!("{PASSED_PREFIX}{name}")).or_insert(value);
+            }
+            (environment::fixed_variables(facts).into_iter().collect(), contexts)
+        } else {
+            (Variables::new(), Vec::new())
+        };
+        let mut inputs = Self {
+            env: environment::job_environment(&spec, facts),
+            image: String::new(),
+            containers: JobContainers::default(),
+            size,
+            workspace: workspace.clone(),
+            tool_cache_repo: repo
+                .as_ref()
+                .map(|(id, _)| *id)
+                .filter(|_| run.event.may_use(Resource::InstalledTools)),
+            restriction_notices: excluded_secret_notices(
+                &job_secrets,
+                &bytes.0,
+                state.contexts.get(&attempt.job).map_or("", |own| own),
+            ),
+            event: Arc::clone(&run.event),
+            repo: repo.clone(),
+            has_toolkit: false,
+            fixed_variables,
+            contexts,
+            secrets,
+            workflow_path: Arc::clone(&run.path),
+            actions_path: node.path_in_job(&directories.actions, ACTIONS_MOUNT),
+            node_path_prefix: format!("{}/node", node.path_in_job(&directories.runtimes, RUNTIMES_MOUNT)),
+            spec: Arc::clone(&spec),
+        };
+        let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
+        let mut container = sequencer.container(&spec.container)?;
+        let services = sequencer.services()?;
+        let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
+        let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
+        let has_engine = wants_engine && run.event.may_use(Resource::Engine);
+        if has_engine {
+            remove_socket_volume(&mut container);
+            inputs.env.extend([docker_host_variable()]);
+        }
+        inputs.containers = JobContainers::new(&container, &services, size, &workspace, volumes, has_engine)?;
+        let level = run.event.trust();
+        if wants_engine && !has_engine {
+            inputs
+                .restriction_notices
+                .push(format!("no Docker engine: runs of the trust level `{level}` get none"));
+        }
+        let temporary =
+            |name| format!("volume {name} is empty and ends with the job: this run's trust level is too low");
+        inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
+        inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
+        if let Some(sidecars) = node.executor.sidecars().filter(|_| spec.expressions) {
+            let called = |part: &ContainerRole| sidecars.names(attempt, part, slot);
+            inputs.contexts.push(("job".to_owned(), inputs.containers.context(called)));
+        }
+        inputs.image = match container.image.is_empty() {
+            true => node.options.image_for_job(
+                state.policy(),
+                repo.as_ref().map(|(_, repo)| &repo.name),
+                &job.labels,
+            ),
+            false => container.image,
+        };
+        // Without expressions the log is not masked.
+        let caches = contexts::cache_access(&state, attempt.job).filter(|_| spec.expressions);
+        if let Some((access, caches)) = tokens.toolkit.zip(caches) {
+            inputs.has_toolkit = true;
+            inputs.env.extend(access.variables(attempt, &caches));
+            // No secret of a repository can have this name.
+            inputs.secrets.insert("the runtime token".to_owned(), access.secret);
+        }
+        inputs.env.extend(container.env);
+        Ok(inputs)
+    }
+
+    /// The inputs for sequencing the job's steps.
+    pub(crate) fn sequencer_inputs(&self) -> steps::SequencerInput {
+        steps::SequencerInput {
+            spec: Arc::clone(&self.spec),
+            path: self.workflow_path.to_string(),
+            workspace: self.workspace.path.clone(),
+            actions: self.actions_path.clone(),
+            node: self.node_path_prefix.clone(),
+            contexts: self.contexts.clone(),
+            fixed_env: self.fixed_variables.clone(),
+            secrets: self.secrets.values().cloned().collect(),
+        }
+    }
+
+    /// How to search the job's output for commands and secrets. None for an ad hoc job.
+    pub(crate) fn log_filter_settings(
+        &self,
+        node: &NodeServices,
+        directories: &AttemptDirectory,
+    ) -> Option<FilterSettings> {
+        let debug = is_debug_enabled(&self.secrets);
+        let named = |(name, value): (&String, &String)| {
+            (name.trim_start_matches(PASSED_PREFIX).to_owned(), value.clone())
+        };
+        let secrets = || self.secrets.iter().map(named).collect();
+        let shared = |on_node: &PathBuf, in_job: String| SharedDirectory {
+            on_node: on_node.clone(),
+            in_job: in_job.into(),
+        };
+        let [_, temp] = directories.shared_mounts();
+        let directories = vec![
+            shared(&directories.workspace, self.workspace.path.clone()),
+            shared(&directories.workspace, node.path_in_job(&directories.workspace, environment::WORKSPACE)),
+            shared(&directories.workspace, GITHUB_WORKSPACE.to_owned()),
+            shared(&temp.from, node.path_in_job(&temp.from, &temp.to)),
+            shared(&directories.step_home(), GITHUB_HOME.to_owned()),
+            shared(&directories.actions, self.actions_path.clone()),
+        ];
+        let release = node.replica.state().release;
+        self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, release })
+    }
+
+    /// The credentials that the job has for an image, if any.
+    pub(crate) fn credentials_for(&self, image: &str) -> Option<(String, String)> {
+        match self.image == image {
+            true => self.containers.credentials.clone(),
+            false => self.containers.service_credentials(image),
+        }
+    }
+
+    /// The repository whose objects the container may see. Only if a step may check it out. Jobs of a low
+    /// level see only the objects of what they check out.
+    pub(crate) fn visible_mirror(&self) -> Option<RepoId> {
+        let checks_out =
+            |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
+        let sees =
+            self.event.may_use(Resource::GitObjects) && plan::may_have_action(&self.spec.steps, &checks_out);
+        self.repo.as_ref().filter(|_| sees).map(|(id, _)| *id)
+    }
+}
+
+/// Replaces these secrets in a text by `***`. Searches only the original text: a secret `*` would multiply the stars.
+fn mask_secrets(text: &str, secrets: &[String]) -> String {
+    let mut is_secret = vec![false; text.len()];
+    for secret in secrets {
+        text.match_indices(secret.as_str())
+            .for_each(|(at, found)| is_secret[at..at + found.len()].fill(true));
+    }
+    let mut shown = String::new();
+    for (at, character) in text.char_indices() {
+        if !is_secret[at] {
+            shown.push(character);
+        } else if at == 0 || !is_secret[at - 1] {
+            shown.push_str("***");
+        }
+    }
+    shown
+}
+
+/// A line for each secret that the job seems to ask for, but whose limits exclude its run.
+fn excluded_secret_notices(secrets: &JobSecrets, spec: &[u8], contexts: &str) -> Vec<String> {
+    if secrets.excluded.is_empty() {
+        return Vec::new();
+    }
+    let text = (String::from_utf8_lossy(spec) + contexts).to_ascii_uppercase();
+    let named = secrets.excluded.iter().filter(|name| text.contains(&format!("SECRETS.{name}")));
+    named
+        .map(|name| format!("secret {name} is left out: it is limited to other refs, events or workflows"))
+        .collect()
+}
+
+/// Whether debug lines are wanted. Set in a secret, as on GitHub.
+fn is_debug_enabled(secrets: &BTreeMap<String, String>) -> bool {
+    secrets.get("ACTIONS_STEP_DEBUG").is_some_and(|value| value == "true")
+}
+
+/// The secrets of a job's repository, by name. They enter a job only here.
+fn open_secrets(
+    node: &NodeServices,
+    state: &ClusterState,
+    repo: Option<RepoId>,
+    job: JobId,
+    event: &Event,
+) -> JobSecrets {
+    match (node.secrets.get(), repo) {
+        (Some(secrets), Some(repo)) if event.may_use(Resource::Secrets) => secrets(state, repo, job, event),
+        _ => JobSecrets::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_replaced_once_also_if_they_overlap_or_are_stars() {
+        let mut secrets = ["", "äb", "bc", "b"].map(str::to_owned).to_vec();
+        secrets.extend(vec!["*".to_owned(); 40]);
+        assert_eq!(mask_secrets("b: xäbcy ö", &secrets), "***: x***y ö");
+    }
+}

@@ -1,0 +1,9 @@
+//! What a job gets when it starts: containers, workspace, resources, secrets and tokens.
+
+pub(crate) mod containers;
+mod folders;
+pub(crate) mod job;
+pub(crate) mod plan;
+pub(crate) mod size;
+pub(crate) mod tokens;
+pub(crate) mod workspace;

@@ -1,0 +1,111 @@
+//! The tokens that a job gets from its forge and its node. A restarted node goes on with those that the job began with.
+
+use std::io;
+use std::path::Path;
+
+use domain::{AttemptId, Event, Resource};
+use expansion::contexts::urls;
+use forge::app::Permissions;
+use job_services::Access;
+use serde_json::Value as Json;
+use storage::traced::blocking;
+
+use crate::disk::directories::AttemptDirectory;
+use crate::disk::stored;
+use crate::github_app::App;
+use crate::node::services::NodeServices;
+use crate::node::toolkit;
+
+/// A token made for one job, or why making it failed. None if the forge gives this cluster no tokens for the
+/// repository.
+pub(crate) type ForgeToken = Option<Result<String, String>>;
+
+pub(crate) struct Tokens {
+    pub(crate) forge: ForgeToken,
+    pub(crate) toolkit: Option<Access>,
+}
+
+async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
+    let root = root.to_owned();
+    blocking(move || stored::read(&root, stored::TOKEN)).await
+}
+
+/// The permissions in a job's contexts, reduced to `read` for runs with a low trust level.
+fn permissions(contexts: &str, event: &Event) -> Permissions {
+    let contexts: Json = serde_json::from_str(contexts).unwrap_or_default();
+    let mut permissions: Permissions = match contexts.get("permissions") {
+        Some(stated) => serde_json::from_value(stated.clone()).unwrap_or_default(),
+        None => {
+            let limited = workflow::model::Permissions::restricted_default();
+            limited
+                .levels()
+                .into_iter()
+                .map(|(name, level)| (name.to_owned(), level.as_str().to_owned()))
+                .collect()
+        }
+    };
+    if !event.may_use(Resource::WritingToken) {
+        permissions.values_mut().for_each(|level| "read".clone_into(level));
+    }
+    permissions
+}
+
+/// The tokens of the attempt with this directory.
+pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
+    let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
+    let (forge, toolkit) = tokio::join!(forge_token(node, attempt, root), toolkit);
+    Ok(Tokens { forge: forge?, toolkit: toolkit? })
+}
+
+async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<ForgeToken> {
+    if let Some(stored_token) = read_stored_token(root).await? {
+        return Ok(stored_token);
+    }
+    let Some((app, repository, wanted)) = token_request(node, attempt) else { return Ok(None) };
+    let token = app.create_token(&repository, &wanted).await.transpose();
+    let (root, copy) = (root.to_owned(), token.clone());
+    blocking(move || stored::write(&root, stored::TOKEN, &copy)).await?;
+    Ok(token)
+}
+
+/// Revokes the token of the attempt with this directory.
+pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
+    if let (Some(app), Ok(Some(Some(Ok(token))))) = (node.github_app.get(), read_stored_token(root).await) {
+        app.revoke(&token);
+    }
+}
+
+fn token_request(node: &NodeServices, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
+    let (app, state) = (node.github_app.get()?, node.replica.state());
+    let run = state.runs.get(&attempt.job.run)?;
+    let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
+    let contexts = state.contexts.get(&attempt.job).map(|text| &**text).unwrap_or_default();
+    Some((app, urls::repository(repo), permissions(contexts, &run.event)))
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::EventKind;
+
+    use super::*;
+
+    #[test]
+    fn forks_only_read_and_files_decide_otherwise() {
+        let push = Event::new(EventKind::Push);
+        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
+        let of = |contexts, event: &Event| {
+            permissions(contexts, event)
+                .into_iter()
+                .map(|(name, level)| format!("{name}:{level}"))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(of("", &push), ["contents:read", "packages:read"]);
+        assert_eq!(of(r#"{"matrix": {}}"#, &fork), ["contents:read", "packages:read"]);
+        let stated = r#"{"permissions": {"contents": "write"}}"#;
+        assert_eq!(
+            (of(stated, &push), of(stated, &fork)),
+            (vec!["contents:write".to_owned()], vec!["contents:read".to_owned()])
+        );
+        assert!(of(r#"{"permissions": {}}"#, &push).is_empty());
+    }
+}

@@ -1,0 +1,35 @@
+//! Runs attempts: a container on an executor, with a workspace, a log and artifacts.
+//!
+//! Each part uses only those below it:
+//!
+//! | part | purpose |
+//! |---|---|
+//! | `container_work` | implements the runner's interface |
+//! | `running` | one attempt from its start to its result, with its service containers |
+//! | `builtin`, `published` | built-in actions, and actions of other repositories |
+//! | `steps` | decides the next step, and writes the log |
+//! | `inputs` | what a job gets: containers, workspace, secrets and tokens |
+//! | `node` | the settings and services that all attempts of a node share |
+//! | `disk` | the files of an attempt |
+//! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
+
+mod builtin;
+mod container_work;
+mod disk;
+pub mod forge_client;
+pub mod github_app;
+#[cfg(test)]
+pub(crate) mod golden;
+mod inputs;
+pub mod metrics;
+mod node;
+pub mod nodejs;
+mod published;
+pub mod report;
+mod running;
+mod steps;
+pub mod work;
+
+pub use container_work::ContainerWork;
+pub use node::devices::DeviceKind;
+pub use node::options::{Options, PublishedActions, SecretSource};

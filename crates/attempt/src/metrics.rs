@@ -1,0 +1,8 @@
+//! The names of the metrics that attempts record.
+
+pub const REPORTS_REFUSED: &str = "troupe_reports_refused_total";
+pub const EVICTIONS: &str = "troupe_evictions_total";
+pub const ENGINE_USED: &str = "troupe_disk_budget_used_bytes";
+pub const ENGINE_BUDGET: &str = "troupe_disk_budget_bytes";
+pub const TRASH_WAITING: &str = "troupe_trash_directories";
+pub const TRASH_DELETED: &str = "troupe_trash_deleted_total";

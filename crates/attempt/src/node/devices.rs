@@ -1,0 +1,35 @@
+//! Finds the devices of this machine behind the ids that the cluster has given to a job.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use containers::Device;
+use domain::Outcome;
+
+/// A node's devices of one kind.
+#[derive(Debug, Clone)]
+pub struct DeviceKind {
+    /// By the ids that the node announces. A device that jobs share has several.
+    pub devices: BTreeMap<Arc<str>, Device>,
+    /// Whether runs for forks may use them.
+    pub forks: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeviceError {
+    #[error("cannot use the device {id:?}: node.devices.{kind} no longer lists it")]
+    Removed { kind: Arc<str>, id: Arc<str> },
+    #[error(
+        "cannot give {kind} devices to a run for a fork or for Dependabot: node.devices.{kind}.forks is false on this node"
+    )]
+    Fork { kind: Arc<str> },
+}
+
+impl DeviceError {
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            Self::Removed { .. } => Outcome::Lost,
+            Self::Fork { .. } => Outcome::Failed,
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Gets the images that attempts need, and keeps this node's images and volumes within their disk budget.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use containers::eviction::{Eviction, Usage};
+use containers::{Error, Executor};
+use metrics::{counter, gauge};
+
+use crate::metrics::{ENGINE_BUDGET, ENGINE_USED, EVICTIONS};
+
+/// Time between two checks of the budget and of the free space. Shorter than the budget's grace, so that every check
+/// renews what is in use before the grace ends.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// An image that a container needs.
+#[derive(Clone, Copy)]
+pub(crate) struct ImageSource<'a> {
+    pub(crate) executor: &'a dyn Executor,
+    pub(crate) name: &'a str,
+    pub(crate) credentials: Option<&'a (String, String)>,
+}
+
+impl ImageSource<'_> {
+    pub(crate) async fn pull(self) -> Result<(), Error> {
+        match (self.credentials, self.executor.sidecars()) {
+            (Some(credentials), Some(sidecars)) => {
+                sidecars.ensure_image_as(self.name, Some(credentials)).await
+            }
+            _ => self.executor.ensure_image(self.name).await,
+        }
+    }
+
+    /// Sends a request that needs the pulled image. Until a container has the image, another node on the same engine
+    /// cannot know that it is wanted, and may remove it. It is pulled again then.
+    pub(crate) async fn with_repull<T, F>(self, request: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        match request().await {
+            Err(Error::ImageGone(_)) => {
+                tracing::info!(image = self.name, "pulling an image again that was removed")
+            }
+            answer => return answer,
+        }
+        self.pull().await?;
+        request().await
+    }
+}
+
+/// The images of attempts that have no container yet. They must not be evicted.
+#[derive(Debug, Default)]
+pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
+
+impl PinnedImages {
+    /// Pins an image until the result is dropped.
+    pub(crate) fn pin(&self, image: &str) -> Arc<str> {
+        let (pin, mut pins) = (Arc::from(image), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        pins.retain(|pin| pin.strong_count() > 0);
+        pins.push(Arc::downgrade(&pin));
+        pin
+    }
+
+    fn names(&self) -> Vec<String> {
+        let pins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pins.iter().filter_map(Weak::upgrade).map(|image| image.to_string()).collect()
+    }
+}
+
+/// Evicts images and volumes whenever that is necessary. Never returns.
+pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedImages) {
+    let Some(sidecars) = executor.sidecars() else { return std::future::pending().await };
+    let mut was_over = false;
+    loop {
+        match sidecars.evict(&pinned.names(), &record_eviction).await {
+            Ok(Usage { bytes, budget }) => {
+                gauge!(ENGINE_USED).set(bytes as f64);
+                gauge!(ENGINE_BUDGET).set(budget as f64);
+                if bytes > budget && !was_over {
+                    tracing::warn!(
+                        bytes,
+                        budget,
+                        "images and volumes that are in use exceed runner.disk_budget_mib"
+                    );
+                }
+                was_over = bytes > budget;
+            }
+            // The runners report an engine that does not answer.
+            Err(error) => tracing::debug!(%error, "cannot check the disk budget; trying again later"),
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn record_eviction(Eviction { kind, name, bytes, reason }: Eviction) {
+    let (kind, reason) = (kind.as_str(), reason.as_str());
+    tracing::info!(kind, name, bytes, reason, "removed the least recently used image or volume");
+    counter!(EVICTIONS, "kind" => kind, "reason" => reason).increment(1);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn image_is_pinned_until_its_last_attempt_lets_go() {
+        let pinned = PinnedImages::default();
+        let (first, second) = (pinned.pin("a:1"), pinned.pin("a:1"));
+        drop(first);
+        assert_eq!(pinned.names(), ["a:1"]);
+        drop(second);
+        assert!(pinned.names().is_empty());
+    }
+}

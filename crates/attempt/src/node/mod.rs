@@ -1,0 +1,7 @@
+//! The settings and services that all attempts of a node share.
+
+pub(crate) mod devices;
+pub(crate) mod images;
+pub(crate) mod options;
+pub(crate) mod services;
+pub(crate) mod toolkit;

@@ -1,0 +1,82 @@
+//! How a node is configured to run attempts.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use containers::eviction::Budget;
+use domain::{ClusterState, Event, JobId, Labels, NodeId, NodeName, Policy, RepoId, RepoName};
+use expansion::isolation::Isolation;
+use expansion::job_secrets::JobSecrets;
+use expansion::published::ActionRules;
+use storage::artifacts::Limits;
+use storage::caches;
+
+use super::devices::DeviceKind;
+use crate::nodejs::{self, Runtimes};
+
+#[derive(Debug, Clone)]
+pub struct Options {
+    pub node: NodeId,
+    pub name: NodeName,
+    /// Has one subdirectory per attempt. Must be the directory of the log store.
+    pub attempts: PathBuf,
+    /// Says when the disk of `attempts` is low.
+    pub budget: Budget,
+    /// The image of jobs that name none.
+    pub default_image: String,
+    /// The image for jobs that get a Docker engine of their own.
+    pub engine_image: String,
+    /// Images by label, for jobs that name no image.
+    pub images: BTreeMap<String, String>,
+    /// The devices that this node offers, by kind.
+    pub devices: BTreeMap<Arc<str>, DeviceKind>,
+    /// Time between TERM and KILL.
+    pub grace: Duration,
+    /// Maximum number of processes and threads of one attempt.
+    pub pids: u32,
+    /// Timeout for one run of git.
+    pub git_timeout: Duration,
+    /// Limits for the artifacts of one attempt.
+    pub artifacts: Limits,
+    /// Limit for the stored bytes of all artifacts of a repository.
+    pub artifacts_quota: Option<u64>,
+    /// Limits for one cache.
+    pub cache: caches::Limits,
+    /// Maximum total size of a repository's caches, in bytes.
+    pub caches_bytes: u64,
+    /// The API's public URL without a trailing slash. Empty if not configured.
+    pub public_url: String,
+}
+
+impl Options {
+    /// The image of a job that names none. What is set for its repository or labels comes before any default, and
+    /// the queue's policy before this node's configuration. The policy is not for ad hoc jobs.
+    pub(crate) fn image_for_job(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> String {
+        let from_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
+        let from_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
+        let default = policy.machines.defaults.image.as_deref().filter(|_| repo.is_some());
+        from_policy.as_deref().or_else(from_node).or(default).unwrap_or(&self.default_image).to_owned()
+    }
+}
+
+/// Returns the secrets for a job of a repository whose run has this event.
+pub type SecretSource = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobSecrets + Send + Sync>;
+
+/// What attempts need for actions of other repositories.
+#[derive(Debug, Clone)]
+pub struct PublishedActions {
+    pub rules: Arc<ActionRules>,
+    pub runtimes: Arc<Runtimes>,
+    /// Where actions are parsed that a running job needs.
+    pub isolation: Isolation,
+}
+
+impl PublishedActions {
+    /// Settings without a server for actions and without Node.js.
+    pub(crate) fn disabled() -> Self {
+        let runtimes = Arc::new(Runtimes::new(nodejs::Options::default()));
+        Self { rules: Arc::default(), runtimes, isolation: Isolation::default() }
+    }
+}

@@ -1,0 +1,173 @@
+//! What all attempts of a node share: executor, storage, mirrors and limits.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use containers::{ContainerId, ContainerRole, Device, Executor, ListedContainer, ListedState};
+use domain::settings::{
+    ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, CACHES_REPOSITORY_MIB, PUBLIC_URL,
+};
+use domain::{AttemptId, Event, Fence, JobId, Resource};
+use expansion::contexts::environment::WORKSPACE;
+use git::Mirrors;
+use raft_store::replica::SharedReplica;
+use replication::ClusterStorage;
+use storage::artifacts::Limits;
+use storage::blobs::Blobs;
+use storage::logs::LogStore;
+
+use super::devices::DeviceError;
+use super::images::PinnedImages;
+use super::options::{Options, PublishedActions, SecretSource};
+use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::trash::Trash;
+use crate::github_app::App;
+
+/// Where the cluster has agreed on a limit, its value replaces the one in `options`.
+pub(crate) struct NodeServices {
+    pub(crate) options: Options,
+    pub(crate) replica: SharedReplica,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) logs: LogStore,
+    pub(crate) blobs: Blobs,
+    pub(crate) storage: ClusterStorage,
+    pub(crate) mirrors: Mirrors,
+    pub(crate) trash: Arc<Trash>,
+    pub(crate) pinned_images: PinnedImages,
+    pub(crate) secrets: OnceLock<SecretSource>,
+    pub(crate) published: OnceLock<PublishedActions>,
+    pub(crate) github_app: OnceLock<App>,
+}
+
+impl NodeServices {
+    pub(crate) fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {
+        self.logs.attempt_dir(attempt)
+    }
+
+    /// The path at which the job sees a directory of this machine.
+    pub(crate) fn path_in_job(&self, directory: &Path, inside: &str) -> String {
+        self.executor.path_in_job(directory, inside).to_string_lossy().into_owned()
+    }
+
+    pub(crate) fn artifact_limits(&self) -> Limits {
+        let (state, own) = (self.replica.state(), self.options.artifacts);
+        Limits {
+            files: state.agreed_setting(&ARTIFACT_FILES).unwrap_or(own.files),
+            bytes: state.agreed_setting(&ARTIFACT_MIB).map_or(own.bytes, |mib| mib << 20),
+        }
+    }
+
+    pub(crate) fn artifacts_quota(&self) -> Option<u64> {
+        let agreed = self.replica.state().agreed_setting(&ARTIFACTS_REPOSITORY_MIB);
+        agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
+    }
+
+    /// Caches beyond this size are deleted, so the largest value of any member counts.
+    pub(crate) fn caches_quota(&self) -> u64 {
+        self.options.caches_bytes.max(self.replica.state().largest_setting(&CACHES_REPOSITORY_MIB) << 20)
+    }
+
+    pub(crate) fn public_url(&self) -> String {
+        self.replica.state().agreed_setting(&PUBLIC_URL).unwrap_or_else(|| self.options.public_url.clone())
+    }
+
+    pub(crate) fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
+        let find = |(kind, id): (Arc<str>, Arc<str>)| {
+            let offered = self.options.devices.get(&kind);
+            match offered.and_then(|offered| Some((offered.devices.get(&id)?, offered.forks))) {
+                None => Err(DeviceError::Removed { kind, id }),
+                Some((_, false)) if !event.may_use(Resource::Devices) => Err(DeviceError::Fork { kind }),
+                Some((device, _)) => Ok(device.clone()),
+            }
+        };
+        let state = self.replica.state();
+        state.devices.get(&job).into_iter().flat_map(|all| all.iter().cloned()).map(find).collect()
+    }
+
+    /// The job's own container of an attempt with this fence.
+    pub(crate) async fn find_job_container(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+    ) -> Result<Option<ListedContainer>, containers::Error> {
+        let all = self.executor.list().await?;
+        let same = |found: &ListedContainer| {
+            found.attempt == attempt && found.fence == fence && found.part == ContainerRole::Job
+        };
+        let mut found = all.into_iter().find(same);
+        // The engine goes on with a start that a killed process of this node has asked for.
+        if let Some(found) = found.as_mut().filter(|found| found.state == ListedState::Created)
+            && self.executor.has_started(&found.id).await?
+        {
+            found.state = ListedState::Running;
+        }
+        Ok(found)
+    }
+
+    /// Removes all containers of an attempt, including services and steps. Retries until the executor
+    /// answers.
+    pub(crate) async fn remove_containers(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) = self.try_remove_containers(attempt, fence, |_| true).await {
+            tracing::warn!(%attempt, %error, "cannot remove the container of an attempt yet; its slot stays taken");
+            tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
+        }
+    }
+
+    /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
+    pub(crate) async fn remove_sidecars(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) =
+            self.try_remove_containers(attempt, fence, |part| *part != ContainerRole::Job).await
+        {
+            tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");
+            tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
+        }
+    }
+
+    /// A stopped container that cannot be removed is harmless, and is left to the next start of this node.
+    pub(crate) async fn try_remove_containers(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+        which: impl Fn(&ContainerRole) -> bool,
+    ) -> Result<(), containers::Error> {
+        let mut all = self.executor.list().await?;
+        // The job's container shares the network of its engine. Podman removes the engine only after it.
+        all.sort_by_key(|found| found.part == ContainerRole::Engine);
+        let same =
+            |found: &ListedContainer| found.attempt == attempt && found.fence == fence && which(&found.part);
+        for found in all.into_iter().filter(same) {
+            if found.part == ContainerRole::Engine && found.state == ListedState::Running {
+                self.reclaim_engine_files(&found.id).await;
+            }
+            if found.part == ContainerRole::Engine && !which(&ContainerRole::Job) {
+                self.executor.stop(&found.id, Duration::ZERO).await?;
+                continue;
+            }
+            match self.executor.remove(&found.id).await {
+                Err(error) if found.state == ListedState::Running => return Err(error),
+                Err(error @ containers::Error::Unreachable(_)) => return Err(error),
+                Err(error) => {
+                    tracing::warn!(%attempt, %error, "cannot remove a stopped container; retrying at the next start of this node");
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
+    /// them. Call this before the engine is removed.
+    pub(crate) async fn reclaim_engine_files(&self, engine: &ContainerId) {
+        let Some(sidecars) = self.executor.sidecars() else { return };
+        if let Err(error) =
+            sidecars.reclaim_ownership(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
+        {
+            tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
+        }
+    }
+}
+
+/// Delay before asking an executor again that did not answer.
+pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);

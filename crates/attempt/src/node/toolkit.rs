@@ -1,0 +1,94 @@
+//! Serves caches and artifacts to the programs of a job for as long as its attempt runs.
+//!
+//! A job cannot reach its node over the network. The node listens on a Unix socket in a directory that the job
+//! can only read, and the init of each container forwards a loopback address to it.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use containers::Mount;
+use domain::{AttemptId, Fence};
+use init::wire::{TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
+use job_services::{Access, Job, Limits, Server};
+use storage::caches::CacheAccess;
+use storage::traced::blocking;
+
+use super::services::NodeServices;
+use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};
+use crate::disk::stored;
+
+/// Above Linux's range of ephemeral ports.
+const PORT: u16 = 61_087;
+const ACCESS_FILE: &str = "access.json";
+
+/// None for a container that an earlier release started without the services. Blocking.
+pub(crate) fn start(
+    node: &Arc<NodeServices>,
+    attempt: AttemptId,
+    fence: Fence,
+    caches: CacheAccess,
+) -> io::Result<Option<Server>> {
+    let directories = AttemptDirectory::new(node.attempt_directory(attempt));
+    let access = match stored_access(&directories)? {
+        Some(access) => access,
+        None if directories.init_has_started() => return Ok(None),
+        None => create_access(&directories, choose_address(node))?,
+    };
+    let limits = Limits {
+        artifact: node.artifact_limits(),
+        artifacts_quota: node.artifacts_quota(),
+        cache_bytes: node.options.cache.bytes,
+        caches_quota: node.caches_quota(),
+    };
+    let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
+    let job = Job { storage, attempt, fence, caches, access, limits, directory };
+    Server::start(job, &mounted_directory(&directories).join(TOOLKIT_SOCKET)).map(Some)
+}
+
+/// Jobs that run as plain processes share the machine's loopback network, so each gets an address of its own.
+fn choose_address(node: &NodeServices) -> SocketAddr {
+    let host = match node.executor.sidecars() {
+        Some(_) => Ipv4Addr::LOCALHOST,
+        None => Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random()),
+    };
+    (host, PORT).into()
+}
+
+/// Needs no sync, because a crash of the machine also ends the job. Blocking.
+fn create_access(directories: &AttemptDirectory, address: SocketAddr) -> io::Result<Access> {
+    let (access, mounted) = (Access::new(address), mounted_directory(directories));
+    directories.create_root()?;
+    fs::create_dir_all(&mounted)?;
+    fs::write(mounted.join(TOOLKIT_ADDRESS), address.to_string())?;
+    // The container may run as any user.
+    fs::set_permissions(mounted.join(TOOLKIT_ADDRESS), Permissions::from_mode(0o644))?;
+    fs::set_permissions(mounted, Permissions::from_mode(0o755))?;
+    fs::write(directories.toolkit.join(ACCESS_FILE), serde_json::to_vec(&access)?)?;
+    Ok(access)
+}
+
+/// A file that a crash left incomplete counts as missing. Blocking.
+fn stored_access(directories: &AttemptDirectory) -> io::Result<Option<Access>> {
+    match stored::read(&directories.toolkit, ACCESS_FILE) {
+        Err(error) if error.raw_os_error().is_none() => Ok(None),
+        read => read,
+    }
+}
+
+/// None if the attempt has no services.
+pub(crate) async fn read_access(directories: AttemptDirectory) -> io::Result<Option<Access>> {
+    blocking(move || stored_access(&directories)).await
+}
+
+fn mounted_directory(directories: &AttemptDirectory) -> PathBuf {
+    directories.toolkit.join("mounted")
+}
+
+/// Mounts the socket's directory, not the socket, because a restarted node creates a new one.
+pub(crate) fn mount(directories: &AttemptDirectory) -> Mount {
+    Mount::read_only(mounted_directory(directories), format!("{CONTROL_MOUNT}/{TOOLKIT}"))
+}

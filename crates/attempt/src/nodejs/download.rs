@@ -1,0 +1,168 @@
+//! Downloads the newest release of a major version.
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Seek};
+use std::path::Path;
+use std::time::Duration;
+
+use reqwest::{Client, Response, Url};
+use sha2::{Digest, Sha256};
+use storage::traced::blocking;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+use super::unpack::unpack;
+use super::{Error, Libc, Options, Runtime, lists};
+
+/// Maximum size of an archive, in bytes. Releases have about 60 MB.
+const MAX_ARCHIVE_BYTES: u64 = 200 * 1000 * 1000;
+/// Maximum size of a list, in bytes.
+const MAX_LIST_BYTES: u64 = 4 * 1000 * 1000;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Download<'a> {
+    options: &'a Options,
+    runtime: Runtime,
+    http: Client,
+}
+
+struct Archive {
+    url: String,
+    version: String,
+    /// In hexadecimal.
+    sha256: String,
+}
+
+impl<'a> Download<'a> {
+    /// # Errors
+    /// There is no URL for this runtime, or the certificates of this machine cannot be read.
+    pub(super) fn new(options: &'a Options, runtime: Runtime) -> Result<Self, Error> {
+        let url = match runtime.libc {
+            Libc::Glibc => &options.url,
+            Libc::Musl => &options.musl_url,
+        };
+        if url.is_empty() {
+            return Err(Error::NoUrl { major: runtime.major, name: runtime.to_string() });
+        }
+        // An error means that a provider is installed already.
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let http = Client::builder().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
+        let http = http.map_err(|error| failed(runtime, url, root_cause(error)))?;
+        Ok(Self { options, runtime, http })
+    }
+
+    /// Downloads the runtime into a directory.
+    pub(super) async fn run(&self, into: &Path) -> Result<(), Error> {
+        let archive = self.find_newest_archive().await?;
+        let file = self.download_archive(&archive).await?;
+        let to = into.to_owned();
+        blocking(move || unpack(file, &to)).await.map_err(|error| {
+            self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
+        })
+    }
+
+    async fn find_newest_archive(&self) -> Result<Archive, Error> {
+        let Runtime { major, libc } = self.runtime;
+        let official = format!("{}/latest-v{major}.x", self.options.url.trim_end_matches('/'));
+        let official = self.archive_in(&official, Libc::Glibc).await;
+        if libc == Libc::Glibc {
+            return official;
+        }
+        // Prefer the version that images with glibc get, if it was built for musl.
+        let server = self.options.musl_url.trim_end_matches('/');
+        if let Ok(Archive { version, .. }) = official
+            && let Ok(same) = self.archive_in(&format!("{server}/{version}"), libc).await
+        {
+            return Ok(same);
+        }
+        let (index, platform) = (format!("{server}/index.tab"), lists::platform(libc));
+        let versions = self.fetch_list(&index).await?;
+        let version = lists::newest_version(&versions, major, &platform)
+            .ok_or_else(|| self.failed(&index, format_args!("it lists no v{major} for {platform}")))?;
+        self.archive_in(&format!("{server}/{version}"), libc).await
+    }
+
+    /// Finds this platform's archive in the directory of a release.
+    async fn archive_in(&self, directory: &str, libc: Libc) -> Result<Archive, Error> {
+        let (major, platform) = (self.runtime.major, lists::platform(libc));
+        let url = format!("{directory}/SHASUMS256.txt");
+        let list = self.fetch_list(&url).await?;
+        let (version, sha256) = lists::find_archive(&list, major, &platform).ok_or_else(|| {
+            self.failed(&url, format_args!("it lists no node-v{major}.*-{platform}.tar.gz"))
+        })?;
+        let url = format!("{directory}/node-{version}-{platform}.tar.gz");
+        Ok(Archive { url, version: version.to_owned(), sha256: sha256.to_owned() })
+    }
+
+    async fn fetch_list(&self, url: &str) -> Result<String, Error> {
+        let mut list = Vec::new();
+        self.get(url, MAX_LIST_BYTES, &mut list).await?;
+        String::from_utf8(list).map_err(|error| self.failed(url, error))
+    }
+
+    /// Downloads an archive into a file without a name, of which a killed process leaves nothing.
+    async fn download_archive(&self, archive: &Archive) -> Result<File, Error> {
+        let (url, listed, cache) = (&archive.url, &archive.sha256, &self.options.cache);
+        let disk = |error| self.write_error(url, &error);
+        tokio::fs::create_dir_all(cache).await.map_err(disk)?;
+        let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(cache).map_err(disk)?);
+        let found = self.get(url, MAX_ARCHIVE_BYTES, &mut file).await?;
+        if found != *listed {
+            return Err(self.failed(url, format_args!("its SHA-256 is {found}, but {listed} is listed")));
+        }
+        let mut file = file.into_std().await;
+        file.rewind().map_err(disk)?;
+        Ok(file)
+    }
+
+    /// Writes the content of a URL and returns its SHA-256 in hexadecimal.
+    async fn get(&self, url: &str, limit: u64, to: &mut (impl AsyncWrite + Unpin)) -> Result<String, Error> {
+        let http = |error| self.failed(url, root_cause(error));
+        let disk = |error| self.write_error(url, &error);
+        let answer = self.http.get(url).send().await.and_then(Response::error_for_status);
+        let mut answer = answer.map_err(http)?;
+        let announced = answer.content_length().unwrap_or_default();
+        let (mut digest, mut size) = (Sha256::new(), 0);
+        while let Some(chunk) = answer.chunk().await.map_err(http)? {
+            size += chunk.len() as u64;
+            if size.max(announced) > limit {
+                return Err(self.failed(url, format_args!("it has more than {limit} bytes")));
+            }
+            digest.update(&chunk);
+            to.write_all(&chunk).await.map_err(disk)?;
+        }
+        to.flush().await.map_err(disk)?;
+        Ok(hex::encode(digest.finalize()))
+    }
+
+    fn write_error(&self, url: &str, error: &io::Error) -> Error {
+        self.failed(url, format_args!("cannot write it into {}: {error}", self.options.cache.display()))
+    }
+
+    fn failed(&self, url: &str, why: impl Display) -> Error {
+        failed(self.runtime, url, why)
+    }
+}
+
+fn failed(runtime: Runtime, url: &str, why: impl Display) -> Error {
+    let (name, why) = (runtime.to_string(), why.to_string());
+    Error::Download { major: runtime.major, name, url: without_password(url), why }
+}
+
+/// Removes credentials, because jobs show the error in their logs.
+fn without_password(url: &str) -> String {
+    let Ok(mut url) = Url::parse(url) else { return url.to_owned() };
+    // Fails only for URLs that cannot have a password.
+    let _ = (url.set_username(""), url.set_password(None));
+    url.into()
+}
+
+/// The message of the root cause. The outer errors only say that a request failed.
+fn root_cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &dyn std::error::Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}

@@ -1,0 +1,69 @@
+//! Reads the lists that Node.js publishes beside its releases.
+
+use std::env::consts::ARCH;
+
+use super::Libc;
+
+/// This machine's platform, as archives are named.
+pub(super) fn platform(libc: Libc) -> String {
+    let processor = match ARCH {
+        "x86_64" => "x64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let suffix = if libc == Libc::Musl { "-musl" } else { "" };
+    format!("linux-{processor}{suffix}")
+}
+
+/// Finds the archive for a platform in a `SHASUMS256.txt`, which lists the files of one release. Returns its
+/// version (with a leading `v`) and its SHA-256 in hexadecimal.
+pub(super) fn find_archive<'a>(list: &'a str, major: u16, platform: &str) -> Option<(&'a str, &'a str)> {
+    let (start, end) = (format!("v{major}."), format!("-{platform}.tar.gz"));
+    list.lines().find_map(|line| {
+        let (sha256, name) = line.split_once("  ")?;
+        let version = name.strip_prefix("node-")?.strip_suffix(&end)?;
+        version.starts_with(&start).then_some((version, sha256))
+    })
+}
+
+/// Finds the newest version that was built for a platform in an `index.tab`, which lists the newest first.
+pub(super) fn newest_version<'a>(index: &'a str, major: u16, platform: &str) -> Option<&'a str> {
+    let start = format!("v{major}.");
+    index.lines().find_map(|line| {
+        let mut columns = line.split('\t');
+        let (version, _date, files) = (columns.next()?, columns.next()?, columns.next()?);
+        let fits = version.starts_with(&start) && files.split(',').any(|file| file == platform);
+        fits.then_some(version)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_archive_of_this_platform_and_version_is_found() {
+        let list = "\
+            01  node-v24.1.0-headers.tar.gz\n\
+            02  node-v24.1.0-linux-x64-musl.tar.gz\n\
+            03  node-v24.1.0-linux-x64.tar.xz\n\
+            04  node-v24.1.0-linux-x64.tar.gz\n\
+            05  node-v24.1.0.tar.gz\n";
+        assert_eq!(find_archive(list, 24, "linux-x64"), Some(("v24.1.0", "04")));
+        assert_eq!(find_archive(list, 24, "linux-x64-musl"), Some(("v24.1.0", "02")));
+        assert_eq!(find_archive(list, 24, "linux-arm64"), None);
+        assert_eq!(find_archive(list, 2, "linux-x64"), None);
+    }
+
+    #[test]
+    fn a_version_that_was_not_built_for_this_platform_is_passed_over() {
+        let index = "\
+            version\tdate\tfiles\tnpm\n\
+            v25.0.0\t2025-10-15\theaders,linux-x64-musl\t11\n\
+            v24.2.0\t2025-06-09\theaders,linux-x64-musl-debug\t11\n\
+            v24.1.0\t2025-05-21\theaders,linux-x64-musl\t11\n\
+            v24.0.0\t2025-05-06\theaders,linux-x64-musl\t11\n";
+        assert_eq!(newest_version(index, 24, "linux-x64-musl"), Some("v24.1.0"));
+        assert_eq!(newest_version(index, 24, "linux-arm64-musl"), None);
+    }
+}

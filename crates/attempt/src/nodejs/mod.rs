@@ -1,0 +1,127 @@
+//! Node.js for the JavaScript actions of jobs: from a directory of the administrator, or downloaded once and
+//! kept.
+
+mod download;
+mod lists;
+mod unpack;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, WeakShared};
+
+use download::Download;
+
+/// The C library of the image that a runtime is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Libc {
+    Glibc,
+    Musl,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// Directory with runtimes that the administrator provides: `node20/bin/node`, `node24/bin/node`,
+    /// `node20-musl/bin/node`, `node24-musl/bin/node`. Empty if there is none.
+    pub directory: PathBuf,
+    /// Where runtimes are downloaded from otherwise: a directory like <https://nodejs.org/dist>. Empty to
+    /// download none.
+    pub url: String,
+    /// The same for musl, like <https://unofficial-builds.nodejs.org/download/release>. Programs from there
+    /// need the package `libstdc++` in the image.
+    pub musl_url: String,
+    /// Downloaded runtimes are kept here.
+    pub cache: PathBuf,
+    /// Time limit for each request, including its answer.
+    pub timeout: Duration,
+}
+
+/// Why there is no runtime. All callers that waited for the same download get the same error.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    #[error("cannot get Node.js {major} without a URL to download it from; {}", advice(name))]
+    NoUrl { major: u16, name: String },
+    #[error("cannot download Node.js {major} from {url}: {why}; {}", advice(name))]
+    Download { major: u16, name: String, url: String, why: String },
+}
+
+fn advice(name: &str) -> String {
+    format!("set `actions.node_directory` to a directory that has {name}/bin/node")
+}
+
+/// Shown as the name of its directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Runtime {
+    major: u16,
+    libc: Libc,
+}
+
+impl fmt::Display for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let suffix = if self.libc == Libc::Musl { "-musl" } else { "" };
+        write!(f, "node{}{suffix}", self.major)
+    }
+}
+
+type Search = BoxFuture<'static, Result<PathBuf, Error>>;
+
+#[derive(Debug)]
+pub struct Runtimes {
+    options: Options,
+    // Callers share a search that has not ended, and with it one download. It is dropped with its last caller.
+    searches: Mutex<HashMap<Runtime, WeakShared<Search>>>,
+}
+
+impl Runtimes {
+    #[must_use]
+    pub fn new(options: Options) -> Self {
+        Self { options, searches: Mutex::default() }
+    }
+
+    /// A directory that has `bin/node` of this major version. Downloads it if needed.
+    ///
+    /// # Errors
+    /// There is none, and it cannot be downloaded. The next call tries again.
+    pub async fn node(&self, major: u16, libc: Libc) -> Result<PathBuf, Error> {
+        self.search(Runtime { major, libc }).await
+    }
+
+    /// Whether the administrator's directory has this version.
+    pub async fn is_provided(&self, major: u16, libc: Libc) -> bool {
+        provided_directory(&self.options, Runtime { major, libc }).await.is_some()
+    }
+
+    fn search(&self, runtime: Runtime) -> Shared<Search> {
+        let mut searches = self.searches.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = searches.get(&runtime).and_then(WeakShared::upgrade);
+        running.filter(|search| search.peek().is_none()).unwrap_or_else(|| {
+            let search = find_or_download(self.options.clone(), runtime).boxed().shared();
+            searches.extend(search.downgrade().map(|weak| (runtime, weak)));
+            search
+        })
+    }
+}
+
+async fn provided_directory(options: &Options, runtime: Runtime) -> Option<PathBuf> {
+    let directory = options.directory.join(runtime.to_string());
+    (!options.directory.as_os_str().is_empty() && has_node(&directory).await).then_some(directory)
+}
+
+async fn find_or_download(options: Options, runtime: Runtime) -> Result<PathBuf, Error> {
+    if let Some(provided) = provided_directory(&options, runtime).await {
+        return Ok(provided);
+    }
+    let cached = options.cache.join(runtime.to_string());
+    if !has_node(&cached).await {
+        Download::new(&options, runtime)?.run(&cached).await?;
+    }
+    Ok(cached)
+}
+
+async fn has_node(directory: &Path) -> bool {
+    tokio::fs::metadata(directory.join("bin/node")).await.is_ok_and(|found| found.is_file())
+}

@@ -1,0 +1,102 @@
+//! Resolves the action of a step that a running job has reached, and fetches what that action needs.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::{ActionSource, DeferredAction};
+use expansion::delivery::ActionPins;
+use expansion::isolation::tasks::{ReadAction, Repository};
+use storage::traced::spawn_blocking;
+use tokio::time::Instant;
+use workflow::model::{Files, PinResult};
+use workflow::steps::{ActionLookup, ActionRequest};
+use workflow::{Remote, local_directory};
+
+use super::provider::{ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT};
+use crate::disk::hashes;
+
+/// Reads actions from the workspace instead of a commit. The job can change its files at any time, so they are
+/// parsed only in a child process.
+struct WorkspaceFiles {
+    workspace: PathBuf,
+    /// Where the job sees it.
+    path_in_job: PathBuf,
+    pins: ActionPins,
+}
+
+impl Files for WorkspaceFiles {
+    fn file(&self, uses: &str) -> Option<Vec<u8>> {
+        hashes::read_workspace_file(
+            &self.workspace,
+            &self.path_in_job,
+            Path::new(&local_directory(uses)?),
+            git::MAX_WORKFLOW_BYTES,
+        )
+    }
+
+    fn pin(&self, at: &Remote) -> PinResult {
+        self.pins.pin(at)
+    }
+
+    fn prefers_javascript(&self, _: &Remote) -> bool {
+        self.pins.prefer_javascript()
+    }
+
+    fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
+        self.pins.file(source, path)
+    }
+}
+
+impl Repository for WorkspaceFiles {
+    fn changed(&self) -> Option<Vec<String>> {
+        None
+    }
+}
+
+pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionRequest) -> ActionLookup {
+    // A step with a built-in action does not wait: its server may never be in reach.
+    let timeout =
+        if matches!(wanted.late, DeferredAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
+    let until = Instant::now() + timeout;
+    loop {
+        match try_resolve_action(&provider, wanted.clone()).await {
+            Ok(found) => return found,
+            Err(why) if Instant::now() >= until => return ActionLookup::Unusable(why),
+            Err(why) => tracing::warn!(why, "a step waits for what its action needs"),
+        }
+        tokio::time::sleep(FETCH_RETRY_DELAY).await;
+    }
+}
+
+/// An error is transient, so the caller may retry.
+async fn try_resolve_action(
+    provider: &ActionProvider,
+    ActionRequest { late, inputs, .. }: ActionRequest,
+) -> Result<ActionLookup, String> {
+    let rules = Arc::new(provider.published.rules.in_force(&provider.node.replica.state()));
+    let files = Arc::new(WorkspaceFiles {
+        workspace: provider.directories.workspace.clone(),
+        path_in_job: provider.workspace.clone().into(),
+        pins: ActionPins::new(provider.node.mirrors.clone(), rules, provider.shared_repositories()),
+    });
+    if let DeferredAction::InWorkspace { path, digest, .. } = &late {
+        let (path, files) = (path.clone(), Arc::clone(&files));
+        let found = spawn_blocking(move || workflow::digest_of_action(&path, &*files));
+        match found.await.map_err(|join| join.to_string())? {
+            None => return Ok(ActionLookup::Absent),
+            found if found == *digest => return Ok(ActionLookup::Unchanged),
+            Some(_) => {}
+        }
+    }
+    let read = provider.published.isolation.run(ReadAction { late, inputs }, Arc::clone(&files) as _).await;
+    if let Some(why) = files.pins.outage() {
+        return Err(format!("the action cannot be fetched: {why}"));
+    }
+    let action = match read.unwrap_or_else(|error| Err(error.to_string())) {
+        Ok(action) => action,
+        Err(why) => return Ok(ActionLookup::Unusable(why)),
+    };
+    provider.add(&action).await?;
+    Ok(ActionLookup::Other(Box::new(action)))
+}

@@ -1,0 +1,4 @@
+//! Actions of other repositories, and the Node.js that runs them.
+
+pub(crate) mod lookup;
+pub(crate) mod provider;

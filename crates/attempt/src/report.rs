@@ -1,0 +1,172 @@
+//! Reports attempts to the cluster. Results are stored on disk and proposed repeatedly until they are
+//! applied.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::Backoff;
+use domain::{AttemptId, AttemptReport, Command, Refusal, Reply};
+use metrics::counter;
+use raft_store::replica::{ProposeError, SharedReplica};
+
+use crate::metrics::REPORTS_REFUSED;
+
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+/// Size limit for reading a stored result, in bytes.
+const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReportOutcome {
+    Applied,
+    /// The state refused it, usually because the attempt has ended or belongs to another node. Retrying is
+    /// useless.
+    Refused(Refusal),
+    /// It can never be proposed, because it is too large.
+    TooLarge(String),
+    /// This node is stopping. It reports the result after the restart.
+    Stopped,
+}
+
+/// Proposes a report until it is applied or refused. It may be applied twice, which is safe because reports
+/// are idempotent.
+pub async fn report(replica: &SharedReplica, report: AttemptReport) -> ReportOutcome {
+    propose(replica, report.attempt, Command::Report(report)).await
+}
+
+/// Like [`report`], for any command that reports on an attempt.
+pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Command) -> ReportOutcome {
+    let mut pause = RETRY_BACKOFF.first;
+    loop {
+        match replica.propose(command.clone()).await {
+            Ok(Reply::Refused(refusal)) => {
+                counter!(REPORTS_REFUSED).increment(1);
+                return ReportOutcome::Refused(refusal);
+            }
+            Ok(_) => return ReportOutcome::Applied,
+            // This node was removed from the cluster, so its attempts are lost.
+            Err(ProposeError::Denied { why }) => {
+                let (what, wanted) = (format!("attempt {attempt}"), "its report".to_owned());
+                let state = format!("lost to this node ({why})");
+                return ReportOutcome::Refused(Refusal::WrongState { what, state, wanted });
+            }
+            Err(ProposeError::Stopped) => return ReportOutcome::Stopped,
+            Err(error @ ProposeError::TooLarge { .. }) => return ReportOutcome::TooLarge(error.to_string()),
+            Err(
+                error @ (ProposeError::Unavailable
+                | ProposeError::Unknown
+                | ProposeError::NoSpace
+                | ProposeError::NotYet { .. }),
+            ) => {
+                tracing::debug!(%attempt, %error, "cannot report yet; trying again");
+                tokio::time::sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+                pause = RETRY_BACKOFF.next(Some(pause));
+            }
+        }
+    }
+}
+
+/// The directory of an attempt. Must match the one that `logs` uses.
+pub fn attempt_directory(root: &Path, attempt: AttemptId) -> PathBuf {
+    root.join(format!("{}-{}", attempt.job, attempt.number))
+}
+
+/// Stores a result atomically: writes a temporary file, syncs it and renames it. Blocking.
+pub fn store(root: &Path, report: &AttemptReport) -> io::Result<()> {
+    let directory = attempt_directory(root, report.attempt);
+    std::fs::create_dir_all(&directory)?;
+    let mut temporary = tempfile::NamedTempFile::new_in(&directory)?;
+    io::Write::write_all(&mut temporary, &codec::encode(report)?)?;
+    temporary.as_file().sync_all()?;
+    temporary.persist(directory.join("result")).map_err(|e| e.error)?;
+    std::fs::File::open(&directory)?.sync_all()
+}
+
+/// Removes the stored result of an attempt. Blocking.
+pub fn remove_stored(root: &Path, attempt: AttemptId) {
+    let path = attempt_directory(root, attempt).join("result");
+    if let Err(error) = std::fs::remove_file(&path)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove a stored result that was applied");
+    }
+}
+
+/// Reads all stored results and counts those that cannot be read. Those are logged and left in place.
+/// Blocking.
+pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
+    let (mut found, mut unread) = (Vec::new(), 0);
+    let entries = match std::fs::read_dir(root) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((found, unread)),
+        entries => entries?,
+    };
+    for entry in entries {
+        let path = entry?.path().join("result");
+        let read = match std::fs::read(&path) {
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
+            read => read.and_then(|bytes| Ok(codec::decode(&bytes, MAX_RESULT_BYTES)?)),
+        };
+        match read {
+            Ok(report) => found.push(report),
+            Err(error) => {
+                unread += 1;
+                tracing::warn!(path = %path.display(), %error, "cannot read a stored result");
+            }
+        }
+    }
+    Ok((found, unread))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden;
+    use domain::{Fence, JobId, NodeId, Outcome, Progress, RunId};
+
+    #[test]
+    fn result_is_stored_until_removed() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let attempt = AttemptId { job: JobId { run: RunId(1), index: 2 }, number: 3 };
+        let what = Progress::Finished {
+            outcome: Outcome::Failed,
+            reason: "x".to_owned(),
+            steps: Vec::new(),
+            artifacts: Vec::new(),
+            log_bytes: 9,
+            outputs: Vec::new(),
+            annotations: Vec::new(),
+        };
+        let report = AttemptReport { attempt, fence: Fence(4), node: NodeId(5), what };
+        assert_eq!(read_stored(&dir.path().join("none"))?, (vec![], 0));
+        store(dir.path(), &report)?;
+        assert_eq!(read_stored(dir.path())?, (vec![report], 0));
+        remove_stored(dir.path(), attempt);
+        remove_stored(dir.path(), attempt);
+        assert_eq!(read_stored(dir.path())?, (vec![], 0));
+        Ok(())
+    }
+
+    #[test]
+    fn stored_results_match_the_first_release() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let golden = fixtures::golden::file("result")?;
+        std::fs::create_dir(dir.path().join("a"))?;
+        std::fs::write(dir.path().join("a/result"), &golden)?;
+        let (reports, unread) = read_stored(dir.path())?;
+        let [report] = &reports[..] else { return Err(io::Error::other(format!("{reports:?}"))) };
+        assert_eq!((unread, report.attempt, report.fence), (0, golden::attempt(), Fence(9)));
+        let Progress::Finished { outcome, steps, artifacts, annotations, log_bytes, .. } = &report.what
+        else {
+            return Err(io::Error::other(format!("{report:?}")));
+        };
+        let names: Vec<_> = steps.iter().map(|step| step.name.as_str()).collect();
+        assert_eq!(names, ["", "", "waits with b", "Run echo \"last b\""]);
+        assert_eq!((*outcome, *log_bytes, artifacts[0].name.as_str()), (Outcome::Succeeded, 113, "notes"));
+        assert_eq!((annotations[0].message.as_str(), annotations[0].line), ("hello", 3));
+        assert_eq!(codec::encode(report)?, golden);
+
+        std::fs::write(dir.path().join("a/result"), [&[255][..], &golden[1..]].concat())?;
+        assert_eq!(read_stored(dir.path())?, (vec![], 1), "a result of a later release is not read");
+        Ok(())
+    }
+}

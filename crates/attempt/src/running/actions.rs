@@ -1,0 +1,104 @@
+//! Provides the published actions of a job, their Node.js and their tool cache, before its container starts.
+
+use std::path::Path;
+
+use containers::Mount;
+use containers::sidecar::Volume;
+use domain::Outcome;
+use expansion::contexts::TOOL_CACHE;
+use tokio::time::Instant;
+
+use super::attempt::{RunningAttempt, StartError};
+use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
+use crate::node::images::ImageSource;
+use crate::published::provider::{
+    ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT, NEW_NODE, OLD_NODE, fetch_error,
+};
+
+/// The volume for the tools that actions install. None if no action brings a program, or if the job mounts
+/// something else there. Each slot has its own, because an action may replace a tool that another job is using. So
+/// has each image, because a volume is filled from the image only once.
+pub(super) async fn tool_cache(
+    running: &RunningAttempt,
+    image: ImageSource<'_>,
+) -> Result<Option<Volume>, StartError> {
+    let is_taken = running.inputs.containers.extras.volumes.iter().any(|volume| volume.path == TOOL_CACHE);
+    let repo = running
+        .inputs
+        .tool_cache_repo
+        .filter(|_| !is_taken && !ActionNeeds::from_steps(&running.inputs.spec.steps).node.is_empty());
+    let Some((repo, sidecars)) = repo.zip(running.node.executor.sidecars()) else { return Ok(None) };
+    let id = running.retry_executor(|| image.with_repull(|| sidecars.image_id(image.name))).await?;
+    Ok(Some(Volume::for_tools(repo, running.task.slot, &id, TOOL_CACHE)))
+}
+
+/// Fetches the actions that the job uses, and the Node.js that they need. Returns what the container must
+/// see of it, and lines for the log. `image` is that of the job.
+pub(super) async fn fetch(
+    running: &RunningAttempt,
+    image: ImageSource<'_>,
+) -> Result<(Vec<Mount>, Vec<String>), StartError> {
+    let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
+    if needed == ActionNeeds::default() {
+        return Ok(Default::default());
+    }
+    // Another node may have what this one cannot get.
+    let lost = |why: String| StartError::Ended(Outcome::Lost, why);
+    let (provider, AttemptDirectory { actions, runtimes, .. }) =
+        (ActionProvider::new(&running.node, &running.inputs, &running.directories), &running.directories);
+    create_directory(actions).await.and(create_directory(runtimes).await).map_err(lost)?;
+    let mut mounts = vec![Mount::writable(actions.clone(), ACTIONS_MOUNT)];
+    for source in &needed.sources {
+        let (repository, to) = (provider.repository(source).map_err(lost)?, actions.join(source.directory()));
+        let extract = || async {
+            match running.node.mirrors.extract_action(&repository, &source.commit, &to, None).await {
+                Err(error @ git::Error::NoSuchCommit { .. }) => {
+                    Err(StartError::Ended(Outcome::Failed, fetch_error(source, error)))
+                }
+                done => Ok(done.map_err(|error| fetch_error(source, error))),
+            }
+        };
+        retry_fetch(extract).await?;
+    }
+    let (has_mounts, mut lines) = (running.node.executor.sidecars().is_some(), Vec::new());
+    mounts.extend(has_mounts.then(|| Mount::read_only(runtimes.clone(), RUNTIMES_MOUNT)));
+    for version in needed.node {
+        let libc = running.retry_executor(|| image.with_repull(|| provider.detect_libc())).await?;
+        let (runtime, why_old) =
+            retry_fetch(|| async { Ok(provider.node_runtime(version, libc).await) }).await?;
+        lines.extend(
+            why_old.map(|why| {
+                format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
+            }),
+        );
+        let name = format!("node{version}");
+        if has_mounts {
+            create_directory(&runtimes.join(&name)).await.map_err(lost)?;
+            mounts.push(Mount::read_only(runtime, format!("{RUNTIMES_MOUNT}/{name}")));
+        } else {
+            provider.install_runtime(runtime, &name).await.map_err(lost)?;
+        }
+    }
+    Ok((mounts, lines))
+}
+
+/// Retries after transient errors. The job is lost after a minute: another node may succeed.
+async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, StartError>
+where
+    F: Future<Output = Result<Result<T, String>, StartError>>,
+{
+    let until = Instant::now() + FETCH_TIMEOUT;
+    loop {
+        match work().await? {
+            Ok(done) => return Ok(done),
+            Err(why) if Instant::now() >= until => return Err(StartError::Ended(Outcome::Lost, why)),
+            Err(why) => tracing::warn!(why, "an attempt waits for what its actions need"),
+        }
+        tokio::time::sleep(FETCH_RETRY_DELAY).await;
+    }
+}
+
+async fn create_directory(directory: &Path) -> Result<(), String> {
+    let created = tokio::fs::create_dir_all(directory).await;
+    created.map_err(|error| format!("cannot make {}: {error}", directory.display()))
+}

@@ -1,0 +1,237 @@
+//! The state of a running attempt, and what all its phases need.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::duration;
+use containers::{Error, Lease, Mount};
+use domain::{Action, Artifact, Outcome, Runtime};
+use expansion::contexts::needs;
+use storage::logs;
+use storage::traced::spawn_blocking;
+use tokio::time::Instant;
+
+use super::permit::PermitWriter;
+use crate::builtin::checkout::GIT_OBJECTS_MOUNT;
+use crate::disk::directories::{AttemptDirectory, ENGINE_SOCKET, PauseRecord};
+use crate::disk::stored;
+use crate::inputs::containers::DOCKER_SOCKET;
+use crate::inputs::job::JobInputs;
+use crate::inputs::{plan, tokens};
+use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
+use crate::steps::driver::StepDriver;
+use crate::steps::log_pump::LogPump;
+use crate::work::{AttemptResult, Task};
+
+/// Number of retries when the executor does not answer. After that the attempt is lost and may be placed
+/// elsewhere.
+const MAX_EXECUTOR_TRIES: u32 = 30;
+
+pub(super) enum StartError {
+    /// The attempt was cancelled or cannot continue.
+    Ended(Outcome, String),
+    /// The container existed, but has disappeared.
+    ContainerGone,
+}
+
+pub(super) struct RunningAttempt {
+    pub(super) node: Arc<NodeServices>,
+    pub(super) task: Task,
+    pub(super) inputs: JobInputs,
+    pub(super) directories: AttemptDirectory,
+    pub(super) log: LogPump,
+    pub(super) permits: PermitWriter,
+    /// Pauses before a restart of this node.
+    pub(super) pause_record: PauseRecord,
+    /// Whether the executor was asked to start a container. If so, one may exist whatever the executor
+    /// answered.
+    pub(super) start_requested: bool,
+    /// What the container sees of published actions.
+    pub(super) action_mounts: Vec<Mount>,
+}
+
+pub(super) fn container_lease(task: &Task) -> Lease {
+    Lease { until: task.lease.clone(), kill: task.kill.clone() }
+}
+
+impl RunningAttempt {
+    pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptResult> {
+        let attempt = task.attempt;
+        let directories = AttemptDirectory::new(node.attempt_directory(attempt));
+        // A failure of this node's files is not the job's fault: another node may succeed.
+        let disk_error = |error: std::io::Error| {
+            let why = format!("cannot make {}: {error}", directories.root.display());
+            AttemptResult::new(Outcome::Lost, why)
+        };
+        let (state, own) = (node.replica.state(), directories.clone());
+        let now = needs::job_variables(&state, attempt.job);
+        let stored = spawn_blocking(move || {
+            own.create_root()?;
+            stored::read_or_write(&own.root, stored::VARIABLES, now)
+        });
+        let variables =
+            stored.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(disk_error)?;
+        let token = tokens::obtain(&node, attempt, &directories.root).await.map_err(disk_error)?;
+        let input = (Arc::clone(&node), task.slot, directories.clone());
+        // Both evaluate expressions, which can take seconds.
+        let read = spawn_blocking(move || {
+            let (node, slot, directories) = input;
+            let inputs = JobInputs::read(&node, attempt, slot, &directories, &variables, token)?;
+            Ok((StepDriver::new(inputs.sequencer_inputs()), inputs))
+        });
+        let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
+        let (driver, inputs) = read.map_err(|why| AttemptResult::new(Outcome::Failed, why))?;
+        let (events, progress) = (plan::max_events(&inputs.spec), task.progress.clone());
+        let listening = inputs.log_filter_settings(&node, &directories);
+        let log = LogPump::open(&node.logs, attempt, &directories.spool, driver, events, listening, progress)
+            .await
+            .map_err(|error| {
+                let own = matches!(error, logs::Error::Unmasked { .. });
+                AttemptResult::new(if own { Outcome::Failed } else { Outcome::Lost }, error.to_string())
+            })?;
+        let directory = directories.clone();
+        let pause_record = spawn_blocking(move || directory.read_pause_record()).await.unwrap_or_default();
+        let permits =
+            PermitWriter::start(attempt, directories.clone(), container_lease(&task), pause_record.total);
+        Ok(Self {
+            node,
+            task,
+            inputs,
+            directories,
+            log,
+            permits,
+            pause_record,
+            start_requested: false,
+            action_mounts: Vec::new(),
+        })
+    }
+
+    /// Whether the job was cancelled or preempted, even if this node has not been told yet.
+    pub(super) fn is_cancel_requested(&self) -> bool {
+        self.node.replica.state().must_stop(self.task.attempt.job) || self.task.cancel.is_cancelled()
+    }
+
+    /// Loose files that actions have uploaded.
+    pub(super) fn uploaded(&self) -> Vec<Artifact> {
+        self.log.driver().map(|driver| driver.uploaded.clone()).unwrap_or_default()
+    }
+
+    /// Whether the attempt may have containers besides the job's own.
+    pub(super) fn may_have_sidecars(&self) -> bool {
+        let is_container = |action: &Action| match action {
+            Action::Program(program) => matches!(program.runtime, Runtime::Container { .. }),
+            other => matches!(other, Action::Docker { .. }),
+        };
+        let containers = &self.inputs.containers;
+        containers.has_services()
+            || containers.engine.is_some()
+            || plan::may_have_action(&self.inputs.spec.steps, &is_container)
+    }
+
+    /// Sends a line to the init. On failure, logs a warning and returns false.
+    pub(super) fn send_to_init(&self, line: &str) -> bool {
+        let sent = self.directories.send_to_init(line);
+        if let Err(error) = &sent {
+            tracing::warn!(attempt = %self.task.attempt, line, %error, "cannot send a command to the init of an attempt");
+        }
+        sent.is_ok()
+    }
+
+    /// The objects of the mirror, without which git cannot read a checkout.
+    pub(super) fn git_objects_mount(&self) -> Option<Mount> {
+        self.inputs
+            .visible_mirror()
+            .map(|repo| Mount::read_only(self.node.mirrors.dir(repo).join("objects"), GIT_OBJECTS_MOUNT))
+    }
+
+    /// The job's time limit. The preparation before its first step may take as long, in total.
+    pub(super) fn time_limit(&self) -> Duration {
+        Duration::from_secs(u64::from(self.inputs.spec.timeout_seconds))
+    }
+
+    /// Ends the attempt if its preparation takes longer than the job's time limit. `activity` completes "timed
+    /// out ...".
+    pub(super) async fn with_deadline<T>(
+        &self,
+        deadline: Instant,
+        activity: &str,
+        work: impl Future<Output = Result<T, StartError>>,
+    ) -> Result<T, StartError> {
+        let done = self.unless_ended(tokio::time::timeout_at(deadline, work)).await?;
+        done.unwrap_or_else(|_| {
+            let why = format!(
+                "timed out {activity} after the job's limit of {}",
+                duration::format(self.time_limit().as_millis() as u64)
+            );
+            Err(StartError::Ended(Outcome::TimedOut, why))
+        })
+    }
+
+    /// Repeats a request until the executor answers, the attempt is ended, or there were too many tries. A
+    /// running request is never abandoned, because only its answer tells for certain what happened.
+    pub(super) async fn retry_executor<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, StartError>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut tries = 0;
+        loop {
+            if self.task.kill.is_cancelled() {
+                return Err(killed());
+            }
+            if self.task.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            match request().await {
+                Ok(value) => return Ok(value),
+                Err(error @ (Error::Unreachable(_) | Error::NoLease)) if tries < MAX_EXECUTOR_TRIES => {
+                    tries += 1;
+                    tracing::warn!(attempt = %self.task.attempt, %error, "the executor does not answer an attempt yet; retrying");
+                    self.unless_ended(tokio::time::sleep(EXECUTOR_RETRY_DELAY)).await?;
+                }
+                Err(
+                    error @ (Error::Unreachable(_)
+                    | Error::NoLease
+                    | Error::Machine { .. }
+                    | Error::Gone(_)
+                    | Error::ImageGone(_)),
+                ) => {
+                    return Err(StartError::Ended(Outcome::Lost, error.to_string()));
+                }
+                // The job asks for something impossible, such as a missing image or one that cannot start.
+                Err(
+                    error @ (Error::ImageMissing { .. } | Error::NotAllowed { .. } | Error::Refused { .. }),
+                ) => {
+                    return Err(StartError::Ended(Outcome::Failed, error.to_string()));
+                }
+            }
+        }
+    }
+
+    /// Runs work that can be abandoned at any time when the attempt is ended.
+    pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, StartError> {
+        tokio::select! {
+            done = work => Ok(done),
+            () = self.task.kill.cancelled() => Err(killed()),
+            () = self.task.cancel.cancelled() => Err(cancelled()),
+        }
+    }
+
+    /// Lets a container use the job's own engine, if it has one.
+    pub(super) fn engine_socket(&self) -> Option<Mount> {
+        let socket = || Mount::writable(self.directories.engine.join(ENGINE_SOCKET), DOCKER_SOCKET);
+        self.inputs.containers.engine.is_some().then(socket)
+    }
+
+    /// The job's outcome according to its steps.
+    pub(super) fn steps_outcome(&self) -> Option<(Outcome, String)> {
+        self.log.driver()?.end.as_ref().map(|end| (end.outcome, self.log.masked(&end.reason)))
+    }
+}
+
+pub(crate) fn cancelled() -> StartError {
+    StartError::Ended(Outcome::Cancelled, "cancelled before it began".to_owned())
+}
+
+pub(crate) fn killed() -> StartError {
+    StartError::Ended(Outcome::Lost, "given up by its node before it started".to_owned())
+}

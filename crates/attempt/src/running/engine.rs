@@ -1,0 +1,85 @@
+//! Starts a job's own Docker engine. The engine ends with the job.
+
+use std::sync::Arc;
+
+use containers::sidecar::ServiceHealth;
+use containers::{ContainerId, ContainerRole, Mount, SidecarSpec};
+use domain::Outcome;
+use tokio::time::Instant;
+
+use super::attempt::{RunningAttempt, StartError, container_lease};
+use crate::disk::directories::{ENGINE_SOCKET, WORKSPACE_PARENT_MOUNT};
+use crate::inputs::containers::JobEngine;
+use crate::node::images::ImageSource;
+
+/// The directory of the socket in the engine's container.
+const SOCKET_DIRECTORY: &str = "/troupe/engine";
+
+/// Starts the job's own engine and waits until it answers, at most until the deadline. None if the job gets none.
+pub(super) async fn start(
+    running: &mut RunningAttempt,
+    deadline: Instant,
+) -> Result<Option<ContainerId>, StartError> {
+    let Some(JobEngine { extras, resources }) = running.inputs.containers.engine.clone() else {
+        return Ok(None);
+    };
+    let node = Arc::clone(&running.node);
+    let failed = |why: &str| StartError::Ended(Outcome::Failed, why.to_owned());
+    let sidecars = node.executor.sidecars();
+    let sidecars = sidecars
+        .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
+    let image = &node.options.engine_image;
+    let source = ImageSource { executor: &*node.executor, name: image, credentials: None };
+    let pulled = running.retry_executor(|| source.pull());
+    running
+        .with_deadline(deadline, &format!("pulling image {image} of the job's Docker engine"), pulled)
+        .await?;
+    let workspace = running.inputs.workspace.all_mounts(&running.directories);
+    let socket = Mount::writable(running.directories.engine.clone(), SOCKET_DIRECTORY);
+    let parent = Mount::writable(running.directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT);
+    let spec = SidecarSpec {
+        attempt: running.task.attempt,
+        fence: running.task.fence,
+        part: ContainerRole::Engine,
+        image: image.clone(),
+        permit: running.directories.permit.clone(),
+        // The engine mounts directories of the job at the paths that the job knows.
+        mounts: workspace
+            .into_iter()
+            .chain([socket, parent])
+            .chain(running.directories.shared_mounts())
+            .collect(),
+        workdir: None,
+        env: Vec::new(),
+        entrypoint: None,
+        command: None,
+        resources,
+        pids: node.options.pids,
+        slot: running.task.slot,
+        extras,
+        lease: container_lease(&running.task),
+    };
+    let socket = format!("{SOCKET_DIRECTORY}/{ENGINE_SOCKET}");
+    let start = || sidecars.start_engine(spec.clone(), &socket);
+    let started = running.retry_executor(|| source.with_repull(start));
+    let id = running.with_deadline(deadline, "starting the job's Docker engine", started).await?;
+    running.log.write_message(0, &format!("Docker engine: started {image}")).await;
+    Ok(Some(id))
+}
+
+/// Adds to the log why the job's own engine is gone, if it is: the steps have only seen failed connections.
+pub(super) async fn log_early_exit(running: &mut RunningAttempt) {
+    let node = Arc::clone(&running.node);
+    let Some(sidecars) = node.executor.sidecars().filter(|_| running.inputs.containers.engine.is_some())
+    else {
+        return;
+    };
+    let id = sidecars.names(running.task.attempt, &ContainerRole::Engine, running.task.slot).id;
+    if let Ok(ServiceHealth::Ended(exit)) = sidecars.service_health(&ContainerId(id)).await {
+        let memory = if exit.oom_killed { " (out of memory)" } else { "" };
+        running
+            .log
+            .write_message(0, &format!("the job's Docker engine ended with code {}{memory}", exit.code))
+            .await;
+    }
+}

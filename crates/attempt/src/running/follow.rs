@@ -1,0 +1,392 @@
+//! Follows a running container until it has ended and all its output is in the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::Backoff;
+use containers::{ContainerId, ContainerRole, Error, Exit};
+use domain::Outcome;
+use expansion::clock;
+use faults::Point;
+use init::wire;
+use storage::logs::Stream;
+use storage::traced::spawn_blocking;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::Instrument;
+use workflow::steps::{Image, StepOrder, StepWork};
+
+use super::attempt::{RunningAttempt, container_lease};
+use super::lookups::{self, LookupTask};
+use super::node_steps::{NodeStepResult, NodeSteps};
+use super::pausing::{self, PauseTracker};
+use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
+use crate::builtin::{self, container_step};
+use crate::inputs::plan;
+use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
+use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
+use crate::steps::outcome::{StopCause, conclude};
+
+/// Pause between two reads of the spool: none while there is more data, short after output, longer without
+/// output. The longest pause is most of the time that a line takes to reach a follower.
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(40));
+
+/// State of a running attempt besides its container.
+struct FollowState {
+    /// The init writes to this FIFO when it has more than output to report. None if it cannot be read; then
+    /// the spool is only polled.
+    wakeup: Option<pipe::Receiver>,
+    /// The init has written to the FIFO since the last read of the spool.
+    was_woken: bool,
+    /// The last wakeup came without data. The job can cause this without end, so wakeups are
+    /// ignored until there is data again.
+    ignores_wakeups: bool,
+    /// Output of a step that the node itself runs.
+    output: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
+    /// Why this node ends the container, if it does.
+    cause: Option<StopCause>,
+    /// The init must end by this time. Then the executor ends the container.
+    exit_deadline: Instant,
+    /// The delay before the next read of the spool. None while there is more data.
+    poll_delay: Option<Duration>,
+    node_steps: NodeSteps,
+    lookups: LookupTask,
+    /// Requests to stop the container, as tasks, because the executor may hang.
+    stops: JoinSet<Result<(), Error>>,
+    pausing: PauseTracker,
+}
+
+impl FollowState {
+    /// Stops everything that the node does for a step.
+    fn abort_node_work(&mut self) {
+        self.node_steps.abort();
+        self.lookups = LookupTask::default();
+    }
+
+    /// Ends the container because the attempt cannot continue.
+    fn fail(&mut self, cause: StopCause) {
+        if matches!(self.cause, None | Some(StopCause::Cancelled)) {
+            self.cause = Some(cause);
+            self.exit_deadline = Instant::now();
+        }
+    }
+}
+
+/// Waits until the container has ended and all its output is in the log.
+pub(super) async fn follow_container(
+    running: &mut RunningAttempt,
+    id: &ContainerId,
+    is_paused: bool,
+) -> (Outcome, String) {
+    let node = Arc::clone(&running.node);
+    let mut ended = Box::pin(wait_for_exit(&node, id));
+    let mut state = FollowState {
+        wakeup: running.directories.open_wakeup_fifo().ok(),
+        was_woken: false,
+        ignores_wakeups: false,
+        output: mpsc::channel(64),
+        cause: None,
+        exit_deadline: exit_deadline(running),
+        poll_delay: None,
+        node_steps: NodeSteps::default(),
+        lookups: LookupTask::default(),
+        stops: JoinSet::new(),
+        pausing: PauseTracker::new(is_paused, running.pause_record),
+    };
+    running.log.set_paused_since(is_paused.then(clock::now));
+    let exit = loop {
+        poll_spool(running, &mut state).await;
+        let killed = matches!(state.cause, Some(StopCause::Killed));
+        // Do not resume a paused container only to kill it: the attempt may be over, and the next one may
+        // already run.
+        if !killed {
+            pausing::pause_or_resume(running, id, &mut state.pausing, state.cause.is_some()).await;
+        }
+        // Biased and with one read of the spool per turn, so that a job that writes without end can still
+        // be ended.
+        tokio::select! {
+            biased;
+            () = running.task.kill.cancelled(), if !killed => {
+                state.cause = Some(StopCause::Killed);
+                state.abort_node_work();
+                // Tell the init here too, not only below: an engine that hangs in an earlier stop must
+                // not keep the job alive.
+                running.send_to_init("kill");
+                state.exit_deadline = Instant::now();
+            }
+            () = running.task.cancel.cancelled(), if state.cause.is_none() => {
+                state.cause = Some(StopCause::Cancelled);
+                state.abort_node_work();
+                state.exit_deadline = request_cancel(running, );
+            }
+            exit = &mut ended => break exit,
+            Some((order, done)) = state.node_steps.next() => {
+                while let Ok((stream, bytes)) = state.output.1.try_recv() {
+                    log_step_output(running, &mut state, stream, bytes).await;
+                }
+                finish_node_step(running, &mut state, order, done).await;
+            }
+            Some(answer) = state.lookups.next() => {
+                if let Err(error) = running.log.record(answer).await {
+                    state.fail(StopCause::from_log_error(error));
+                }
+            }
+            Some(done) = state.stops.join_next() => {
+                if !matches!(done, Ok(Ok(()))) {
+                    tracing::error!(attempt = %running.task.attempt, ?done, "cannot stop a container; retrying");
+                }
+                state.exit_deadline = Instant::now() + EXECUTOR_RETRY_DELAY;
+            }
+            // Handled at the start of the loop.
+            Ok(()) = running.task.paused.changed() => {}
+            Some((paused, result)) = state.pausing.next_response() => {
+                let paused_for = pausing::handle_response(running, &mut state.pausing, paused, result).await;
+                // A container that is about to end has its own time limit.
+                state.exit_deadline += if state.cause.is_none() { paused_for } else { Duration::ZERO };
+            }
+            () = tokio::time::sleep_until(state.exit_deadline),
+                if state.stops.is_empty() && (state.cause.is_some() || !state.pausing.is_paused()) => {
+                state.cause.get_or_insert(StopCause::Overdue);
+                running.send_to_init("kill");
+                let (node, id, is_paused) = (Arc::clone(&node), id.clone(), state.pausing.is_paused());
+                let task = async move {
+                    if killed && is_paused {
+                        return node.executor.remove(&id).await;
+                    }
+                    node.executor.stop(&id, Duration::ZERO).await
+                };
+                state.stops.spawn(task.in_current_span());
+            }
+            Some((stream, bytes)) = state.output.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
+            () = wait_for_wakeup(&mut state.wakeup), if !state.ignores_wakeups => state.was_woken = true,
+            () = sleep_if_idle(state.poll_delay) => {}
+        }
+    };
+    faults::at(Point::Exited).await;
+    state.node_steps.shutdown().await;
+    if !matches!(exit, Ok(_) | Err(Error::Gone(_))) {
+        // The executor did not confirm that the container has ended.
+        node.remove_containers(running.task.attempt, running.task.fence).await;
+    }
+    if let Err(cause) = lookups::drain(running).await {
+        state.cause.get_or_insert(cause);
+    }
+    conclude(state.cause, running.steps_outcome(), &exit, running.is_cancel_requested(), running.inputs.size)
+}
+
+/// Copies new data from the spool, gives the init its next order, and starts or ends steps that the node
+/// itself runs.
+async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
+    let more = running.log.pump().await.unwrap_or_else(|error| {
+        state.fail(StopCause::from_log_error(error));
+        false
+    });
+    state.poll_delay = (!more).then(|| POLL_BACKOFF.next(state.poll_delay));
+    state.ignores_wakeups = !more && (state.ignores_wakeups || state.was_woken);
+    state.was_woken = false;
+    if more {
+        return;
+    }
+    // Only when all data has been read: the rest of the spool may show that an order was already given
+    // before a restart.
+    if let Some((number, order)) = running.log.take_next_order()
+        && let Err(cause) = send_order(running, number, order).await
+    {
+        state.fail(cause);
+    }
+    if state.lookups.is_idle()
+        && let Some(question) = running.log.driver().and_then(StepDriver::pending_lookup).cloned()
+        && may_work_for_step(running, state.cause.as_ref())
+    {
+        lookups::start(running, &mut state.lookups, question);
+    }
+    let driver = running.log.driver();
+    let (wanted, answered) =
+        (driver.and_then(StepDriver::node_order).cloned(), driver.and_then(StepDriver::node_exit_code));
+    let number = wanted.as_ref().map(|order| order.number);
+    if state.node_steps.running_step().is_some_and(|order| number != Some(order)) {
+        state.node_steps.abort();
+    }
+    match (wanted, answered) {
+        (Some(_), Some((number, code))) if state.node_steps.is_ready_for(number) => {
+            state.node_steps.skip(number);
+            running.send_to_init(&format!("host {number} {code}"));
+        }
+        // An order to run after a cancel takes the cancel into account.
+        (Some(order), None)
+            if matches!(state.cause, None | Some(StopCause::Cancelled))
+                && state.node_steps.is_ready_for(order.number) =>
+        {
+            start_node_step(running, order, state);
+        }
+        _ => {}
+    }
+}
+
+/// Whether the node may still work for a step. After a cancel, only for steps that were ordered after it.
+fn may_work_for_step(running: &RunningAttempt, cause: Option<&StopCause>) -> bool {
+    match cause {
+        None => true,
+        Some(StopCause::Cancelled) => running.log.driver().is_some_and(StepDriver::is_stopping),
+        Some(_) => false,
+    }
+}
+
+async fn send_order(running: &mut RunningAttempt, number: u32, order: wire::Order) -> Result<(), StopCause> {
+    let directories = running.directories.clone();
+    let written = spawn_blocking(move || directories.write_order(number, &order)).await;
+    match written.unwrap_or_else(|join| Err(std::io::Error::other(join))) {
+        Ok(()) => {
+            running.send_to_init(&format!("order {number}"));
+            Ok(())
+        }
+        Err(error) => Err(StopCause::from_order_error(number, &error)),
+    }
+}
+
+/// When the init must have ended by the job's own limit. The init enforces the limit itself; this is for
+/// an init that hangs. Restarts with the node: only the wall clock could tell how long the job has run.
+fn exit_deadline(running: &RunningAttempt) -> Instant {
+    Instant::now() + plan::max_duration(&running.inputs.spec, running.node.options.grace)
+}
+
+/// Asks the init to end. Returns when it must have ended.
+fn request_cancel(running: &RunningAttempt) -> Instant {
+    let was_sent = running.send_to_init("cancel");
+    let allowed = if was_sent { plan::max_shutdown_time(running.node.options.grace) } else { Duration::ZERO };
+    Instant::now() + allowed
+}
+
+fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut FollowState) {
+    let (node, task, inputs) = (Arc::clone(&running.node), &running.task, &running.inputs);
+    let (attempt, fence, event) = (task.attempt, task.fence, Arc::clone(&inputs.event));
+    let (repo, directories) = (inputs.repo.clone(), running.directories.clone());
+    let (slot, lease, resources) = (task.slot, container_lease(task), inputs.containers.resources);
+    let (uploaded, engine, objects) =
+        (running.uploaded(), running.engine_socket(), running.git_objects_mount());
+    let (workspace, size, cpu_weight_millis) =
+        (inputs.workspace.clone(), inputs.size, inputs.containers.extras.cpu_weight_millis);
+    let output = OutputSender(state.output.0.clone());
+    let credentials = match &order.what {
+        StepWork::Docker { image: Image::Name(image), .. } => {
+            inputs.credentials_for(container_step::image_name(image))
+        }
+        _ => None,
+    };
+    state.node_steps.start(order.number, |write_guard| async move {
+        let (number, what) = (order.number, order.what);
+        let env = match &what {
+            StepWork::Native { env, .. } | StepWork::Docker { env, .. } | StepWork::Run { env, .. } => {
+                env.clone()
+            }
+        };
+        let context = StepContext {
+            node,
+            attempt,
+            fence,
+            slot,
+            lease,
+            resources,
+            cpu_weight_millis,
+            size,
+            workspace,
+            repo,
+            event,
+            directories,
+            engine,
+            objects,
+            order: number,
+            env,
+            uploaded,
+            output,
+            write_guard,
+        };
+        match what {
+            StepWork::Native { what, version, with, post: None, .. } => {
+                builtin::run(&context, what, version, &with).await.map(NodeStepOutput::Native)
+            }
+            StepWork::Native { what, with, post: Some(state), .. } => {
+                builtin::post(&context, what, &with, &state).await.map(NodeStepOutput::Native)
+            }
+            StepWork::Docker { image, entrypoint, args, with, .. } => {
+                container_step::run(&context, image, credentials, entrypoint, args, &with)
+                    .await
+                    .map(NodeStepOutput::Docker)
+            }
+            StepWork::Run { .. } => Err("the node cannot run this kind of step".to_owned()),
+        }
+    });
+}
+
+/// Stores the result of a step that the node ran, and tells the init.
+async fn finish_node_step(
+    running: &mut RunningAttempt,
+    state: &mut FollowState,
+    order: u32,
+    done: NodeStepResult,
+) {
+    let done = done.map_err(|why| running.log.masked(&why));
+    let container = matches!(done, Ok(NodeStepOutput::Docker(_)));
+    if let Err(error) = running.log.record(ReplayEntry::NodeStep(order, done)).await {
+        state.fail(StopCause::from_log_error(error));
+        return;
+    }
+    if let Some((number, code)) = running.log.driver().and_then(StepDriver::node_exit_code) {
+        running.send_to_init(&format!("host {number} {code}"));
+    }
+    if let (true, Ok(step)) = (container, u16::try_from(order)) {
+        let (node, attempt, fence) = (Arc::clone(&running.node), running.task.attempt, running.task.fence);
+        state.node_steps.spawn_cleanup(async move {
+            let removed = node.try_remove_containers(attempt, fence, |part| *part == ContainerRole::Step(step)).await;
+            if let Err(error) = removed {
+                tracing::warn!(%attempt, %error, "cannot remove the container of a step yet; it will be removed with its attempt");
+            }
+        });
+    }
+}
+
+async fn log_step_output(
+    running: &mut RunningAttempt,
+    state: &mut FollowState,
+    stream: Stream,
+    bytes: Vec<u8>,
+) {
+    let Some(step) = running.log.driver().and_then(StepDriver::node_order).map(|order| order.step) else {
+        return;
+    };
+    if let Err(error) = running.log.write_output(step, stream, bytes).await {
+        state.fail(StopCause::from_log_error(error));
+    }
+}
+
+/// Waits until the init writes to the FIFO. Never returns if there is no FIFO.
+async fn wait_for_wakeup(wakeup: &mut Option<pipe::Receiver>) {
+    let Some(fifo) = wakeup else { return std::future::pending().await };
+    let mut bytes = [0; 256];
+    // The job can damage the FIFO. If reading fails, do without it.
+    if fifo.read(&mut bytes).await.is_err() {
+        *wakeup = None;
+    }
+}
+
+async fn sleep_if_idle(delay: Option<Duration>) {
+    if let Some(delay) = delay {
+        tokio::time::sleep(delay).await;
+    }
+}
+
+/// Waits for the container to end. Retries if the executor's own timeout comes first.
+async fn wait_for_exit(node: &NodeServices, id: &ContainerId) -> Result<Exit, Error> {
+    loop {
+        match node.executor.wait(id).await {
+            Err(error @ Error::Unreachable(_)) => {
+                tracing::debug!(%error, "lost the connection while waiting for a container; retrying");
+                tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
+            }
+            answer => return answer,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Computes `hashFiles` and resolves actions for the step driver, one lookup at a time.
+
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+
+use futures::FutureExt;
+use storage::traced::spawn_blocking;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
+use workflow::steps::ActionLookup;
+
+use super::attempt::RunningAttempt;
+use crate::disk::hashes;
+use crate::published::lookup;
+use crate::published::provider::ActionProvider;
+use crate::steps::driver::{Lookup, ReplayEntry, StepDriver};
+use crate::steps::outcome::StopCause;
+
+const PANICKED: &str = "the node's part of this panicked (see the node's log)";
+
+/// The running lookup, if any. Dropping this cancels it.
+#[derive(Default)]
+pub(super) struct LookupTask(JoinSet<ReplayEntry>);
+
+impl LookupTask {
+    pub(super) fn is_idle(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Waits for the answer. None if nothing is running.
+    pub(super) async fn next(&mut self) -> Option<ReplayEntry> {
+        self.0.join_next().await?.ok()
+    }
+}
+
+pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: Lookup) {
+    match lookup {
+        Lookup::Hash(patterns) => {
+            let (workspace, path_in_job) =
+                (running.directories.workspace.clone(), PathBuf::from(&running.inputs.workspace.path));
+            let translated: Vec<_> =
+                patterns.iter().map(|one| running.inputs.workspace.translate_paths(one)).collect();
+            let task = async move {
+                let stop = CancellationToken::new();
+                let _stop_when_dropped = stop.clone().drop_guard();
+                let hash =
+                    spawn_blocking(move || hashes::hash_files(&workspace, &path_in_job, &translated, &stop));
+                ReplayEntry::Hash(patterns, hash.await.unwrap_or_else(|_| Err(PANICKED.to_owned())))
+            };
+            lookups.0.spawn(task.in_current_span());
+        }
+        Lookup::Action(wanted) => {
+            let (step, provider) = (
+                wanted.step.clone(),
+                ActionProvider::new(&running.node, &running.inputs, &running.directories),
+            );
+            let task = async move {
+                let found = AssertUnwindSafe(lookup::resolve_action(provider, wanted)).catch_unwind().await;
+                ReplayEntry::Action(
+                    step,
+                    found.unwrap_or_else(|_| ActionLookup::Unusable(PANICKED.to_owned())),
+                )
+            };
+            lookups.0.spawn(task.in_current_span());
+        }
+    }
+}
+
+/// Copies the rest of the spool and completes pending `hashFiles` lookups.
+pub(super) async fn drain(running: &mut RunningAttempt) -> Result<(), StopCause> {
+    let mut lookups = LookupTask::default();
+    loop {
+        if running.log.pump().await.map_err(StopCause::from_log_error)? {
+            continue;
+        }
+        // Only a step could use an action, and no more steps run.
+        let lookup = running
+            .log
+            .driver()
+            .and_then(StepDriver::pending_lookup)
+            .filter(|lookup| matches!(lookup, Lookup::Hash(_)));
+        let Some(lookup) = lookup.cloned() else { return Ok(()) };
+        start(running, &mut lookups, lookup);
+        let answer = tokio::select! {
+            () = running.task.kill.cancelled() => None,
+            answer = lookups.next() => answer,
+        };
+        let Some(answer) = answer else { return Ok(()) };
+        running.log.record(answer).await.map_err(StopCause::from_log_error)?;
+    }
+}

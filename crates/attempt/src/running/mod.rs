@@ -1,0 +1,163 @@
+//! Runs an attempt: starts it ([`start`]), follows it ([`follow`]), and stores its results ([`results`]).
+
+mod actions;
+mod attempt;
+mod engine;
+mod follow;
+mod lookups;
+mod node_steps;
+mod pausing;
+mod permit;
+mod results;
+mod services;
+mod start;
+
+use std::sync::Arc;
+
+use containers::Error;
+use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
+use expansion::contexts;
+use faults::Point;
+use futures::FutureExt;
+use storage::traced::blocking;
+
+use crate::node::services::NodeServices;
+use crate::node::toolkit;
+use crate::steps::outcome::{StopCause, conclude};
+use crate::work::{AttemptResult, Task};
+use attempt::{RunningAttempt, StartError};
+
+/// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither.
+pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
+    let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let caches = contexts::cache_access(&node.replica.state(), attempt.job);
+    let mut server = None;
+    if let Some(caches) = caches {
+        let node = Arc::clone(&node);
+        match blocking(move || toolkit::start(&node, attempt, fence, caches)).await {
+            Ok(started) => server = started,
+            // The adopted container may be running, and may never use these services.
+            Err(error) if task.adopted => {
+                tracing::warn!(%attempt, %error, "cannot restart the cache and artifact services of a job")
+            }
+            Err(error) => {
+                return AttemptResult::new(
+                    Outcome::Lost,
+                    format!("cannot start the job's cache and artifact services: {error}"),
+                );
+            }
+        }
+    }
+    let mut result = open_and_run(node, task).boxed().await;
+    if let Some(server) = server
+        && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await
+    {
+        tracing::warn!(%attempt, warning, "a job lost a part of its build cache");
+        annotate(&mut result.annotations, warning);
+    }
+    result
+}
+
+/// When this returns, nothing of the attempt runs any more, so it may be given to another
+/// node.
+async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
+    let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
+    match RunningAttempt::open(Arc::clone(&node), task).await {
+        Ok(running) => run_to_end(running).await,
+        Err(result) => {
+            if adopted {
+                node.remove_containers(attempt, fence).await;
+            }
+            result
+        }
+    }
+}
+
+async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
+    let running = &mut owned;
+    let (outcome, reason) = match start::start_container(running).await {
+        Ok((id, is_paused)) => {
+            faults::at(Point::Started).await;
+            let end = follow::follow_container(running, &id, is_paused).await;
+            if end.0 == Outcome::Failed {
+                engine::log_early_exit(running).await;
+            }
+            if running.may_have_sidecars() {
+                running.node.remove_sidecars(running.task.attempt, running.task.fence).await;
+            }
+            end
+        }
+        Err(StartError::Ended(outcome, reason)) => conclude_failed_start(running, outcome, reason).await,
+        Err(StartError::ContainerGone) => {
+            running.node.remove_containers(running.task.attempt, running.task.fence).await;
+            let drain_error = lookups::drain(running).await.err();
+            conclude_gone(running, drain_error)
+        }
+    };
+    if outcome == Outcome::Cancelled
+        && let Some(by) = preempted_by(running).await
+    {
+        let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
+        running.log.write_message(0, &line).await;
+    }
+    results::store(owned, outcome, reason).await
+}
+
+/// The job for which this attempt was stopped. None if the attempt's own job was cancelled.
+async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
+    let (replica, id) = (&running.node.replica, running.task.attempt.job);
+    let is_preemptible = replica.state().jobs.get(&id)?.requirements().preemptible;
+    if is_preemptible && !replica.state().must_stop(id) {
+        // The leader's order to stop can arrive before the log entry that caused it.
+        running.task.kill.run_until_cancelled(replica.current()).await?.ok()?;
+    }
+    let state = replica.state();
+    state.jobs.get(&id).filter(|job| !job.cancel_requested).and(state.preempted.get(&id).copied())
+}
+
+/// Ends an attempt whose start failed. If a start was requested, the container may have run all the same.
+async fn conclude_failed_start(
+    running: &mut RunningAttempt,
+    outcome: Outcome,
+    reason: String,
+) -> (Outcome, String) {
+    if running.start_requested {
+        running.node.remove_containers(running.task.attempt, running.task.fence).await;
+        let drain_error = lookups::drain(running).await.err();
+        if running.log.driver().is_some_and(|driver| driver.end.is_some()) {
+            let requested = match (running.task.kill.is_cancelled(), running.task.cancel.is_cancelled()) {
+                (true, _) => Some(StopCause::Killed),
+                (false, true) => Some(StopCause::Cancelled),
+                (false, false) => None,
+            };
+            return conclude_gone(running, drain_error.or(requested));
+        }
+    }
+    // The engine's message may quote values that were computed from secrets.
+    let reason = running.log.masked(&reason);
+    running.log.write_message(0, &reason).await;
+    (outcome, reason)
+}
+
+/// The result of an attempt whose container no longer exists.
+fn conclude_gone(running: &mut RunningAttempt, cause: Option<StopCause>) -> (Outcome, String) {
+    let gone = Err(Error::Gone(String::new()));
+    conclude(cause, running.steps_outcome(), &gone, running.is_cancel_requested(), running.inputs.size)
+}
+
+/// Adds a warning if the job's own annotations leave room for it.
+fn annotate(all: &mut Vec<Annotation>, message: String) {
+    let bytes: usize = all.iter().map(|one| one.message.len() + one.title.len() + one.file.len()).sum();
+    if all.len() < limits::MAX_ANNOTATIONS && bytes + message.len() <= limits::MAX_ANNOTATION_BYTES {
+        let (title, file) = Default::default();
+        all.push(Annotation {
+            level: AnnotationLevel::Warning,
+            message,
+            title,
+            file,
+            line: 0,
+            column: 0,
+            step: 0,
+        });
+    }
+}

@@ -1,0 +1,138 @@
+//! Pauses and resumes an attempt's container with its run. Paused time does not count towards the time
+//! limits.
+
+use std::time::Duration;
+
+use containers::{ContainerId, Error};
+use domain::Timestamp;
+use expansion::clock;
+use storage::traced::spawn_blocking;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::attempt::RunningAttempt;
+use crate::disk::directories::PauseRecord;
+use crate::node::services::EXECUTOR_RETRY_DELAY;
+use crate::steps::driver::ReplayEntry;
+
+/// State of pausing. Requests to the executor may take long, so they run as tasks.
+pub(super) struct PauseTracker {
+    /// When the container was paused, in time since boot. None while it runs.
+    since: Option<Duration>,
+    /// Total time of earlier pauses.
+    earlier_total: Duration,
+    /// The last request failed, so the container may or may not be paused.
+    is_uncertain: bool,
+    /// When this process began to track the container.
+    tracked_since: Duration,
+    requests: JoinSet<(bool, Result<(), Error>)>,
+    /// Do not ask the executor again before this time.
+    not_before: Instant,
+}
+
+impl PauseTracker {
+    /// State of a container that was found paused or running.
+    pub(super) fn new(is_paused: bool, record: PauseRecord) -> Self {
+        let since =
+            is_paused.then(|| if record.since.is_zero() { clock::since_boot() } else { record.since });
+        Self {
+            since,
+            earlier_total: record.total,
+            is_uncertain: false,
+            tracked_since: clock::since_boot(),
+            requests: JoinSet::new(),
+            not_before: Instant::now(),
+        }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.since.is_some()
+    }
+
+    /// Waits for the next answer of the executor. None if there is no open request.
+    pub(super) async fn next_response(&mut self) -> Option<(bool, Result<(), Error>)> {
+        self.requests.join_next().await?.ok()
+    }
+}
+
+/// Asks the executor to pause or resume the container if needed. A container that is about to end is not
+/// paused.
+pub(super) async fn pause_or_resume(
+    running: &mut RunningAttempt,
+    id: &ContainerId,
+    pausing: &mut PauseTracker,
+    ends: bool,
+) {
+    let should_pause = *running.task.paused.borrow_and_update() && !ends;
+    let is_settled = should_pause == pausing.is_paused() && !pausing.is_uncertain;
+    if is_settled || !pausing.requests.is_empty() || Instant::now() < pausing.not_before {
+        return;
+    }
+    if let Some(since) = pausing.since.filter(|_| !should_pause) {
+        // Do this before the container resumes: its init must know at once how long it was paused.
+        let total = pausing.earlier_total + clock::since_boot().saturating_sub(since);
+        store_record(running, PauseRecord { since: Duration::ZERO, total }).await;
+        running.permits.set_paused_total(total).await;
+        if let Err(error) = running.log.record(ReplayEntry::Paused(total.as_millis() as u64)).await {
+            tracing::warn!(attempt = %running.task.attempt, %error, "cannot store a pause; time limits of actions will count it");
+        }
+    }
+    let (executor, id) = (std::sync::Arc::clone(&running.node.executor), id.clone());
+    let task = async move {
+        let result = if should_pause { executor.pause(&id).await } else { executor.unpause(&id).await };
+        (should_pause, result)
+    };
+    pausing.requests.spawn(task.in_current_span());
+}
+
+/// Handles the executor's answer. Returns by how much the job's time limit is extended.
+pub(super) async fn handle_response(
+    running: &mut RunningAttempt,
+    pausing: &mut PauseTracker,
+    paused: bool,
+    result: Result<(), Error>,
+) -> Duration {
+    if let Err(error) = result {
+        tracing::warn!(attempt = %running.task.attempt, paused, %error, "cannot pause or resume an attempt yet; retrying");
+        (pausing.is_uncertain, pausing.not_before) = (true, Instant::now() + EXECUTOR_RETRY_DELAY);
+        return Duration::ZERO;
+    }
+    tracing::info!(attempt = %running.task.attempt, paused, "paused or resumed an attempt");
+    let now = clock::since_boot();
+    let paused_for = pausing
+        .since
+        .filter(|_| !paused)
+        .map_or(Duration::ZERO, |since| now.saturating_sub(since.max(pausing.tracked_since)));
+    pausing.is_uncertain = false;
+    match (paused, pausing.since) {
+        (true, None) => {
+            (pausing.since, pausing.earlier_total) = (Some(now), running.permits.paused());
+            store_record(running, PauseRecord { since: now, total: pausing.earlier_total }).await;
+        }
+        (true, Some(_)) => {}
+        (false, _) => (pausing.since, pausing.earlier_total) = (None, running.permits.paused()),
+    }
+    running.log.set_paused_since(paused.then(clock::now));
+    paused_for
+}
+
+/// Waits while the run is paused, before the container starts.
+pub(super) async fn wait_while_paused(running: &mut RunningAttempt) {
+    let mut paused = running.task.paused.clone();
+    let since: Option<Timestamp> = paused.borrow_and_update().then(clock::now);
+    running.log.set_paused_since(since);
+    if since.is_some() {
+        // This cannot fail, because the sender lives as long as the attempt.
+        drop(paused.wait_for(|paused| !paused).await);
+        running.log.set_paused_since(None);
+    }
+}
+
+async fn store_record(running: &RunningAttempt, record: PauseRecord) {
+    let directories = running.directories.clone();
+    let written = spawn_blocking(move || directories.write_pause_record(record)).await;
+    if !matches!(written, Ok(Ok(()))) {
+        tracing::warn!(attempt = %running.task.attempt, ?written, "cannot store an attempt's paused time for a restart");
+    }
+}

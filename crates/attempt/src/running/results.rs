@@ -1,0 +1,104 @@
+//! Stores the artifacts and step summaries of an attempt that has ended, and closes its log.
+
+use std::sync::Arc;
+
+use domain::{Artifact, Outcome};
+use storage::artifacts::named::SUMMARY;
+use storage::artifacts::{JobFileSystem, Selection};
+use storage::traced::blocking;
+
+use super::attempt::RunningAttempt;
+use crate::builtin::artifacts::{self, Upload, UploadError};
+use crate::steps::log_pump::LogSummary;
+use crate::work::AttemptResult;
+
+/// Stores artifacts and closes the log.
+pub(super) async fn store(
+    mut running: RunningAttempt,
+    mut outcome: Outcome,
+    mut reason: String,
+) -> AttemptResult {
+    let mut stored = Vec::new();
+    if outcome != Outcome::Lost
+        && !running.inputs.spec.artifacts.is_empty()
+        && running.directories.init_has_started()
+    {
+        match store_artifacts(&mut running).await {
+            Ok(artifacts) => stored = artifacts,
+            Err(error) => {
+                let (instead, why) = (error.outcome(), running.log.masked(&error.to_string()));
+                running.log.write_message(0, &why).await;
+                if outcome == Outcome::Succeeded {
+                    (outcome, reason) = (instead, why);
+                }
+            }
+        }
+    }
+    stored.extend(running.uploaded());
+    stored.extend(store_summaries(&mut running).await);
+    let end = running.log.driver().and_then(|driver| driver.end.as_ref());
+    let outputs = end.map(|end| end.outputs.clone()).unwrap_or_default();
+    let LogSummary { steps, log_bytes, annotations } = running.log.close(outcome).await;
+    AttemptResult { outcome, reason, steps, artifacts: stored, log_bytes, outputs, annotations }
+}
+
+/// Stores the files of `x-troupe.artifacts`. Returns those that the report must list.
+async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, UploadError> {
+    let upload = Upload {
+        node: Arc::clone(&running.node),
+        attempt: running.task.attempt,
+        fence: running.task.fence,
+        name: String::new(),
+        number: 0,
+        overwrite: true,
+        retention_days: None,
+        earlier_files: running.uploaded(),
+    };
+    if upload.indexed_entry().is_some() {
+        return Ok(Vec::new());
+    }
+    let (layout, spec) = (
+        artifacts::layout(&running.node, &running.directories, &running.inputs.workspace),
+        Arc::clone(&running.inputs.spec),
+    );
+    let limits = running.node.artifact_limits();
+    let select =
+        move || Selection::from_patterns(JobFileSystem::open(layout, None)?, &spec.artifacts, limits);
+    let (warnings, contents) = upload.store(select.clone()).await?;
+    for warning in warnings {
+        let line = running.log.masked(&format!("warning: artifacts: {warning}"));
+        running.log.write_message(0, &line).await;
+    }
+    let Some(contents) = contents else { return Ok(Vec::new()) };
+    let added = running.task.kill.run_until_cancelled(upload.add_to_index(contents)).await;
+    match added.unwrap_or(Err(UploadError::NoLease)) {
+        // The report is stored until the cluster is back, so loose files save the job from running again.
+        Err(error) if error.outcome() == Outcome::Lost => upload.store_loose(select).await.or(Err(error)),
+        added => added,
+    }
+}
+
+/// Stores the step summaries as an artifact.
+async fn store_summaries(running: &mut RunningAttempt) -> Vec<Artifact> {
+    let (summaries, blobs) = (running.log.take_summaries(), running.node.blobs.clone());
+    if summaries.is_empty() {
+        return Vec::new();
+    }
+    let texts: Vec<_> = summaries
+        .into_iter()
+        .map(|(step, text)| (step, running.log.masked(&String::from_utf8_lossy(&text))))
+        .collect();
+    let stored = blocking(move || {
+        let store = |(step, text): (u16, String)| {
+            let domain::Blob { size, digest } = blobs.put(text.as_bytes())?;
+            let (path, name) = (format!("step-{}.md", step + 1), SUMMARY.to_owned());
+            Ok::<_, std::io::Error>(Artifact { path, name, size, digest })
+        };
+        texts.into_iter().map(store).collect::<Result<Vec<_>, _>>()
+    })
+    .await;
+    stored.unwrap_or_else(|error| {
+        tracing::warn!(attempt = %running.task.attempt, %error, "cannot store step summaries");
+        Vec::new()
+    })
+}

@@ -1,0 +1,465 @@
+//! Decides the next step of an attempt from the events so far: reports of the init, commands in the output,
+//! and the node's own notes.
+//!
+//! The same events in the same order always give the same result, so that a restarted node can continue.
+//! Pure.
+
+use std::cell::RefCell;
+
+use domain::{Annotation, Artifact, Outcome, StepResult, Timestamp};
+use init::wire::{self, FrameKind};
+use serde::{Deserialize, Serialize};
+use storage::logs::Event;
+use workflow::expression::{Environment, Status, Value};
+use workflow::steps::{
+    ActionLookup, ActionRequest, BuiltInResult, EnvironmentFiles, JobResult, Mode, NextAction, OrderResult,
+    PostState, SequencerInput, StepNotice, StepOrder, StepSequencer, StepWork,
+};
+
+use super::results::{BuiltinOutput, ContainerStepOutput};
+use crate::work::AttemptProgress;
+
+const NOT_STARTED: StepResult = StepResult {
+    exit_code: None,
+    signal: None,
+    name: String::new(),
+    outcome: None,
+    started_at: Timestamp(0),
+    finished_at: Timestamp(0),
+};
+/// Maximum length of the reason for a job's end, in characters, because the job can influence it.
+const MAX_REASON_CHARS: usize = 1000;
+/// Longer computed step names are truncated.
+const MAX_NAME_CHARS: usize = 100;
+/// Maximum total size of summaries, in bytes.
+const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
+
+/// What the node stores in the replay log for a restart.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum ReplayEntry {
+    /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
+    Hash(Vec<String>, Result<String, String>),
+    /// The result of an order that the node ran itself.
+    NodeStep(u32, Result<NodeStepOutput, String>),
+    /// Total time for which the job was paused, in milliseconds. Written just before it resumes.
+    Paused(u64),
+    /// The action that was resolved for this step. Written since release 0.3.
+    Action(Vec<usize>, ActionLookup),
+}
+
+/// What the sequencer must know to continue.
+#[derive(Debug, Clone)]
+pub(crate) enum Lookup {
+    /// The result of `hashFiles` for these patterns.
+    Hash(Vec<String>),
+    Action(ActionRequest),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum NodeStepOutput {
+    Native(BuiltinOutput),
+    Docker(ContainerStepOutput),
+}
+
+impl ReplayEntry {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        // Cannot fail: every field can be encoded.
+        codec::encode(self).unwrap_or_default()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        codec::decode(bytes, bytes.len()).ok()
+    }
+}
+
+/// The state of an attempt's steps.
+pub(crate) struct StepDriver {
+    /// Progress to report to the cluster.
+    pub(crate) progress: AttemptProgress,
+    /// How the job ended. None until all steps are done.
+    pub(crate) end: Option<JobResult>,
+    pub(crate) summaries: Vec<(u16, Vec<u8>)>,
+    /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
+    pub(crate) uploaded: Vec<Artifact>,
+    sequencer: StepSequencer,
+    limit_ms: u64,
+    /// The current order.
+    order: Option<StepOrder>,
+    /// Whether the init has started the current order.
+    started: bool,
+    /// The result of the current order, if the node ran it.
+    node_result: Option<(u32, Result<NodeStepOutput, String>)>,
+    /// Number of the last order given to the init.
+    last_sent_order: u32,
+    /// Whether the init ends without a further order.
+    init_will_exit: bool,
+    stopping: bool,
+    command_files: [Vec<u8>; 5],
+    /// Results of `hashFiles` that the sequencer needs to continue.
+    hashes: Hashes,
+    pending_lookup: Option<Lookup>,
+    /// Time of the last frame.
+    last_frame_at: Timestamp,
+    /// The background step that the last frame was about, and when that really happened.
+    joined: Option<(u16, Timestamp)>,
+    /// Total paused time up to the last frame.
+    paused_ms: u64,
+    /// Set if the init's reports do not match the orders, or the replay log cannot be read.
+    mismatch: Option<String>,
+}
+
+impl StepDriver {
+    /// State of a job that has not started.
+    pub(crate) fn new(inputs: SequencerInput) -> Self {
+        let steps = vec![NOT_STARTED; inputs.spec.steps.len()];
+        let limit_ms = u64::from(inputs.spec.timeout_seconds) * 1000;
+        Self {
+            progress: AttemptProgress { steps, ..AttemptProgress::default() },
+            end: None,
+            summaries: Vec::new(),
+            uploaded: Vec::new(),
+            sequencer: StepSequencer::new(inputs),
+            limit_ms,
+            order: None,
+            started: false,
+            node_result: None,
+            last_sent_order: 0,
+            init_will_exit: false,
+            stopping: false,
+            command_files: Default::default(),
+            hashes: Hashes::new(),
+            pending_lookup: None,
+            last_frame_at: Timestamp(0),
+            joined: None,
+            paused_ms: 0,
+            mismatch: None,
+        }
+    }
+
+    pub(crate) fn pending_lookup(&self) -> Option<&Lookup> {
+        self.pending_lookup.as_ref()
+    }
+
+    /// Whether the job is cancelled or out of time, and the next orders take that into account.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    pub(crate) fn annotations(&self) -> Vec<Annotation> {
+        self.sequencer.annotations().to_vec()
+    }
+
+    pub(crate) fn apply_event(&mut self, event: Event) {
+        match event {
+            Event::Command(command) => self.sequencer.apply_command(command),
+            Event::NodeData(bytes) => match ReplayEntry::decode(&bytes) {
+                Some(ReplayEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
+                Some(ReplayEntry::Paused(ms)) => self.paused_ms = ms,
+                Some(ReplayEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
+                Some(ReplayEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
+                None => {
+                    let why = "the journal was written by a later release of this node and cannot be read";
+                    self.mismatch.get_or_insert_with(|| why.to_owned());
+                }
+            },
+            Event::InitFrame(frame) => self.apply_frame(frame),
+        }
+    }
+
+    fn apply_frame(&mut self, frame: wire::Frame) {
+        let joined = self.order.as_ref().filter(|order| matches!(order.mode, Mode::Join { .. }));
+        self.joined = joined.map(|order| (order.step, Timestamp(frame.at_ms)));
+        self.last_frame_at =
+            Timestamp(frame.at_ms.max(if joined.is_some() { self.last_frame_at.0 } else { 0 }));
+        self.sequencer.set_time(self.last_frame_at.0.saturating_sub(self.paused_ms));
+        match frame.kind {
+            FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
+            FrameKind::OrderStarted { order } => {
+                if self.order.as_ref().is_some_and(|open| open.number == order) {
+                    self.check_expected_step(frame.step);
+                    self.started = true;
+                    self.command_files = Default::default();
+                    self.sequencer.started(order);
+                }
+            }
+            FrameKind::File { file, bytes } => {
+                if let Some(written) = self.command_files.get_mut(usize::from(file)) {
+                    written.extend(bytes);
+                }
+            }
+            FrameKind::Stopping { outcome } => {
+                let (outcome, why) = match outcome {
+                    wire::Outcome::TimedOut => {
+                        (Outcome::TimedOut, format!("the job's limit of {} ms passed", self.limit_ms))
+                    }
+                    _ => (Outcome::Cancelled, "cancelled".to_owned()),
+                };
+                self.sequencer.stop(outcome, &why);
+                self.stopping = true;
+            }
+            FrameKind::OrderOver { order, exit_code, signal, outcome, bad_files } => {
+                let Some(open) = self.order.take_if(|open| open.number == order) else { return };
+                self.init_will_exit = open.last && outcome != wire::Outcome::Skipped;
+                let over = self.order_result(&open, exit_code, signal, outcome_from_wire(outcome), bad_files);
+                self.started = false;
+                self.sequencer.complete_order(order, over);
+            }
+        }
+    }
+
+    /// Detects that another step has started than the current order's. That happens if the job's input, such
+    /// as a secret, changed while the node was restarted.
+    fn check_expected_step(&mut self, reported: u16) {
+        if let Some(open) = self.order.as_ref().filter(|open| open.step != reported) {
+            let (reported, ordered) = (reported + 1, open.step + 1);
+            self.mismatch.get_or_insert(format!(
+                "step {reported} ran where step {ordered} was expected: the job's secrets or other inputs have changed since it started"
+            ));
+        }
+    }
+
+    /// Why this node cannot continue the job, if so.
+    pub(crate) fn mismatch(&self) -> Option<&str> {
+        self.mismatch.as_deref()
+    }
+
+    fn order_result(
+        &mut self,
+        order: &StepOrder,
+        exit_code: Option<i32>,
+        signal: Option<i32>,
+        mut outcome: Outcome,
+        mut bad_files: u8,
+    ) -> OrderResult {
+        let mut written = std::mem::take(&mut self.command_files);
+        let mut answer = BuiltInResult::default();
+        if !matches!(order.what, StepWork::Run { .. }) {
+            // The job's own report about a step that the node ran does not count.
+            (written, bad_files) = Default::default();
+            let answered = self.node_result.take().filter(|(number, _)| *number == order.number);
+            match answered.map(|(_, output)| output) {
+                Some(Ok(NodeStepOutput::Native(done))) => {
+                    answer.outputs = done.outputs.into_iter().collect();
+                    answer.post = done.post.map(|p| PostState { on_success: p.on_success, state: p.state });
+                    // An artifact replaces an earlier one of the same name as a whole.
+                    let replaced = |old: &Artifact| done.artifacts.iter().any(|new| new.name == old.name);
+                    self.uploaded.retain(|old| !replaced(old));
+                    self.uploaded.extend(done.artifacts);
+                }
+                Some(Ok(NodeStepOutput::Docker(done))) => (written, bad_files) = (done.files, done.bad_files),
+                Some(Err(why)) => answer.why = Some(why),
+                None if outcome == Outcome::Succeeded => outcome = Outcome::Failed,
+                None => {}
+            }
+        }
+        let bad = wire::FILES.iter().enumerate().filter(|(at, _)| bad_files & (1 << at) != 0);
+        let bad = bad.map(|(_, (_, variable))| *variable).collect();
+        let [output, env, path, summary, state] = written;
+        OrderResult {
+            exit_code,
+            signal,
+            outcome,
+            written: EnvironmentFiles { output, env, path, summary, state, unreadable: bad },
+            answer,
+        }
+    }
+
+    /// Determines the next order. Returns notes about steps for the log.
+    pub(crate) fn advance(&mut self) -> Vec<(Timestamp, StepNotice)> {
+        if self.order.is_none() && self.end.is_none() {
+            match self.next() {
+                None | Some(NextAction::Wait | NextAction::Read(_)) => {}
+                Some(NextAction::Order(order)) => (self.order, self.started) = (Some(order), false),
+                Some(NextAction::Done(mut end)) => {
+                    end.reason = end.reason.chars().take(MAX_REASON_CHARS).collect();
+                    self.end = Some(end);
+                }
+            }
+        }
+        let notes = self.sequencer.notes();
+        notes.into_iter().map(|note| (self.time_of(&note), self.apply_note(note))).collect()
+    }
+
+    fn time_of(&self, note: &StepNotice) -> Timestamp {
+        match (note, self.joined) {
+            (StepNotice::Started { step } | StepNotice::Finished { step, .. }, Some((joined, at)))
+                if *step == joined =>
+            {
+                at
+            }
+            _ => self.last_frame_at,
+        }
+    }
+
+    /// The next order, or None while a `hashFiles` result is missing.
+    fn next(&mut self) -> Option<NextAction> {
+        let files = KnownHashes { known: &self.hashes, pending_lookup: RefCell::default() };
+        // Work on a copy, because a missing result means that nothing has happened yet.
+        let mut sequencer = self.sequencer.clone();
+        let next = sequencer.next(&files);
+        self.pending_lookup = files.pending_lookup.into_inner().map(Lookup::Hash);
+        if self.pending_lookup.is_some() {
+            return None;
+        }
+        self.sequencer = sequencer;
+        match &next {
+            // The step's condition is evaluated again with the answer.
+            NextAction::Read(wanted) => self.pending_lookup = Some(Lookup::Action(wanted.clone())),
+            _ => self.hashes.clear(),
+        }
+        Some(next)
+    }
+
+    /// Applies a note to the steps' results. Returns the note, or a message in its place.
+    fn apply_note(&mut self, note: StepNotice) -> StepNotice {
+        let at = self.time_of(&note);
+        match &note {
+            StepNotice::Message { .. } | StepNotice::Script { .. } => {}
+            StepNotice::Named { step, name } => {
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
+                    result.name =
+                        name.lines().next().unwrap_or_default().chars().take(MAX_NAME_CHARS).collect();
+                }
+            }
+            StepNotice::Started { step } | StepNotice::Detached { step } => {
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
+                    result.started_at = at;
+                }
+            }
+            StepNotice::Finished { step, exit_code, signal, outcome } => {
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
+                    (result.exit_code, result.signal) = (*exit_code, *signal);
+                    (result.outcome, result.finished_at) = (Some(*outcome), at);
+                }
+            }
+            StepNotice::Summary { step, text } => {
+                let bytes: usize = self.summaries.iter().map(|(_, text)| text.len()).sum();
+                if bytes + text.len() > MAX_SUMMARY_BYTES {
+                    let words = format!(
+                        "its summary is dropped: the summaries of the job exceed {} MiB in total",
+                        MAX_SUMMARY_BYTES >> 20
+                    );
+                    return StepNotice::Message { step: *step, words };
+                }
+                match self.summaries.iter_mut().find(|(of, _)| of == step) {
+                    Some((_, before)) => before.extend(text),
+                    None => self.summaries.push((*step, text.clone())),
+                }
+            }
+        }
+        note
+    }
+
+    /// Removes a computed name that must not be shown. The step then has the name in its specification.
+    pub(crate) fn clear_name(&mut self, step: u16) {
+        if let Some(result) = self.progress.steps.get_mut(usize::from(step)) {
+            result.name.clear();
+        }
+    }
+
+    /// The number and content of the next order for the init. Marks it as given.
+    pub(crate) fn take_next_order(&mut self, expressions: bool) -> Option<(u32, wire::Order)> {
+        let (number, order) = match (&self.order, &self.end) {
+            (Some(order), _) if !self.started => (order.number, to_wire(order, expressions)),
+            (None, Some(end)) if !self.init_will_exit => {
+                let work = wire::Work::Finish { success: end.outcome == Outcome::Succeeded };
+                (u32::MAX, wire::Order { step: 0, stopping: true, timeout_ms: 0, work })
+            }
+            _ => return None,
+        };
+        let number = if number == u32::MAX { self.finish_number() } else { number };
+        if self.last_sent_order >= number {
+            return None;
+        }
+        self.last_sent_order = number;
+        Some((number, order))
+    }
+
+    fn finish_number(&self) -> u32 {
+        self.sequencer.count() + 1
+    }
+
+    /// The current order, if the node must run it itself.
+    pub(crate) fn node_order(&self) -> Option<&StepOrder> {
+        let order = self.order.as_ref().filter(|_| self.started)?;
+        (!matches!(order.what, StepWork::Run { .. })).then_some(order)
+    }
+
+    /// The result of that order, once it is known.
+    pub(crate) fn node_exit_code(&self) -> Option<(u32, i32)> {
+        let order = self.node_order()?;
+        let (number, output) = self.node_result.as_ref().filter(|(number, _)| *number == order.number)?;
+        let code = match output {
+            Ok(NodeStepOutput::Docker(done)) => done.exit_code,
+            Ok(NodeStepOutput::Native(_)) => 0,
+            Err(_) => 1,
+        };
+        Some((*number, code))
+    }
+
+    /// The results of all steps at the end of the job. A step that was still running gets the job's outcome.
+    pub(crate) fn close_steps(&mut self, outcome: Outcome, at: Timestamp) -> Vec<StepResult> {
+        let mut steps = std::mem::take(&mut self.progress.steps);
+        for step in &mut steps {
+            if step.outcome.is_none() {
+                let began = step.started_at != Timestamp(0);
+                step.outcome = Some(if began { outcome } else { Outcome::Skipped });
+                step.finished_at = if began { at } else { Timestamp(0) };
+            }
+        }
+        steps
+    }
+}
+
+/// Patterns with their results of `hashFiles`.
+type Hashes = Vec<(Vec<String>, Result<String, String>)>;
+
+/// Answers `hashFiles` from known results, and remembers the first question without an answer.
+struct KnownHashes<'a> {
+    known: &'a Hashes,
+    pending_lookup: RefCell<Option<Vec<String>>>,
+}
+
+impl Environment for KnownHashes<'_> {
+    fn status(&self, _: Status, _: &[Value]) -> Result<bool, String> {
+        Err("status functions can only be used in `if`".to_owned())
+    }
+
+    fn hash_files(&self, patterns: &[String]) -> Result<String, String> {
+        let known = self.known.iter().find(|(of, _)| of == patterns);
+        known.map(|(_, hash)| hash.clone()).unwrap_or_else(|| {
+            self.pending_lookup.borrow_mut().get_or_insert_with(|| patterns.to_vec());
+            Err("not known yet".to_owned())
+        })
+    }
+}
+
+fn to_wire(order: &StepOrder, files: bool) -> wire::Order {
+    let work = match (&order.what, order.mode) {
+        (_, Mode::Join { detached, cancel }) => wire::Work::Join { detached, cancel },
+        (StepWork::Run { argv, script, cwd, env, path }, mode) => {
+            let run = wire::Run {
+                argv: argv.clone(),
+                script: script.clone().into_bytes(),
+                cwd: cwd.clone(),
+                env: env.clone(),
+                path: path.clone(),
+                files,
+                last: order.last,
+            };
+            if mode == Mode::Detach { wire::Work::Detach(run) } else { wire::Work::Run(run) }
+        }
+        (StepWork::Native { .. } | StepWork::Docker { .. }, _) => wire::Work::Host,
+    };
+    wire::Order { step: order.step, stopping: order.stopping, timeout_ms: order.timeout_ms, work }
+}
+
+fn outcome_from_wire(outcome: wire::Outcome) -> Outcome {
+    match outcome {
+        wire::Outcome::Succeeded => Outcome::Succeeded,
+        wire::Outcome::Failed => Outcome::Failed,
+        wire::Outcome::Cancelled => Outcome::Cancelled,
+        wire::Outcome::TimedOut => Outcome::TimedOut,
+        wire::Outcome::Skipped => Outcome::Skipped,
+    }
+}

@@ -1,0 +1,290 @@
+//! Writes the log of a running attempt from its spool, and passes its events to the [`StepDriver`].
+
+use std::path::Path;
+use std::sync::Arc;
+
+use domain::{Annotation, AttemptId, Outcome, StepResult, Timestamp};
+use expansion::clock;
+use init::wire;
+use storage::logs::{Content, Error, Event, FilterSettings, LogStore, SpoolCopier, Stream};
+use storage::traced::spawn_blocking;
+use tokio::sync::watch;
+use workflow::steps::StepNotice;
+
+use super::driver::{ReplayEntry, StepDriver};
+use crate::work::AttemptProgress;
+
+/// The only writer of an attempt's log. The log can be sealed once it is dropped.
+pub(crate) struct LogPump {
+    attempt: AttemptId,
+    logs: LogStore,
+    // None only during a blocking call, or after one panicked.
+    state: Option<Box<PumpState>>,
+    progress: watch::Sender<AttemptProgress>,
+    paused: Option<Option<Timestamp>>,
+    expressions: bool,
+}
+
+/// The log and the state of the steps. They change together, so that a note about a step comes after the
+/// step's output.
+struct PumpState {
+    copier: SpoolCopier,
+    driver: StepDriver,
+    /// Number of notes about steps that the log has.
+    logged_notes: usize,
+    /// Whether the events are those from before a restart.
+    is_replaying: bool,
+}
+
+/// What a closed log adds to the attempt's result.
+pub(crate) struct LogSummary {
+    pub(crate) steps: Vec<StepResult>,
+    pub(crate) log_bytes: u64,
+    pub(crate) annotations: Vec<Annotation>,
+}
+
+impl Drop for LogPump {
+    fn drop(&mut self) {
+        self.logs.end(self.attempt);
+    }
+}
+
+impl PumpState {
+    /// Handles events in order, and checks after each one what comes next.
+    fn apply_events(&mut self, events: Vec<Event>) -> Result<(), Error> {
+        for event in events {
+            // These events alone cannot change what comes next: a part of a file, a command, or stored data
+            // that the driver did not ask for.
+            let may_advance = match &event {
+                Event::InitFrame(frame) => !matches!(frame.kind, wire::FrameKind::File { .. }),
+                Event::NodeData(_) => self.driver.pending_lookup().is_some(),
+                Event::Command(_) => false,
+            };
+            self.driver.apply_event(event);
+            if may_advance {
+                self.advance()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self) -> Result<(), Error> {
+        let notes = self.driver.advance();
+        for (_, note) in &notes {
+            if let StepNotice::Named { step, name } = note
+                && self.copier.masked(name) != *name
+            {
+                self.driver.clear_name(*step);
+            }
+        }
+        let (mut message, mut last_step) = (String::new(), 0);
+        for (at, note) in notes {
+            let (step, content) = match note {
+                StepNotice::Summary { .. } | StepNotice::Named { .. } | StepNotice::Detached { .. } => {
+                    continue;
+                }
+                StepNotice::Script { step, text } => {
+                    if !self.is_replaying {
+                        // Masked before it is indented, because a secret may span lines.
+                        let lines = self.copier.masked(text.trim_end());
+                        let shown: String = lines.lines().flat_map(|line| ["  $ ", line, "\n"]).collect();
+                        self.copier.write_message(at, step, &shown, None)?;
+                    }
+                    continue;
+                }
+                StepNotice::Message { step, words: more } => {
+                    message.extend(["troupe: ", &more, "\n"]);
+                    last_step = step;
+                    (step, None)
+                }
+                StepNotice::Started { step } => (step, Some(Content::StepStarted)),
+                StepNotice::Finished { step, exit_code, signal, outcome } => {
+                    (step, Some(Content::StepFinished { exit_code, signal, outcome }))
+                }
+            };
+            // A message is written with the note that follows it. If the log already has the note, it has the
+            // message too.
+            let Some(content) = content else { continue };
+            if self.logged_notes == self.copier.notes() {
+                self.copier.write_message(at, step, &message, Some(content))?;
+            }
+            self.logged_notes += 1;
+            message.clear();
+        }
+        if !message.is_empty() && !self.is_replaying {
+            self.copier.write_message(clock::now(), last_step, &message, None)?;
+        }
+        Ok(())
+    }
+}
+
+impl PumpState {
+    /// Annotations with secrets masked, because people see them.
+    fn annotations(&self) -> Vec<Annotation> {
+        let mut all = self.driver.annotations();
+        all.iter_mut().for_each(|one| one.message = self.copier.masked(&one.message));
+        all
+    }
+}
+
+impl LogPump {
+    /// Opens the log where an earlier process left it, and restores the state of the steps.
+    pub(crate) async fn open(
+        logs: &LogStore,
+        attempt: AttemptId,
+        spool: &Path,
+        driver: StepDriver,
+        events: usize,
+        listening: Option<FilterSettings>,
+        progress: watch::Sender<AttemptProgress>,
+    ) -> Result<Self, Error> {
+        let (store, spool, expressions) = (logs.clone(), spool.to_owned(), listening.is_some());
+        let state = blocking(move || {
+            let mut replayed = Vec::new();
+            let copier = store
+                .copier(attempt, &spool, events, listening.as_ref(), &mut |event| replayed.push(event))?;
+            let mut state =
+                Box::new(PumpState { copier, driver, logged_notes: 0, is_replaying: !replayed.is_empty() });
+            state.advance()?;
+            state.apply_events(replayed)?;
+            state.is_replaying = false;
+            // Check this only here. Later, a mismatch can only come from data that the job itself wrote into
+            // its spool.
+            match state.driver.mismatch() {
+                Some(why) => Err(write_error(why.to_owned())),
+                None => Ok(state),
+            }
+        })
+        .await?;
+        progress.send_replace(state.driver.progress.clone());
+        let paused = state.driver.progress.paused;
+        Ok(Self { attempt, logs: logs.clone(), state: Some(state), progress, paused, expressions })
+    }
+
+    /// Copies new data, up to one MiB. Returns false if there was none.
+    pub(crate) async fn pump(&mut self) -> Result<bool, Error> {
+        let progressed = self
+            .with_state(|state| {
+                let pumped = state.copier.pump()?;
+                state.apply_events(pumped.events)?;
+                Ok(pumped.progressed)
+            })
+            .await?;
+        self.publish_progress();
+        Ok(progressed)
+    }
+
+    fn publish_progress(&mut self) {
+        let Some(state) = &mut self.state else { return };
+        state.driver.progress.paused = self.paused;
+        let progress = &state.driver.progress;
+        self.progress.send_if_modified(|last| {
+            let has_changed = last != progress;
+            if has_changed {
+                last.clone_from(progress);
+            }
+            has_changed
+        });
+    }
+
+    /// Records since when the container is paused. None if it runs.
+    pub(crate) fn set_paused_since(&mut self, since: Option<Timestamp>) {
+        self.paused = Some(since);
+        self.publish_progress();
+    }
+
+    /// The next order for the init. Returned only once.
+    pub(crate) fn take_next_order(&mut self) -> Option<(u32, wire::Order)> {
+        let expressions = self.expressions;
+        self.state.as_mut()?.driver.take_next_order(expressions)
+    }
+
+    /// The state of the steps. None after a write panicked.
+    pub(crate) fn driver(&self) -> Option<&StepDriver> {
+        self.state.as_ref().map(|state| &state.driver)
+    }
+
+    pub(crate) fn take_summaries(&mut self) -> Vec<(u16, Vec<u8>)> {
+        self.state.as_mut().map(|state| std::mem::take(&mut state.driver.summaries)).unwrap_or_default()
+    }
+
+    /// Stores what the node did, also for a restart.
+    pub(crate) async fn record(&mut self, entry: ReplayEntry) -> Result<(), Error> {
+        self.with_state(move |state| {
+            let bytes = entry.encode();
+            state.copier.record_node_data(bytes.clone())?;
+            state.apply_events(vec![Event::NodeData(bytes)])
+        })
+        .await
+    }
+
+    /// Writes a message of the node into the log.
+    pub(crate) async fn write_message(&mut self, step: u16, message: &str) {
+        let line: Arc<str> = format!("troupe: {message}\n").into();
+        if let Err(error) =
+            self.with_state(move |state| state.copier.write_message(clock::now(), step, &line, None)).await
+        {
+            tracing::warn!(attempt = %self.attempt, %error, "cannot write to the log of an attempt");
+        }
+    }
+
+    /// Writes output of a step that the node itself runs.
+    pub(crate) async fn write_output(
+        &mut self,
+        step: u16,
+        stream: Stream,
+        bytes: Vec<u8>,
+    ) -> Result<(), Error> {
+        self.with_state(move |state| {
+            let events = state.copier.output(clock::now(), step, stream, bytes)?;
+            state.apply_events(events)
+        })
+        .await
+    }
+
+    /// Replaces secrets in a text by `***`.
+    pub(crate) fn masked(&self, message: &str) -> String {
+        self.state.as_ref().map_or_else(|| message.to_owned(), |state| state.copier.masked(message))
+    }
+
+    /// Copies the rest, syncs it to disk, and ends the log.
+    pub(crate) async fn close(mut self, outcome: Outcome) -> LogSummary {
+        if let Err(error) = self.with_state(|state| state.copier.sync()).await {
+            tracing::warn!(attempt = %self.attempt, %error, "cannot sync the log of an attempt; a power failure could damage it");
+        }
+        let Some(mut state) = self.state.take() else {
+            return LogSummary { steps: Vec::new(), log_bytes: 0, annotations: Vec::new() };
+        };
+        LogSummary {
+            steps: state.driver.close_steps(outcome, clock::now()),
+            log_bytes: state.copier.output_bytes(),
+            annotations: state.annotations(),
+        }
+    }
+
+    async fn with_state<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut PumpState) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let Some(mut state) = self.state.take() else {
+            return Err(write_error("an earlier write panicked"));
+        };
+        let (state, done) = blocking(move || {
+            let done = work(&mut state);
+            Ok((state, done))
+        })
+        .await?;
+        self.state = Some(state);
+        done
+    }
+}
+
+fn write_error(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Io { path: "log".into(), action: "write", source: std::io::Error::other(why) }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    spawn_blocking(work).await.unwrap_or_else(|join| Err(write_error(join)))
+}

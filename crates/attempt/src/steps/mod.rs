@@ -1,0 +1,6 @@
+//! Decides the next step of an attempt and its outcome, and writes its log.
+
+pub(crate) mod driver;
+pub(crate) mod log_pump;
+pub(crate) mod outcome;
+pub(crate) mod results;

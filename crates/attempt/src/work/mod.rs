@@ -1,0 +1,111 @@
+//! The interface between a runner and what runs its attempt: containers on a node, or a fake in tests.
+
+mod start;
+
+use domain::{Annotation, Artifact, AttemptId, Fence, NodeContents, Outcome, StepResult, Timestamp};
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+pub use start::StartRequest;
+
+/// One attempt to run.
+pub struct Task {
+    pub attempt: AttemptId,
+    pub fence: Fence,
+    /// Counted from 0.
+    pub slot: u16,
+    /// Whether the attempt started before this node restarted.
+    pub adopted: bool,
+    /// Must be confirmed by the cluster before the attempt starts.
+    pub start: StartRequest,
+    /// The attempt must stop at this time. Updated when the lease is renewed. None if it may not run.
+    pub lease: watch::Receiver<Option<Instant>>,
+    /// Whether the attempt must be paused, because its run is.
+    pub paused: watch::Receiver<bool>,
+    /// Cancelled when the attempt must end with its grace period.
+    pub cancel: CancellationToken,
+    /// Cancelled when the attempt must end at once, because its job may soon run on another node.
+    pub kill: CancellationToken,
+    /// Receives the attempt's progress.
+    pub progress: watch::Sender<AttemptProgress>,
+}
+
+/// The progress of a running attempt.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AttemptProgress {
+    /// The steps so far.
+    pub steps: Vec<StepResult>,
+    /// When the attempt was paused: `Some(None)` if it is not paused, None if that is not known yet.
+    pub paused: Option<Option<Timestamp>>,
+}
+
+/// How an attempt ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AttemptResult {
+    pub outcome: Outcome,
+    /// Why the attempt did not succeed. Empty if it did.
+    pub reason: String,
+    pub steps: Vec<StepResult>,
+    pub artifacts: Vec<Artifact>,
+    /// Bytes of output in the attempt's log.
+    pub log_bytes: u64,
+    /// Names and values for the jobs that need this one.
+    pub outputs: Vec<(String, String)>,
+    pub annotations: Vec<Annotation>,
+}
+
+impl AttemptResult {
+    /// An end with an outcome and a reason, and nothing else.
+    #[must_use]
+    pub fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
+        Self {
+            outcome,
+            reason: reason.into(),
+            steps: Vec::new(),
+            artifacts: Vec::new(),
+            log_bytes: 0,
+            outputs: Vec::new(),
+            annotations: Vec::new(),
+        }
+    }
+}
+
+/// An attempt that left something on this node, such as a container, before a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Survivor {
+    pub attempt: AttemptId,
+    pub fence: Fence,
+    /// None if the attempt has only a prepared directory and no container.
+    pub slot: Option<u16>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot list what earlier attempts left: {why}")]
+pub struct SurvivorsError {
+    /// The executor's message.
+    pub why: String,
+}
+
+pub trait Work: Send + Sync + 'static {
+    /// Runs an attempt from its preparation to its end. A failure of any kind is an end with a reason.
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult>;
+    /// Lists what attempts have left on this node, each attempt once.
+    fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>>;
+    /// Removes everything that an attempt used, except its log. Its files may be deleted later, by
+    /// [`Work::free_space`].
+    fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()>;
+    /// Removes what belongs to no attempt and is no longer needed: networks of slots from number `slots`
+    /// upwards, and mirrors and volumes of removed repositories. Call it only when the local state is recent.
+    /// Failures are logged.
+    fn tidy(&self, slots: u16) -> BoxFuture<'_, ()>;
+    /// Deletes the files of cleaned attempts, and what exceeds the disk budget, until it is stopped.
+    fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
+    /// The images and sources that are here. None if they cannot be listed now.
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
+        Box::pin(std::future::ready(Some(NodeContents::default())))
+    }
+}

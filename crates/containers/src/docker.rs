@@ -1,0 +1,165 @@
+//! Runs containers on the Docker engine, with defaults that a job cannot loosen. The only module that uses
+//! bollard.
+
+mod body;
+mod build;
+mod build_context;
+mod classify_error;
+mod cleanup;
+mod devices;
+mod dockerfile;
+mod engine;
+mod evict;
+mod firewall;
+#[cfg(test)]
+mod golden;
+mod images;
+mod inspect_image;
+mod job_engine;
+mod labels;
+mod ledger;
+mod lifecycle;
+mod line_file;
+mod networks;
+mod options;
+mod podman;
+mod private_images;
+mod registries;
+mod responses;
+mod running_builds;
+mod sidecars;
+mod triggers;
+mod volume_sizes;
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bollard::errors::Error as Bollard;
+use domain::NodeId;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use self::classify_error::request_error;
+use self::engine::Engine;
+pub use self::options::DockerOptions;
+pub use self::registries::Registry;
+use super::{ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, SidecarExecutor};
+
+#[derive(Debug)]
+pub struct DockerExecutor {
+    node: NodeId,
+    init: PathBuf,
+    options: DockerOptions,
+    engine: OnceLock<Engine>,
+}
+
+impl DockerExecutor {
+    /// Uses the engine at `DOCKER_HOST` or the default socket. `init` is the path of the installed init. The
+    /// engine need not run yet.
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`] when the address is invalid.
+    pub fn connect(node: NodeId, init: PathBuf) -> Result<Self, Error> {
+        Self::connect_with(node, init, DockerOptions::default())
+    }
+
+    /// As [`DockerExecutor::connect`], with options.
+    ///
+    /// # Errors
+    /// As [`DockerExecutor::connect`].
+    pub fn connect_with(node: NodeId, init: PathBuf, options: DockerOptions) -> Result<Self, Error> {
+        let executor = Self { node, init, options, engine: OnceLock::new() };
+        match Engine::connect(node, executor.init.clone(), &executor.options) {
+            Ok(engine) => drop(executor.engine.set(engine)),
+            // The engine has not started yet, as after a reboot. Every later use tries to connect again.
+            Err(Bollard::SocketNotFoundError(_)) => {}
+            Err(error) => return Err(Error::Unreachable(error.to_string())),
+        }
+        Ok(executor)
+    }
+
+    /// Whether the engine is rootless: root in a container is then the user who started the engine.
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`].
+    pub async fn is_rootless(&self) -> Result<bool, Error> {
+        let about =
+            self.engine()?.docker.info().await.map_err(|e| request_error("report its settings", &e))?;
+        Ok(about.security_options.unwrap_or_default().iter().any(|option| option == "name=rootless"))
+    }
+
+    fn engine(&self) -> Result<&Engine, Error> {
+        if let Some(engine) = self.engine.get() {
+            return Ok(engine);
+        }
+        let engine = Engine::connect(self.node, self.init.clone(), &self.options);
+        let engine = engine.map_err(|error| Error::Unreachable(error.to_string()))?;
+        Ok(self.engine.get_or_init(|| engine))
+    }
+}
+
+impl Executor for DockerExecutor {
+    fn path_in_job(&self, _: &Path, inside: &str) -> PathBuf {
+        PathBuf::from(inside)
+    }
+
+    fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
+        let image = image.to_owned();
+        async move { self.engine()?.images.ensure(&image).await }.boxed()
+    }
+
+    fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
+        async move { self.engine()?.create(spec).await }.boxed()
+    }
+
+    fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {
+        let id = id.0.clone();
+        async move { self.engine()?.wait_for_exit(id).await }.boxed()
+    }
+
+    fn pause(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>> {
+        let id = id.clone();
+        async move { self.engine()?.pause(&id).await }.boxed()
+    }
+
+    fn unpause(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>> {
+        let id = id.clone();
+        async move { self.engine()?.unpause(&id).await }.boxed()
+    }
+
+    fn stop(&self, id: &ContainerId, grace: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        let id = id.0.clone();
+        async move { self.engine()?.stop(&id, grace).await }.boxed()
+    }
+
+    fn remove(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>> {
+        let id = id.0.clone();
+        async move { self.engine()?.remove(&id).await }.boxed()
+    }
+
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
+        async move { self.engine()?.all().await }.boxed()
+    }
+
+    fn has_started(&self, id: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
+        let id = id.clone();
+        async move { self.engine()?.was_started(&id).await }.boxed()
+    }
+
+    fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
+        async move { self.engine()?.forget_networks(from).await }.boxed()
+    }
+
+    fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
+        async move { self.engine()?.guard().await }.boxed()
+    }
+
+    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
+        async move { self.engine()?.images.names().await }.boxed()
+    }
+
+    fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
+        Some(self)
+    }
+}

@@ -1,0 +1,236 @@
+//! Builds the engine's description of a container. Everything that a workflow file can ask for passes through
+//! here. It can never ask for privileges or namespaces of the host, or for host directories and devices other
+//! than those that the node gives it.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::time::Duration;
+
+use bollard::models::{
+    ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, NetworkingConfig,
+    ResourcesUlimits,
+};
+use domain::{NodeId, RepoId, Resources};
+
+use super::super::options::{ContainerOptions, Health};
+use super::super::sidecar::Volume;
+use super::super::{ContainerExtras, ContainerRole, ContainerSpec, Error, Mount, SidecarSpec};
+use super::labels::container_labels;
+
+const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
+const INIT: &str = "/troupe-init";
+
+pub(super) fn job_container(
+    spec: ContainerSpec,
+    init: &Path,
+    network: String,
+) -> Result<ContainerCreateBody, Error> {
+    for (explicit, option) in [
+        (spec.extras.options.entrypoint.is_some(), "--entrypoint"),
+        (spec.extras.options.workdir.is_some(), "--workdir"),
+    ] {
+        if explicit {
+            let why =
+                format!("{option} is only for services; a job's steps set their own command and directory");
+            return Err(Error::NotAllowed { action: "create a container with these options", why });
+        }
+    }
+    let mut binds = vec![
+        bind(&spec.control_dir, "/troupe", "rw")?,
+        bind(init, INIT, "ro")?,
+        bind(&spec.workspace, "/workspace", "rw")?,
+    ];
+    binds.extend(mounts(&spec.mounts)?);
+    let mut body = ContainerCreateBody {
+        image: Some(spec.image),
+        entrypoint: Some(vec![INIT.into()]),
+        cmd: Some(vec!["run".into()]),
+        working_dir: Some("/workspace".into()),
+        env: Some(variables(spec.env.iter(), &spec.extras.options)),
+        labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &ContainerRole::Job)),
+        host_config: Some(host(binds, spec.resources, spec.pids, &network)),
+        ..Default::default()
+    };
+    extend(&mut body, &spec.extras, spec.resources, spec.node)?;
+    name(&mut body, network, spec.extras.options.aliases);
+    Ok(body)
+}
+
+/// The container of a service or a container step, which runs `argv` under the init's guard.
+pub(super) fn beside(
+    spec: SidecarSpec,
+    node: NodeId,
+    init: &Path,
+    network: String,
+    argv: Vec<String>,
+) -> Result<ContainerCreateBody, Error> {
+    let mut binds = vec![bind(&spec.permit, "/troupe/permit", "ro")?, bind(init, INIT, "ro")?];
+    binds.extend(mounts(&spec.mounts)?);
+    let guarded = ["guard", "/troupe"].map(String::from).into_iter().chain(argv).collect();
+    let mut body = ContainerCreateBody {
+        image: Some(spec.image),
+        entrypoint: Some(vec![INIT.into()]),
+        cmd: Some(guarded),
+        env: Some(variables(spec.env.iter().map(|(name, value)| (name, value)), &spec.extras.options)),
+        labels: Some(container_labels(node, spec.attempt, spec.fence, spec.slot, &spec.part)),
+        // The guard forwards this signal.
+        stop_signal: Some("SIGTERM".into()),
+        host_config: Some(host(binds, spec.resources, spec.pids, &network)),
+        ..Default::default()
+    };
+    extend(&mut body, &spec.extras, spec.resources, node)?;
+    if spec.workdir.is_some() {
+        body.working_dir = spec.workdir;
+    }
+    let mut aliases = spec.extras.options.aliases;
+    if let ContainerRole::Service(service) = spec.part {
+        aliases.insert(0, service);
+    }
+    name(&mut body, network, aliases);
+    Ok(body)
+}
+
+fn variables<'a>(
+    env: impl Iterator<Item = (&'a String, &'a String)>,
+    options: &'a ContainerOptions,
+) -> Vec<String> {
+    let from_options = options.env.iter().map(|(name, value)| (name, value));
+    from_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
+}
+
+fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {
+    let memory = i64::from(resources.memory_mib) * 1024 * 1024;
+    let log = [("max-size", "1m"), ("max-file", "1"), ("compress", "false")];
+    let log = HashMap::from(log.map(|(k, v)| (k.to_owned(), v.to_owned())));
+    HostConfig {
+        binds: Some(binds),
+        cap_drop: Some(vec!["ALL".into()]),
+        cap_add: Some(CAPABILITIES.map(String::from).to_vec()),
+        security_opt: Some(vec!["no-new-privileges".into()]),
+        pids_limit: Some(i64::from(pids)),
+        memory: Some(memory),
+        memory_swap: Some(memory),
+        nano_cpus: Some(i64::from(resources.cpu_millis) * 1_000_000),
+        ipc_mode: Some("private".into()),
+        init: Some(true),
+        log_config: Some(HostConfigLogConfig { typ: Some("local".into()), config: Some(log) }),
+        network_mode: Some(network.to_owned()),
+        ..Default::default()
+    }
+}
+
+/// Adds what a workflow file asks for, within the memory and CPU limits of the container.
+fn extend(
+    body: &mut ContainerCreateBody,
+    ContainerExtras { options, volumes, devices, cpu_weight_millis }: &ContainerExtras,
+    max: Resources,
+    node: NodeId,
+) -> Result<(), Error> {
+    body.hostname.clone_from(&options.hostname);
+    body.user.clone_from(&options.user);
+    if options.workdir.is_some() {
+        body.working_dir.clone_from(&options.workdir);
+    }
+    body.healthcheck = health(&options.health);
+    let labels = body.labels.get_or_insert_default();
+    for (label, text) in &options.labels {
+        labels.entry(label.clone()).or_insert_with(|| text.clone());
+    }
+    let host = body.host_config.get_or_insert_default();
+    super::devices::add(host, devices);
+    // The engine's own 64 MiB are too few for browsers and databases. What is stored there counts as memory.
+    let half = (max.memory_mib > 128).then(|| u64::from(max.memory_mib) << 19);
+    host.shm_size = options.shm_bytes.or(half).map(saturating_i64);
+    // The engine's default is 1024, and its least weight 2.
+    host.cpu_shares = cpu_weight_millis.map(|millis| (i64::from(millis) * 1024 / 1000).max(2));
+    host.readonly_rootfs = options.read_only.then_some(true);
+    host.tmpfs = (!options.tmpfs.is_empty()).then(|| options.tmpfs.iter().cloned().collect());
+    let limit = |(name, soft, hard): &(String, i64, i64)| ResourcesUlimits {
+        name: Some(name.clone()),
+        soft: Some(*soft),
+        hard: Some(*hard),
+    };
+    host.ulimits = (!options.ulimits.is_empty()).then(|| options.ulimits.iter().map(limit).collect());
+    let over_limit = |option: &str, max: String| Error::NotAllowed {
+        action: "create a container with these options",
+        why: format!("{option} exceeds the limit of this container: {max}"),
+    };
+    if let Some(memory) = options.memory {
+        let memory = saturating_i64(memory);
+        if max.memory_mib > 0 && memory > i64::from(max.memory_mib) << 20 {
+            return Err(over_limit("--memory", format!("{} MiB", max.memory_mib)));
+        }
+        (host.memory, host.memory_swap) = (Some(memory), Some(memory));
+    }
+    if let Some(millis) = options.cpu_millis {
+        if max.cpu_millis > 0 && millis > max.cpu_millis {
+            return Err(over_limit("--cpus", format!("{}m CPU", max.cpu_millis)));
+        }
+        host.nano_cpus = Some(i64::from(millis) * 1_000_000);
+    }
+    let binds = host.binds.get_or_insert_default();
+    for Volume { name, path, read_only } in volumes {
+        match name {
+            Some((repo, name)) => {
+                let mode = if *read_only { "ro" } else { "rw" };
+                binds.push(format!("{}:{path}:{mode}", volume(node, *repo, name)));
+            }
+            None => body.volumes.get_or_insert_default().push(path.clone()),
+        }
+    }
+    Ok(())
+}
+
+/// Sets the names by which other containers of the network find this one.
+fn name(body: &mut ContainerCreateBody, network: String, aliases: Vec<String>) {
+    if !aliases.is_empty() {
+        let endpoint = EndpointSettings { aliases: Some(aliases), ..Default::default() };
+        let endpoints_config = Some(HashMap::from([(network, endpoint)]));
+        body.networking_config = Some(NetworkingConfig { endpoints_config });
+    }
+}
+
+/// The engine's name for a repository's volume. No job of another repository can name it.
+pub(super) fn volume(node: NodeId, repo: RepoId, name: &str) -> String {
+    format!("troupe-{node}-{repo}-{name}")
+}
+
+fn health(health: &Health) -> Option<HealthConfig> {
+    if *health == Health::default() {
+        return None;
+    }
+    let nanos = |time: Option<Duration>| time.map(|t| i64::try_from(t.as_nanos()).unwrap_or(i64::MAX));
+    let test = match (&health.command, health.none) {
+        (_, true) => Some(vec!["NONE".to_owned()]),
+        (Some(command), false) => Some(vec!["CMD-SHELL".to_owned(), command.clone()]),
+        (None, false) => None,
+    };
+    Some(HealthConfig {
+        test,
+        interval: nanos(health.interval),
+        timeout: nanos(health.timeout),
+        start_period: nanos(health.start_period),
+        retries: health.retries.map(i64::from),
+        start_interval: None,
+    })
+}
+
+fn saturating_i64(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+fn mounts(all: &[Mount]) -> Result<Vec<String>, Error> {
+    let mode = |mount: &Mount| if mount.read_only { "ro" } else { "rw" };
+    all.iter().map(|mount| bind(&mount.from, &mount.to, mode(mount))).collect()
+}
+
+/// A bind in the engine's notation. Colons separate its parts, so a path with a colon cannot be mounted.
+fn bind(from: &Path, to: &str, mode: &str) -> Result<String, Error> {
+    match from.to_str() {
+        Some(path) if path.starts_with('/') && !path.contains(':') => Ok(format!("{path}:{to}:{mode}")),
+        _ => {
+            let why = format!("the path {} must be absolute, UTF-8 and without a colon", from.display());
+            Err(Error::Refused { action: "bind a directory", why })
+        }
+    }
+}

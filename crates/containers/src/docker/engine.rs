@@ -1,0 +1,89 @@
+//! The connection to the Docker engine, and the state that all operations on it share.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bollard::errors::Error as Bollard;
+use bollard::{API_DEFAULT_VERSION, Docker};
+use domain::NodeId;
+use tokio::sync::Mutex;
+
+use super::evict::Evictor;
+use super::firewall;
+use super::images::Images;
+use super::labels::NODE;
+use super::ledger::Ledger;
+use super::options::DockerOptions;
+use super::running_builds::RunningBuilds;
+use crate::Reachable;
+use crate::eviction::Budget;
+use crate::options::ContainerOptions;
+
+/// A connection to the engine, made once its socket exists.
+#[derive(Debug)]
+pub(super) struct Engine {
+    pub(super) docker: Docker,
+    pub(super) node: NodeId,
+    pub(super) init: PathBuf,
+    pub(super) images: Images,
+    pub(super) builds: RunningBuilds,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) budget: Budget,
+    pub(super) evictor: Mutex<Evictor>,
+    pub(super) answer: Duration,
+    pub(super) user: Option<String>,
+    pub(super) reachable: Option<Vec<Reachable>>,
+    pub(super) engine_capabilities: Vec<String>,
+    pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
+    /// Whether an image, by its id, has a path.
+    pub(super) paths: Mutex<HashMap<(String, String), bool>>,
+}
+
+impl Engine {
+    pub(super) fn connect(node: NodeId, init: PathBuf, options: &DockerOptions) -> Result<Self, Bollard> {
+        let DockerOptions { socket, answer, user, reachable, engine_capabilities, .. } = options;
+        let docker = match socket {
+            Some(path) => {
+                Docker::connect_with_unix(&path.to_string_lossy(), answer.as_secs(), API_DEFAULT_VERSION)
+            }
+            None => Docker::connect_with_defaults(),
+        };
+        let docker = docker?.with_timeout(*answer);
+        let ledger = Arc::new(Ledger::open(options.ledger.clone()));
+        let images = Images::new(docker.clone(), options, Arc::clone(&ledger));
+        Ok(Self {
+            docker,
+            node,
+            init,
+            images,
+            builds: RunningBuilds::default(),
+            ledger,
+            budget: options.budget,
+            evictor: Mutex::default(),
+            answer: *answer,
+            user: user.clone(),
+            reachable: reachable.clone(),
+            engine_capabilities: engine_capabilities.clone(),
+            guarded: Mutex::default(),
+            paths: Mutex::default(),
+        })
+    }
+
+    /// Filters for objects that belong to this node.
+    pub(super) fn mine(&self) -> HashMap<String, Vec<String>> {
+        HashMap::from([("label".to_owned(), vec![format!("{NODE}={}", self.node)])])
+    }
+
+    /// Sets the default user when the workflow names none. That user has no home directory in the image, so
+    /// HOME is /tmp.
+    pub(super) fn apply_default_user(&self, options: &mut ContainerOptions) {
+        if let (Some(user), None) = (&self.user, &options.user) {
+            options.user = Some(user.clone());
+            if options.env.iter().all(|(name, _)| name != "HOME") {
+                options.env.push(("HOME".to_owned(), "/tmp".to_owned()));
+            }
+        }
+    }
+}

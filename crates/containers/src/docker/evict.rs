@@ -1,0 +1,215 @@
+//! Removes images and volumes that this node created, while they exceed their budget or the engine's disk is low.
+//!
+//! No removal is forced, so the engine itself refuses to remove what any container uses.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use bollard::errors::Error as Bollard;
+use bollard::query_parameters as query;
+
+use super::super::Error;
+use super::classify_error::{is_in_use, request_error, status};
+use super::engine::Engine;
+use super::images::{image_names, real_names};
+use super::labels::NODE;
+use super::registries::BUILT_IMAGE_PREFIX;
+use super::responses::parse_leniently;
+use super::{ledger, volume_sizes};
+use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
+
+/// State kept between eviction passes.
+#[derive(Debug, Default)]
+pub(super) struct Evictor {
+    /// Whether the engine was scanned for images and volumes of an earlier process.
+    has_searched: bool,
+    /// Where the engine keeps its data.
+    root: Option<PathBuf>,
+    volumes: volume_sizes::MeasurementSchedule,
+}
+
+impl Engine {
+    /// See [`crate::Beside::evict`].
+    pub(super) async fn evict(
+        &self,
+        needed: &[String],
+        removed: &(dyn Fn(Eviction) + Sync),
+    ) -> Result<Usage, Error> {
+        let mut evictor = self.evictor.lock().await;
+        let grace = u64::try_from(self.budget.grace.as_micros()).unwrap_or(u64::MAX);
+        // A build needs its base images and earlier stages until it ends, and has no container for most of them.
+        let idle_since =
+            ledger::now().min(self.builds.oldest_start().unwrap_or(u64::MAX)).saturating_sub(grace);
+        let mut disk = self.disk_space(&mut evictor).await?;
+        if evictor.has_searched && self.ledger.items().is_empty() {
+            return Ok(Usage { bytes: 0, budget: self.budget.limit(disk) });
+        }
+        let shared = self.update_ledger().await?;
+        evictor.has_searched = true;
+        self.touch_used_items(needed).await?;
+        // Measuring can take minutes, and a low disk needs no sizes.
+        if !disk.is_some_and(|disk| self.budget.is_low(disk)) {
+            self.measure_volumes(&mut evictor.volumes).await;
+            // Somebody may have started a container meanwhile.
+            self.touch_used_items(needed).await?;
+        }
+        let mut items = self.ledger.items();
+        items.retain(|item| !shared.contains(&item.id));
+        let mut bytes = items.iter().map(|item| item.bytes).fold(0, u64::saturating_add);
+        for item in eviction::candidates(items, idle_since) {
+            let Some(reason) = self.budget.pressure(bytes, disk) else { break };
+            let name = match self.remove_item(&item).await {
+                Ok(Some(name)) => name,
+                Ok(None) => continue,
+                Err(error) => {
+                    tracing::warn!(id = item.id, %error, "cannot free disk space; trying again later");
+                    continue;
+                }
+            };
+            self.ledger.forget(&item);
+            bytes = bytes.saturating_sub(item.bytes);
+            removed(Eviction { kind: item.kind, name, bytes: item.bytes, reason });
+            disk = self.disk_space(&mut evictor).await?;
+        }
+        self.ledger.save().await;
+        Ok(Usage { bytes, budget: self.budget.limit(disk) })
+    }
+
+    /// A node that runs in a container does not see the engine's directory. Its own disk is the best guess then.
+    async fn disk_space(&self, evictor: &mut Evictor) -> Result<Option<DiskSpace>, Error> {
+        if evictor.root.is_none() {
+            let about = self.docker.info().await.map_err(|e| request_error("report its settings", &e))?;
+            evictor.root = Some(about.docker_root_dir.unwrap_or_default().into());
+        }
+        let places = [evictor.root.clone(), self.init.parent().map(PathBuf::from)];
+        let measure = move || places.iter().flatten().find_map(|place| DiskSpace::measure(place).ok());
+        Ok(tokio::task::spawn_blocking(measure).await.unwrap_or_default())
+    }
+
+    /// Makes the ledger agree with the engine. Returns the ids of the images that somebody else has named.
+    async fn update_ledger(&self) -> Result<BTreeSet<String>, Error> {
+        let before = self.ledger.items();
+        let (mut present, mut shared) = (BTreeSet::new(), BTreeSet::new());
+        let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
+        for image in images.map_err(|e| request_error("list images", &e))? {
+            let names = real_names([image.repo_tags, image.repo_digests].concat());
+            let built: Vec<_> =
+                names.iter().filter(|name| name.starts_with(BUILT_IMAGE_PREFIX)).cloned().collect();
+            if !built.is_empty() && image.labels.get(NODE) == Some(&self.node.to_string()) {
+                self.ledger.add(Kind::Image, &image.id, built);
+            }
+            self.ledger.set_size(Kind::Image, &image.id, u64::try_from(image.size).unwrap_or(0));
+            if names.iter().any(|name| !self.ledger.has_name(&image.id, name)) {
+                shared.insert(image.id.clone());
+            }
+            present.insert(image.id);
+        }
+        let volumes =
+            self.docker.list_volumes(Some(query::ListVolumesOptions { filters: Some(self.mine()) })).await;
+        for volume in volumes.map_err(|e| request_error("list volumes", &e))?.volumes.unwrap_or_default() {
+            self.ledger.add(Kind::Volume, &volume.name, []);
+            present.insert(volume.name);
+        }
+        for item in before {
+            if !present.contains(&item.id) {
+                self.ledger.forget(&item);
+            } else if item.used > ledger::now() {
+                // The clock was set back.
+                self.ledger.touch(item.kind, &item.id);
+            }
+        }
+        Ok(shared)
+    }
+
+    /// All containers count, also those of other nodes and of people.
+    async fn touch_used_items(&self, needed: &[String]) -> Result<(), Error> {
+        for image in needed.iter().chain(self.images.own()) {
+            if let Some(id) = self.images.local_id(image).await? {
+                self.ledger.touch(Kind::Image, &id);
+            }
+        }
+        let all = self
+            .docker
+            .list_containers(Some(query::ListContainersOptions { all: true, ..Default::default() }));
+        for container in parse_leniently(all.await).map_err(|e| request_error("list containers", &e))? {
+            self.ledger.touch(Kind::Image, &container.image_id.unwrap_or_default());
+            for volume in container.mounts.into_iter().flatten().filter_map(|mount| mount.name) {
+                self.ledger.touch(Kind::Volume, &volume);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the item's name, or None if it stays because it is wanted after all.
+    async fn remove_item(&self, item: &Item) -> Result<Option<String>, Error> {
+        let (mut names, mut steps) = (Vec::new(), Vec::new());
+        if item.kind == Kind::Image {
+            let Some(image) = self.images.find(&item.id).await? else { return Ok(None) };
+            (names, steps) = (image_names(&image), self.intermediate_images(&item.id).await?);
+            if names.iter().any(|name| !self.ledger.has_name(&item.id, name)) {
+                return Ok(None);
+            }
+        }
+        names.push(item.id.clone());
+        // A job that asks for the item from now on waits, and then creates it again.
+        let locks: Vec<_> = names.iter().map(|name| self.images.image_lock(name)).collect();
+        let Ok(_guard) = locks.iter().map(|image_lock| image_lock.try_lock()).collect::<Result<Vec<_>, _>>()
+        else {
+            return Ok(None);
+        };
+        if self.ledger.last_use(item.kind, &item.id) != Some(item.used) {
+            return Ok(None);
+        }
+        // The engine deletes an image with its last name.
+        for name in &names {
+            if !self.remove_if_unused(item.kind, name).await? {
+                return Ok(None);
+            }
+        }
+        for id in steps {
+            let is_nameless = self.images.find(&id).await?.is_some_and(|step| image_names(&step).is_empty());
+            if !is_nameless || !self.remove_if_unused(Kind::Image, &id).await? {
+                break;
+            }
+        }
+        Ok(names.first().cloned())
+    }
+
+    /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
+    /// pruning would also take a base that has lost its tag.
+    async fn intermediate_images(&self, id: &str) -> Result<Vec<String>, Error> {
+        // Podman's builds leave none, and its histories name unrelated images that have the same files.
+        if self.images.is_podman().await? {
+            return Ok(Vec::new());
+        }
+        let history = parse_leniently(self.docker.image_history(id).await)
+            .map_err(|e| request_error("list the steps of an image", &e))?;
+        let bases = self.ledger.bases(id);
+        // The steps of a pulled image have the id `<missing>`.
+        let is_step = |step: &String| {
+            step.starts_with("sha256:")
+                && !step.ends_with("<missing>")
+                && !bases.contains(step)
+                && self.ledger.last_use(Kind::Image, step).is_none()
+        };
+        Ok(history.into_iter().skip(1).map(|step| step.id).take_while(is_step).collect())
+    }
+
+    /// Returns false if a container uses it, or another image is built on it.
+    async fn remove_if_unused(&self, kind: Kind, name: &str) -> Result<bool, Error> {
+        // The engine answers when all files are deleted.
+        let docker = &self.images.long_timeout_client;
+        let removed: Result<(), Bollard> = match kind {
+            Kind::Image => {
+                let alone = query::RemoveImageOptions { noprune: true, ..Default::default() };
+                docker.remove_image(name, Some(alone), None).await.map(drop)
+            }
+            Kind::Volume => docker.remove_volume(name, None::<query::RemoveVolumeOptions>).await,
+        };
+        match removed {
+            Err(e) if is_in_use(&e) => Ok(false),
+            Err(e) if status(&e) != Some(404) => Err(request_error("remove an image or volume", &e)),
+            _ => Ok(true),
+        }
+    }
+}

@@ -1,0 +1,454 @@
+//! Pulls images, once for all jobs that wait for the same one, with a stall timeout. Refreshes tags that may have
+//! moved.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use bollard::Docker;
+use bollard::auth::DockerCredentials;
+use bollard::models::ImageInspect;
+use bollard::query_parameters as query;
+use futures::StreamExt;
+use sha2::{Digest, Sha256};
+
+use super::super::Error;
+use super::classify_error;
+use super::options::DockerOptions;
+use super::responses::parse_leniently;
+
+use super::ledger::Ledger;
+use super::private_images::PrivateImages;
+use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_url_safe_auth};
+use crate::eviction::Kind;
+
+/// The least time between two pulls of an image that the node's configuration names. Most jobs would wait for them.
+const CONFIGURED_IMAGE_PULL_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long a job waits for a silent registry if the node has a copy.
+const STALL_TIMEOUT_WITH_COPY: Duration = Duration::from_secs(30);
+/// For this long after such a failure, the copy is used without asking.
+const PULL_COOLDOWN: Duration = Duration::from_secs(300);
+
+/// Held while pulling, building or removing. Has the time and reason of the last failed pull, so that those who waited
+/// for it need not repeat it.
+pub(super) type ImageLock = tokio::sync::Mutex<Option<(Instant, String)>>;
+
+#[derive(Debug)]
+pub(super) struct Images {
+    pub(super) docker: Docker,
+    pub(super) is_podman: tokio::sync::OnceCell<bool>,
+    /// Its timeout is longer than `stall`, because the engine answers a pull only when it has progress to
+    /// report.
+    pub(super) long_timeout_client: Docker,
+    stall: Duration,
+    /// Pauses before retrying a pull that failed for a temporary reason.
+    pauses: [Duration; 3],
+    pull_after: Duration,
+    registries: Registries,
+    /// Until when the copy of a tag is used without asking its registry.
+    fresh: Mutex<HashMap<String, Instant>>,
+    /// The digest of the credentials with which each image was last pulled.
+    accepted: Mutex<HashMap<String, [u8; 32]>>,
+    private: PrivateImages,
+    ledger: Arc<Ledger>,
+    /// Images named in the node's configuration; every job may use them.
+    own: Vec<String>,
+    /// One lock for each image that someone waits for.
+    locks: Mutex<HashMap<String, Weak<ImageLock>>>,
+}
+
+/// The ids, tags and digests that the engine has and this node did not create.
+#[derive(Debug)]
+pub(super) struct ForeignImages(BTreeSet<String>);
+
+/// Leaves out the placeholders that some engines list for an image without tags or digests.
+pub(super) fn real_names(mut names: Vec<String>) -> Vec<String> {
+    names.retain(|name| !name.starts_with("<none>") && !name.starts_with("sha256:"));
+    names
+}
+
+/// Whether the engine returned no metadata for an image. Docker with the containerd store does that for a pulled
+/// image whose layers came with another image.
+pub(super) fn lacks_metadata(image: &ImageInspect) -> bool {
+    image.os.as_deref() == Some("") && image.architecture.as_deref() == Some("")
+}
+
+/// The tags and digests of an image.
+pub(super) fn image_names(image: &ImageInspect) -> Vec<String> {
+    real_names(image.repo_tags.iter().chain(&image.repo_digests).flatten().cloned().collect())
+}
+
+impl Images {
+    pub(super) fn new(docker: Docker, options: &DockerOptions, ledger: Arc<Ledger>) -> Self {
+        let (stall, pauses, own) = (options.pull_stall, options.pull_pauses, options.own_images.clone());
+        let long_timeout_client =
+            with_url_safe_auth(docker.clone().with_timeout(stall + Duration::from_secs(60)));
+        let private = PrivateImages::open(options.private_images.clone());
+        let (pull_after, registries) = (options.pull_after, Registries(options.registries.clone()));
+        let (fresh, accepted, locks) = (Mutex::default(), Mutex::default(), Mutex::default());
+        Self {
+            docker,
+            is_podman: tokio::sync::OnceCell::new(),
+            long_timeout_client,
+            stall,
+            pauses,
+            pull_after,
+            registries,
+            fresh,
+            accepted,
+            private,
+            ledger,
+            own,
+            locks,
+        }
+    }
+
+    /// Makes sure that the image is here for a job without credentials. An image that was pulled with
+    /// credentials is pulled again without.
+    pub(super) async fn ensure(&self, image: &str) -> Result<(), Error> {
+        let since = Instant::now();
+        if self.is_public_and_present(image).await? && !self.may_have_moved(image, since).await? {
+            return Ok(());
+        }
+        let image_lock = self.image_lock(image);
+        let mut last_failure = image_lock.lock().await;
+        // Someone else may have pulled the image, or failed to, during the wait.
+        if self.is_public_and_present(image).await? {
+            if self.may_have_moved(image, since).await? {
+                self.refresh(image).await?;
+            }
+            return Ok(());
+        }
+        if let Some((_, why)) = last_failure.as_ref().filter(|(at, _)| *at >= since) {
+            return Err(Error::ImageMissing { image: image.to_owned(), why: why.clone() });
+        }
+        let mut pulled = self.pull(image, None, false).await;
+        if let Err(Error::ImageMissing { why, .. }) = &mut pulled {
+            if self.local_id(image).await?.is_some() {
+                why.push_str(
+                    "; another job pulled it with credentials: set container.credentials in this job too",
+                );
+            }
+            *last_failure = Some((Instant::now(), why.clone()));
+        }
+        pulled?;
+        let id = self.local_id(image).await?;
+        let missing = || Error::Unreachable(format!("the pull of {image} ended, but the image is missing"));
+        self.private.remove(&id.ok_or_else(missing)?);
+        self.mark_fresh(image, Duration::ZERO);
+        Ok(())
+    }
+
+    /// Only for tags that this node has pulled. A registry must not replace an image that somebody built or loaded here.
+    async fn may_have_moved(&self, image: &str, asked: Instant) -> Result<bool, Error> {
+        let until = self.fresh.lock().unwrap_or_else(PoisonError::into_inner).get(image).copied();
+        if image.contains('@') || until.is_some_and(|until| asked <= until) {
+            return Ok(false);
+        }
+        let Some(found) = self.find(image).await? else { return Ok(false) };
+        let id = found.id.as_deref().unwrap_or_default();
+        Ok(image_names(&found)
+            .iter()
+            .any(|name| split(name) == split(image) && self.ledger.has_name(id, name)))
+    }
+
+    async fn refresh(&self, image: &str) -> Result<(), Error> {
+        match self.pull(image, None, true).await {
+            Err(error @ (Error::ImageMissing { .. } | Error::Machine { .. })) => {
+                tracing::warn!(%error, "cannot look for a newer image; jobs use this node's copy");
+                self.mark_fresh(image, PULL_COOLDOWN);
+            }
+            pulled => {
+                pulled?;
+                self.local_id(image).await?.inspect(|id| self.private.remove(id));
+                self.mark_fresh(image, Duration::ZERO);
+            }
+        }
+        Ok(())
+    }
+
+    fn mark_fresh(&self, image: &str, least: Duration) {
+        let least = if self.is_configured(image) { CONFIGURED_IMAGE_PULL_INTERVAL } else { least };
+        let (mut fresh, now) = (self.fresh.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        fresh.retain(|_, until| *until + PULL_COOLDOWN > now);
+        fresh.insert(image.to_owned(), now + self.pull_after.max(least));
+    }
+
+    /// The name under which the engine has an image. One that came from a mirror by its digest cannot get another name.
+    /// Podman would take a short name for the end of any other, even of one that was built for another repository.
+    pub(super) async fn local_name(&self, image: &str) -> Result<String, Error> {
+        let mut others = Vec::from_iter(self.registries.mirrored(image).filter(|_| image.contains('@')));
+        let mut own = image.to_owned();
+        let (host, path) = split(image);
+        let is_id =
+            image.starts_with("sha256:") || image.len() >= 12 && image.bytes().all(|b| b.is_ascii_hexdigit());
+        if !is_id && !image.starts_with(&format!("{host}/")) && self.is_podman().await? {
+            own = format!("{host}/{path}");
+            others.extend([own.clone(), format!("localhost/{image}")]);
+        }
+        for name in others {
+            if parse_leniently(self.docker.inspect_image(&name).await).is_ok() {
+                return Ok(name);
+            }
+        }
+        Ok(own)
+    }
+
+    /// For an image that must be here.
+    pub(super) async fn inspect(&self, image: &str) -> Result<ImageInspect, Error> {
+        let found = parse_leniently(self.docker.inspect_image(&self.local_name(image).await?).await);
+        found.map_err(|e| classify_error::start_error("inspect the image", &e))
+    }
+
+    /// Makes sure that a base image is here as for a job without credentials. Returns its id and the
+    /// instructions that it adds to builds.
+    pub(super) async fn base(&self, image: &str) -> Result<(String, Vec<String>), Error> {
+        self.ensure(image).await?;
+        let found = self.inspect(image).await?;
+        let id = found.id.clone().unwrap_or_default();
+        let triggers = match lacks_metadata(&found) || self.is_podman().await? {
+            true => super::triggers::exported(&self.long_timeout_client, &id).await?,
+            false => found.config.and_then(|config| config.on_build).unwrap_or_default(),
+        };
+        Ok((id, triggers))
+    }
+
+    async fn is_public_and_present(&self, image: &str) -> Result<bool, Error> {
+        let found = self
+            .resolve_job_image(image)
+            .await?
+            .filter(|id| self.is_configured(image) || !self.private.has(id));
+        Ok(found.inspect(|id| self.ledger.touch(Kind::Image, id)).is_some())
+    }
+
+    pub(super) fn own(&self) -> &[String] {
+        &self.own
+    }
+
+    fn is_configured(&self, image: &str) -> bool {
+        self.own.iter().any(|own| own == image)
+    }
+
+    /// The id of an image that a job names, if it is here. Refuses ids and the names of built images: with
+    /// them a job could use what was built for another repository.
+    async fn resolve_job_image(&self, image: &str) -> Result<Option<String>, Error> {
+        if self.is_configured(image) {
+            return self.local_id(image).await;
+        }
+        let refused = |why: &str| Error::Refused { action: "use an image", why: format!("{image}: {why}") };
+        if image.starts_with(BUILT_IMAGE_PREFIX) {
+            return Err(refused("a node has built it for an action; only steps with the action can use it"));
+        }
+        let Some(found) = self.find(image).await? else { return Ok(None) };
+        let id = found.id.unwrap_or_default();
+        let digits = |id: &str| id.strip_prefix("sha256:").unwrap_or(id).to_owned();
+        let latest = format!("{image}:latest");
+        let is_tag = found.repo_tags.unwrap_or_default().iter().any(|tag| tag == image || *tag == latest);
+        if !is_tag && digits(&id).starts_with(&digits(image)) {
+            return Err(refused("it is the id of an image on one machine; write the image's name"));
+        }
+        Ok(Some(id))
+    }
+
+    /// Pulls an image with these credentials even if it is here: it may have been pulled with someone else's. While
+    /// its registry is down, the copy serves those whose credentials it has last accepted.
+    pub(super) async fn pull_as(&self, image: &str, credentials: DockerCredentials) -> Result<(), Error> {
+        self.resolve_job_image(image).await?;
+        let image_lock = self.image_lock(image);
+        let _guard = image_lock.lock().await;
+        let digest: [u8; 32] =
+            Sha256::digest(format!("{:?}", (&credentials.username, &credentials.password))).into();
+        let accepted = || self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_known = accepted().get(image) == Some(&digest);
+        let has_copy = is_known && self.local_id(image).await?.is_some();
+        match self.pull(image, Some(credentials), has_copy).await {
+            Err(Error::ImageMissing { why, .. }) if has_copy && classify_error::is_outage(&why) => {
+                tracing::warn!(image, why, "cannot look for a newer image; the job uses this node's copy");
+            }
+            pulled => pulled?,
+        }
+        accepted().insert(image.to_owned(), digest);
+        if let Some(id) = self.local_id(image).await? {
+            self.private.add(id);
+        }
+        Ok(())
+    }
+
+    /// See [`crate::Executor::images`]. Leaves out what was built for actions, because no job can name it.
+    pub(super) async fn names(&self) -> Result<Vec<String>, Error> {
+        let all = self.docker.list_images(None::<query::ListImagesOptions>).await;
+        let mut names = Vec::new();
+        for image in all.map_err(|e| classify_error::request_error("list images", &e))? {
+            let own = real_names([image.repo_tags, image.repo_digests].concat());
+            let own = own.into_iter().filter(|name| !name.starts_with(BUILT_IMAGE_PREFIX));
+            names.extend(own.map(|name| (name.contains('@'), Reverse(image.created), name)));
+        }
+        names.sort_unstable();
+        Ok(names.into_iter().map(|(.., name)| name).collect())
+    }
+
+    /// The id of an image, if it is here.
+    pub(super) async fn local_id(&self, image: &str) -> Result<Option<String>, Error> {
+        Ok(self.find(image).await?.map(|found| found.id.unwrap_or_default()))
+    }
+
+    pub(super) async fn find(&self, image: &str) -> Result<Option<ImageInspect>, Error> {
+        match parse_leniently(self.docker.inspect_image(&self.local_name(image).await?).await) {
+            Ok(found) => Ok(Some(found)),
+            Err(error) => match classify_error::status(&error) {
+                // The image is missing or its name is invalid. The pull reports which.
+                Some(300..500) => Ok(None),
+                Some(_) if classify_error::error_text(&error).contains(classify_error::INVALID_NAME) => {
+                    Ok(None)
+                }
+                _ => Err(classify_error::request_error("inspect the image", &error)),
+            },
+        }
+    }
+
+    /// Whoever pulls, builds or removes an image holds its lock. Volumes have one, too.
+    pub(super) fn image_lock(&self, image: &str) -> Arc<ImageLock> {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, image_lock| image_lock.strong_count() > 0);
+        if let Some(image_lock) = locks.get(image).and_then(Weak::upgrade) {
+            return image_lock;
+        }
+        let image_lock = Arc::new(ImageLock::default());
+        locks.insert(image.to_owned(), Arc::downgrade(&image_lock));
+        image_lock
+    }
+
+    /// Lists the images that this node does not own. Call it before a pull or build; if it fails, the new image is
+    /// never evicted.
+    pub(super) async fn foreign(&self) -> Option<ForeignImages> {
+        let all =
+            self.docker.list_images(Some(query::ListImagesOptions { all: true, ..Default::default() })).await;
+        let all = all.inspect_err(|error| {
+            tracing::warn!(%error, "cannot list images; the one that is brought now will not be removed");
+        });
+        let mut names = BTreeSet::new();
+        for image in all.ok()? {
+            let all = image.repo_tags.into_iter().chain(image.repo_digests);
+            names.extend(all.filter(|name| !self.ledger.has_name(&image.id, name)));
+            if self.ledger.last_use(Kind::Image, &image.id).is_none() {
+                names.insert(image.id);
+            }
+        }
+        Some(ForeignImages(names))
+    }
+
+    /// Records that this node created an image, unless it was here before, under whatever name.
+    pub(super) async fn claim(&self, image: &str, before: Option<&ForeignImages>) -> Result<(), Error> {
+        let Some(found) = self.find(image).await? else { return Ok(()) };
+        let (names, id) = (image_names(&found), found.id.unwrap_or_default());
+        if let Some(ForeignImages(foreign)) = before.filter(|ForeignImages(foreign)| !foreign.contains(&id)) {
+            self.ledger.add(Kind::Image, &id, names.into_iter().filter(|name| !foreign.contains(name)));
+        }
+        self.ledger.touch(Kind::Image, &id);
+        self.ledger.save().await;
+        Ok(())
+    }
+
+    /// A job's own credentials are only for the image's own registry. With a copy to fall back on, one short try is enough.
+    async fn pull(
+        &self,
+        image: &str,
+        job_credentials: Option<DockerCredentials>,
+        has_copy: bool,
+    ) -> Result<(), Error> {
+        let before = self.foreign().await;
+        let stall = if has_copy { self.stall.min(STALL_TIMEOUT_WITH_COPY) } else { self.stall };
+        let mut mirror_error = None;
+        if let Some(mirrored) = self.registries.mirrored(image).filter(|_| job_credentials.is_none()) {
+            match self.pull_from_mirror(image, &mirrored, stall).await {
+                Err(Error::ImageMissing { why, .. }) => mirror_error = Some(why),
+                pulled => {
+                    pulled?;
+                    return self.claim(image, before.as_ref()).await;
+                }
+            }
+            tracing::warn!(
+                mirrored,
+                why = mirror_error,
+                "cannot pull from a mirror; trying the image's own registry"
+            );
+        }
+        let credentials = match job_credentials {
+            None => self.registries.credentials(image).await?,
+            explicit => explicit,
+        };
+        let mut pulled = match has_copy {
+            true => self.pull_once(image, credentials, stall).await,
+            false => self.pull_with_retries(image, credentials).await,
+        };
+        if let (Err(Error::ImageMissing { why, .. }), Some(mirror_error)) = (&mut pulled, mirror_error) {
+            *why += &format!("; its mirror failed, too: {mirror_error}");
+        }
+        pulled?;
+        self.claim(image, before.as_ref()).await
+    }
+
+    async fn pull_from_mirror(&self, image: &str, mirrored: &str, stall: Duration) -> Result<(), Error> {
+        self.pull_once(mirrored, self.registries.credentials(mirrored).await?, stall).await?;
+        let (host, path) = split(image);
+        let Some((path, tag)) = path.rsplit_once(':').filter(|_| !image.contains('@')) else { return Ok(()) };
+        let options =
+            query::TagImageOptions { repo: Some(format!("{host}/{path}")), tag: Some(tag.to_owned()) };
+        self.docker
+            .tag_image(mirrored, Some(options))
+            .await
+            .map_err(|e| classify_error::request_error("name an image", &e))
+    }
+
+    async fn pull_with_retries(
+        &self,
+        image: &str,
+        credentials: Option<DockerCredentials>,
+    ) -> Result<(), Error> {
+        for pause in self.pauses {
+            match self.pull_once(image, credentials.clone(), self.stall).await {
+                Err(Error::ImageMissing { why, .. }) if classify_error::is_temporary(&why) => {
+                    tracing::warn!(
+                        image,
+                        why,
+                        "pull failed; retrying in {}",
+                        common::duration::format(pause.as_millis() as u64)
+                    );
+                    tokio::time::sleep(pause).await;
+                }
+                done => return done,
+            }
+        }
+        self.pull_once(image, credentials, self.stall).await
+    }
+
+    /// Dropping this future ends the pull in the engine too.
+    async fn pull_once(
+        &self,
+        image: &str,
+        credentials: Option<DockerCredentials>,
+        stall: Duration,
+    ) -> Result<(), Error> {
+        // Without a tag the engine pulls every tag of the repository.
+        let name = image.rsplit('/').next().unwrap_or(image);
+        let tag = (!name.contains([':', '@'])).then(|| "latest".to_owned());
+        let options =
+            query::CreateImageOptions { from_image: Some(image.to_owned()), tag, ..Default::default() };
+        let mut progress = self.long_timeout_client.create_image(Some(options), None, credentials);
+        loop {
+            match tokio::time::timeout(stall, progress.next()).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(Ok(_))) => {}
+                Ok(Some(Err(error))) => return Err(classify_error::pull_error(image, &error)),
+                Err(_) => {
+                    let why = format!(
+                        "pull stalled: no data for {}",
+                        common::duration::format(stall.as_millis() as u64)
+                    );
+                    return Err(Error::ImageMissing { image: image.to_owned(), why });
+                }
+            }
+        }
+    }
+}

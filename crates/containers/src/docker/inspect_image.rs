@@ -1,0 +1,73 @@
+//! Looks into images without running them.
+
+use std::collections::HashMap;
+
+use bollard::models::{ContainerCreateBody, HostConfig};
+use bollard::query_parameters as query;
+
+use super::super::Error;
+use super::classify_error::{error_text, request_error, start_error, status};
+use super::engine::Engine;
+use super::labels::{ATTEMPT, NODE};
+use super::responses::parse_leniently;
+
+impl Engine {
+    /// Inspections run one at a time under one container name, so each removes what an interrupted one left behind.
+    pub(super) async fn image_has(&self, image: &str, path: &str) -> Result<bool, Error> {
+        let id = self.images.inspect(image).await?.id.unwrap_or_default();
+        let question = (id, path.to_owned());
+        let mut known = self.paths.lock().await;
+        if let Some(has) = known.get(&question) {
+            return Ok(*has);
+        }
+        let name = format!("troupe-{}-look", self.node);
+        self.remove(&name).await?;
+        let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
+        let created = self.docker.create_container(Some(options), self.never_started(&question.0)).await;
+        created.map_err(|e| start_error("create a container to look at its files", &e))?;
+        let about = query::ContainerArchiveInfoOptions { path: path.to_owned() };
+        let found = self.docker.get_container_archive_info(&name, Some(about)).await;
+        self.remove(&name).await?;
+        let has = match found {
+            Ok(_) => true,
+            Err(e) if status(&e) == Some(404) => false,
+            Err(e) => return Err(request_error("look for a file of the image", &e)),
+        };
+        known.insert(question, has);
+        Ok(has)
+    }
+
+    /// The entrypoint and the command of an image that the engine cannot describe. A container made from it has them.
+    pub(super) async fn image_command(
+        &self,
+        id: &str,
+    ) -> Result<(Option<Vec<String>>, Option<Vec<String>>), Error> {
+        let (_one_look_at_a_time, name) = (self.paths.lock().await, format!("troupe-{}-look", self.node));
+        self.remove(&name).await?;
+        let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
+        let body = ContainerCreateBody { entrypoint: None, ..self.never_started(id) };
+        match self.docker.create_container(Some(options), body).await {
+            Err(e) if error_text(&e).to_lowercase().contains("no command specified") => {
+                return Ok((None, None));
+            }
+            created => created.map_err(|e| start_error("create a container to look at its command", &e))?,
+        };
+        let seen = parse_leniently(self.docker.inspect_container(&name, None).await);
+        self.remove(&name).await?;
+        let config = seen.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
+        Ok((config.entrypoint, config.cmd))
+    }
+
+    fn never_started(&self, image: &str) -> ContainerCreateBody {
+        // A container has its image's labels too. An image could name an attempt, so this one names none.
+        let labels = [(NODE, self.node.to_string()), (ATTEMPT, String::new())];
+        ContainerCreateBody {
+            image: Some(image.to_owned()),
+            // The engine creates no container without a command.
+            entrypoint: Some(vec!["/never-started".to_owned()]),
+            labels: Some(HashMap::from(labels.map(|(name, text)| (name.to_owned(), text)))),
+            host_config: Some(HostConfig { network_mode: Some("none".to_owned()), ..Default::default() }),
+            ..Default::default()
+        }
+    }
+}

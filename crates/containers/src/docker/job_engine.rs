@@ -1,0 +1,153 @@
+//! Runs a Docker engine for one job, in a container that has nearly all rights. Whoever can use it is in effect root
+//! on this machine.
+
+use std::future;
+
+use bollard::exec::{CreateExecOptions, StartExecResults};
+use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
+use futures::{StreamExt, TryStreamExt};
+
+use super::super::{ContainerId, Error, SidecarSpec};
+use super::classify_error::{excerpt, request_error};
+use super::engine::Engine;
+
+/// An engine says this when it answers requests.
+const READY_MESSAGE: &str = "API listen on";
+/// Lines shown of the output of an engine that does not start.
+const ERROR_OUTPUT_LINES: u32 = 3;
+/// Bytes kept of a command's output. A health check is a user's command, and may print without end.
+const MAX_OUTPUT: usize = 16 * 1024;
+
+/// Starts the engine with the arguments of the script. The engine must create control groups, but containers see
+/// theirs read-only. In version 2, a group can limit the groups below it only if it has no processes itself.
+const START_SCRIPT: &str = r#"set -eu
+groups=/sys/fs/cgroup
+for mount in /sys $groups $groups/*; do mount -o remount,bind,rw "$mount" 2>/dev/null || true; done
+if [ -f $groups/cgroup.controllers ]; then
+    mkdir -p $groups/engine
+    while read -r process; do echo "$process" >$groups/engine/cgroup.procs || true; done <$groups/cgroup.procs
+    sed 's/[^ ][^ ]*/+&/g' $groups/cgroup.controllers >$groups/cgroup.subtree_control
+fi
+exec dockerd "$@"
+"#;
+
+/// The command line of the engine, which also listens on the file `socket`.
+fn argv(socket: &str, dns: &[String]) -> Vec<String> {
+    let mut argv: Vec<_> = ["/bin/sh", "-c", START_SCRIPT, "dockerd"].map(str::to_owned).into();
+    argv.extend(["/var/run/docker.sock", socket].map(|file| format!("--host=unix://{file}")));
+    argv.extend(dns.iter().map(|server| format!("--dns={server}")));
+    argv
+}
+
+/// Gives a container the rights that an engine needs, but not `privileged`. That would also put this machine's
+/// device files into the container, and would fail if this machine lacks a capability.
+pub(super) fn open(host: &mut HostConfig, capabilities: &[String]) {
+    host.cap_add = Some(capabilities.to_vec());
+    host.security_opt =
+        Some(["seccomp=unconfined", "apparmor=unconfined", "label=disable"].map(str::to_owned).into());
+    (host.masked_paths, host.readonly_paths) = (Some(Vec::new()), Some(Vec::new()));
+    host.device_cgroup_rules = Some(vec!["a *:* rwm".to_owned()]);
+    host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
+}
+
+/// This machine's DNS servers. A nested engine cannot pass Docker's embedded resolver on to its containers, and would
+/// fall back to a public one.
+fn dns_servers(resolv_conf: &str) -> Vec<String> {
+    let servers = resolv_conf.lines().filter_map(|line| line.trim().strip_prefix("nameserver"));
+    let address = |text: &str| text.trim().parse::<std::net::IpAddr>().ok();
+    servers.filter_map(address).filter(|address| !address.is_loopback()).map(|a| a.to_string()).collect()
+}
+
+impl Engine {
+    /// Starts the engine and waits until it answers.
+    pub(super) async fn start_job_engine(
+        &self,
+        mut spec: SidecarSpec,
+        socket: &str,
+    ) -> Result<ContainerId, Error> {
+        // systemd-resolved lists its own loopback address in the first file, and the real servers in the second.
+        let files = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+        let texts = files.map(|file| std::fs::read_to_string(file).unwrap_or_default());
+        let dns =
+            texts.iter().map(|text| dns_servers(text)).find(|found| !found.is_empty()).unwrap_or_default();
+        spec.entrypoint = Some(argv(socket, &dns));
+        spec.extras.options.user = Some("0:0".to_owned());
+        let (id, output) = self.create_sidecar(spec, true).await?;
+        let mut last = Vec::new();
+        let is_ready = output.try_any(|bytes| {
+            // A line may arrive in parts.
+            last.extend_from_slice(&bytes);
+            let is_ready = last.windows(READY_MESSAGE.len()).any(|part| part == READY_MESSAGE.as_bytes());
+            last.drain(..last.len().saturating_sub(READY_MESSAGE.len()));
+            future::ready(is_ready)
+        });
+        if is_ready.await? {
+            // Steps may run as any user, and no other job can reach the file.
+            self.exec_checked(&id, &["chmod", "0666", socket]).await?;
+            return Ok(id);
+        }
+        let output = self.tail_output(&id.0, ERROR_OUTPUT_LINES).await?;
+        let why = excerpt(&String::from_utf8_lossy(&output));
+        Err(Error::Machine { action: "start a Docker engine for a job", why })
+    }
+
+    /// Gives this process's user what containers of the engine have written, so that it can be removed.
+    pub(super) async fn give_back(&self, id: &ContainerId, directories: &[&str]) -> Result<(), Error> {
+        let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
+        if user.is_root() {
+            return Ok(());
+        }
+        let owner = format!("{}:{}", user.as_raw(), group.as_raw());
+        self.exec_checked(id, &[&["chown", "-R", &owner], directories].concat()).await
+    }
+
+    /// Runs a command in a container, and waits until it has ended.
+    pub(super) async fn exec_checked(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
+        match self.exec(id, command).await? {
+            (Some(0), _) => Ok(()),
+            (code, output) => {
+                let why = format!("{command:?} ended with {code:?}: {output}");
+                Err(Error::Machine { action: "run a command in the container", why })
+            }
+        }
+    }
+
+    /// Returns the exit code and the output of a command in a container.
+    pub(super) async fn exec(
+        &self,
+        id: &ContainerId,
+        command: &[&str],
+    ) -> Result<(Option<i64>, String), Error> {
+        let failed = |e: bollard::errors::Error| request_error("run a command in the container", &e);
+        let options = CreateExecOptions {
+            cmd: Some(command.to_vec()),
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            ..Default::default()
+        };
+        let created = self.docker.create_exec(&id.0, options).await.map_err(failed)?;
+        let mut captured = Vec::new();
+        if let StartExecResults::Attached { mut output, .. } =
+            self.docker.start_exec(&created.id, None).await.map_err(failed)?
+        {
+            while let Some(part) = output.next().await {
+                let part = part.map_err(failed)?.into_bytes();
+                captured.extend(part.iter().take(MAX_OUTPUT - captured.len()));
+            }
+        }
+        let code = self.docker.inspect_exec(&created.id).await.map_err(failed)?.exit_code;
+        Ok((code, String::from_utf8_lossy(&captured).trim().to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn containers_of_the_engine_use_the_servers_of_this_machine() {
+        let text =
+            "search x\nnameserver 127.0.0.53\nnameserver 10.0.0.2\n nameserver fd00::2\nnameserver ::1\n";
+        assert_eq!(dns_servers(text), ["10.0.0.2", "fd00::2"]);
+    }
+}

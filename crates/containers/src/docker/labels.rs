@@ -1,0 +1,54 @@
+//! The labels by which a node finds its containers again.
+
+use std::collections::HashMap;
+
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
+use domain::{AttemptId, Fence, NodeId};
+
+use crate::{ContainerId, ContainerRole, ListedContainer, ListedState};
+
+pub(super) const NODE: &str = "troupe.node";
+pub(super) const ATTEMPT: &str = "troupe.attempt";
+pub(super) const FENCE: &str = "troupe.fence";
+pub(super) const SLOT: &str = "troupe.slot";
+/// Says what a container is to its attempt: the job itself, a service or a step. The first release had no
+/// such label.
+pub(super) const PART: &str = "troupe.part";
+
+pub(super) fn container_labels(
+    node: NodeId,
+    attempt: AttemptId,
+    fence: Fence,
+    slot: u16,
+    part: &ContainerRole,
+) -> HashMap<String, String> {
+    let labels = [
+        (NODE, node.to_string()),
+        (ATTEMPT, attempt.to_string()),
+        (FENCE, fence.to_string()),
+        (SLOT, slot.to_string()),
+        (PART, part.to_string()),
+    ];
+    labels.map(|(k, v)| (k.to_owned(), v)).into()
+}
+
+/// Reads a container's labels. Labels of the first release never change; new facts get new labels.
+pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedContainer> {
+    let labels = container.labels?;
+    let attempt = parse_attempt(labels.get(ATTEMPT)?)?;
+    let fence = Fence(labels.get(FENCE)?.parse().ok()?);
+    let part = labels.get(PART).map_or(Ok(ContainerRole::Job), |part| part.parse()).ok()?;
+    let state = match container.state? {
+        ContainerSummaryStateEnum::CREATED => ListedState::Created,
+        ContainerSummaryStateEnum::PAUSED => ListedState::Paused,
+        ContainerSummaryStateEnum::EXITED | ContainerSummaryStateEnum::DEAD => ListedState::Ended,
+        _ => ListedState::Running,
+    };
+    let slot = labels.get(SLOT).and_then(|slot| slot.parse().ok());
+    Some(ListedContainer { id: ContainerId(container.id?), attempt, fence, part, slot, state })
+}
+
+fn parse_attempt(text: &str) -> Option<AttemptId> {
+    let (job, number) = text.split_once('/')?;
+    Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
+}

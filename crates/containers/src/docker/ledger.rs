@@ -1,0 +1,183 @@
+//! Remembers which images and volumes this node created, and when they were last used. A pulled image cannot get a
+//! label, so nothing else tells it from an image of somebody else.
+//!
+//! The file has one line for each: `image ID USED BYTES NAME... from=BASE...` or `volume NAME USED BYTES`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use super::line_file;
+use crate::eviction::{Item, Kind};
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    file: Option<PathBuf>,
+    entries: Mutex<BTreeMap<(Kind, String), Entry>>,
+    /// What the file has. Locked while it is written.
+    saved: Mutex<Vec<String>>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    used: u64,
+    bytes: u64,
+    /// The tags and digests that this node gave an image. Any other name means that somebody else wants it.
+    names: BTreeSet<String>,
+    /// The ids of the images that a build started from. They are not part of what it made.
+    bases: BTreeSet<String>,
+}
+
+/// Marks a base in the file. No name of an image has an equals sign.
+const BASE: &str = "from=";
+
+/// Microseconds since 1970. The order of uses must survive a restart, so this is no monotonic clock.
+pub(super) fn now() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
+}
+
+impl Ledger {
+    /// Reads the file. Without a file, everything is forgotten when this process ends.
+    pub(super) fn open(file: Option<PathBuf>) -> Self {
+        let saved = line_file::read(file.as_deref()).unwrap_or_else(|error| {
+            tracing::warn!(%error, ?file, "cannot read which images this node pulled; they will not be removed");
+            Vec::new()
+        });
+        let entries: BTreeMap<_, _> = saved.iter().filter_map(|line| parse(line)).collect();
+        if entries.len() < saved.len() {
+            tracing::warn!(?file, "cannot read some lines of the file; their images will not be removed");
+        }
+        Self { file, entries: Mutex::new(entries), saved: Mutex::new(saved) }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<(Kind, String), Entry>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that this node created something, or gave it more names. What is new counts as used now.
+    pub(super) fn add(&self, kind: Kind, id: &str, names: impl IntoIterator<Item = String>) {
+        let mut entries = self.entries();
+        let entry =
+            entries.entry((kind, id.to_owned())).or_insert_with(|| Entry { used: now(), ..Entry::default() });
+        entry.names.extend(names);
+    }
+
+    /// Does nothing for an image that this node did not create.
+    pub(super) fn add_bases(&self, id: &str, bases: &BTreeSet<String>) {
+        self.entries()
+            .entry((Kind::Image, id.to_owned()))
+            .and_modify(|entry| entry.bases.extend(bases.clone()));
+    }
+
+    pub(super) fn bases(&self, id: &str) -> BTreeSet<String> {
+        self.entries().get(&(Kind::Image, id.to_owned())).map(|entry| entry.bases.clone()).unwrap_or_default()
+    }
+
+    /// Records a use. Does nothing for what this node did not create.
+    pub(super) fn touch(&self, kind: Kind, id: &str) {
+        self.entries().entry((kind, id.to_owned())).and_modify(|entry| entry.used = now());
+    }
+
+    pub(super) fn set_size(&self, kind: Kind, id: &str, bytes: u64) {
+        self.entries().entry((kind, id.to_owned())).and_modify(|entry| entry.bytes = bytes);
+    }
+
+    /// Forgets an item, unless it was used since it was read from here.
+    pub(super) fn forget(&self, item: &Item) {
+        let (mut entries, key) = (self.entries(), (item.kind, item.id.clone()));
+        if entries.get(&key).is_some_and(|entry| entry.used == item.used) {
+            entries.remove(&key);
+        }
+    }
+
+    /// None if this node did not create it.
+    pub(super) fn last_use(&self, kind: Kind, id: &str) -> Option<u64> {
+        self.entries().get(&(kind, id.to_owned())).map(|entry| entry.used)
+    }
+
+    /// Whether this node gave the image this tag or digest.
+    pub(super) fn has_name(&self, id: &str, name: &str) -> bool {
+        self.entries().get(&(Kind::Image, id.to_owned())).is_some_and(|entry| entry.names.contains(name))
+    }
+
+    pub(super) fn items(&self) -> Vec<Item> {
+        let item = |((kind, id), entry): (&(Kind, String), &Entry)| Item {
+            kind: *kind,
+            id: id.clone(),
+            bytes: entry.bytes,
+            used: entry.used,
+        };
+        self.entries().iter().map(item).collect()
+    }
+
+    /// Writes the file if anything has changed. A failure is logged, and the next call tries again.
+    pub(super) async fn save(self: &Arc<Self>) {
+        let ledger = Arc::clone(self);
+        let written = tokio::task::spawn_blocking(move || ledger.write()).await;
+        if let Err(error) = written.unwrap_or_else(|join| Err(std::io::Error::other(join))) {
+            tracing::warn!(%error, file = ?self.file, "cannot save which images and volumes this node brought");
+        }
+    }
+
+    fn write(&self) -> std::io::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = |((kind, id), Entry { used, bytes, names, bases }): (&(Kind, String), &Entry)| {
+            let error_text = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
+            error_text.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
+        };
+        let current: Vec<String> = self.entries().iter().map(line).collect();
+        if current != *saved {
+            line_file::write(file, &current)?;
+            *saved = current;
+        }
+        Ok(())
+    }
+}
+
+fn parse(line: &str) -> Option<((Kind, String), Entry)> {
+    let mut error_text = line.split(' ');
+    let (kind, id) = (error_text.next()?, error_text.next()?);
+    let kind = Kind::ALL.into_iter().find(|known| known.as_str() == kind)?;
+    let (used, bytes) = (error_text.next()?.parse().ok()?, error_text.next()?.parse().ok()?);
+    let mut entry = Entry { used, bytes, ..Entry::default() };
+    for word in error_text {
+        match word.strip_prefix(BASE) {
+            Some(base) => entry.bases.insert(base.to_owned()),
+            None => entry.names.insert(word.to_owned()),
+        };
+    }
+    Some(((kind, id.to_owned()), entry))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_lines_are_read_and_written_unchanged_and_damaged_ones_are_dropped() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("brought");
+        let stored = "image sha256:a 5 70 a:1 b:2 from=sha256:z\nvolume troupe-data 6 80\n";
+        std::fs::write(&file, format!("image sha256:b soon\n{stored}"))?;
+        let ledger = Ledger::open(Some(file.clone()));
+        assert!(ledger.has_name("sha256:a", "b:2") && !ledger.has_name("sha256:a", "c:3"));
+        assert_eq!(ledger.bases("sha256:a"), ["sha256:z".to_owned()].into());
+        assert_eq!(ledger.last_use(Kind::Volume, "troupe-data"), Some(6));
+        ledger.touch(Kind::Image, "sha256:foreign");
+        ledger.write()?;
+        assert_eq!(std::fs::read_to_string(&file)?, stored);
+        Ok(())
+    }
+
+    #[test]
+    fn item_that_was_used_meanwhile_is_not_forgotten() {
+        let ledger = Ledger::open(None);
+        ledger.entries().extend(["volume a 1 0", "volume b 1 0"].into_iter().filter_map(parse));
+        let before = ledger.items();
+        ledger.touch(Kind::Volume, "b");
+        before.iter().for_each(|item| ledger.forget(item));
+        assert_eq!(ledger.items().iter().map(|item| item.id.as_str()).collect::<Vec<_>>(), ["b"]);
+    }
+}

@@ -1,0 +1,89 @@
+//! Remembers which images on this machine were pulled with credentials. A job without credentials must ask
+//! the registry for them, even if they are here.
+//!
+//! Images are known by id, because one image can have many names. The file has one id per line.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use super::line_file;
+
+#[derive(Debug)]
+pub(super) struct PrivateImages {
+    file: Option<PathBuf>,
+    ids: Mutex<Ids>,
+}
+
+#[derive(Debug, Default)]
+struct Ids {
+    private: BTreeSet<String>,
+    /// The file could not be read, so that any image may be private.
+    is_unreadable: bool,
+    /// Images that the registry gave to a job without credentials since this process started.
+    public: BTreeSet<String>,
+}
+
+impl PrivateImages {
+    /// Reads the file. Without a file, the ids are forgotten when this process ends.
+    pub(super) fn open(file: Option<PathBuf>) -> Self {
+        let read = line_file::read(file.as_deref());
+        if let Err(error) = &read {
+            tracing::warn!(%error, ?file, "cannot read which images were pulled with credentials; all are pulled again");
+        }
+        let is_unreadable = read.is_err();
+        let private = read.unwrap_or_default().into_iter().collect();
+        Self { file, ids: Mutex::new(Ids { private, is_unreadable, ..Ids::default() }) }
+    }
+
+    pub(super) fn has(&self, id: &str) -> bool {
+        let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        ids.private.contains(id) || ids.is_unreadable && !ids.public.contains(id)
+    }
+
+    /// Records that an image was pulled with credentials.
+    pub(super) fn add(&self, id: String) {
+        self.change(|ids| !ids.public.contains(&id) && ids.private.insert(id));
+    }
+
+    /// Records that anybody can pull an image.
+    pub(super) fn remove(&self, id: &str) {
+        self.change(|ids| {
+            ids.public.insert(id.to_owned());
+            ids.private.remove(id)
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Ids) -> bool) {
+        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        if !change(&mut ids) {
+            return;
+        }
+        let Some(file) = &self.file else { return };
+        if let Err(error) = line_file::write(file, &ids.private) {
+            tracing::warn!(%error, ?file, "cannot save which images were pulled with credentials");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_images_are_remembered_after_a_restart() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let file = Some(dir.path().join("private-images"));
+        let images = PrivateImages::open(file.clone());
+        images.add("sha256:a".to_owned());
+        images.add("sha256:b".to_owned());
+        images.remove("sha256:a");
+        images.add("sha256:a".to_owned());
+        let next = PrivateImages::open(file);
+        assert!(next.has("sha256:b") && !next.has("sha256:a"));
+        let unread = PrivateImages::open(Some(dir.path().to_owned()));
+        unread.remove("sha256:a");
+        assert!(unread.has("sha256:b") && !unread.has("sha256:a"));
+        Ok(())
+    }
+}

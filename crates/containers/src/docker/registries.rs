@@ -1,0 +1,110 @@
+//! The mirrors and credentials that a node has for registries, and the names of images there.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use bollard::Docker;
+use bollard::auth::DockerCredentials;
+
+use crate::Error;
+
+/// The registry of images whose names have no host.
+const HUB: &str = "docker.io";
+/// The start of the names of images that a node built for actions.
+pub(super) const BUILT_IMAGE_PREFIX: &str = "troupe.invalid/";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Registry {
+    /// `HOST[:PORT][/PATH]` of a registry that has the same images. Empty if there is none.
+    pub mirror: String,
+    /// Empty if the registry needs no login.
+    pub user: String,
+    /// Read at each pull, because some clouds' passwords last only hours.
+    pub password_file: PathBuf,
+}
+
+/// By host.
+#[derive(Debug, Default)]
+pub(super) struct Registries(pub(super) BTreeMap<String, Registry>);
+
+impl Registries {
+    /// The name of an image at its registry's mirror.
+    pub(super) fn mirrored(&self, image: &str) -> Option<String> {
+        let (host, path) = split(image);
+        let mirror = &self.0.get(host).filter(|registry| !registry.mirror.is_empty())?.mirror;
+        Some(format!("{}/{path}", mirror.trim_end_matches('/')))
+    }
+
+    pub(super) async fn credentials(&self, image: &str) -> Result<Option<DockerCredentials>, Error> {
+        let host = split(image).0;
+        let Some(Registry { user, password_file, .. }) = self.0.get(host).filter(|one| !one.user.is_empty())
+        else {
+            return Ok(None);
+        };
+        let password = tokio::fs::read_to_string(password_file).await.map_err(|error| Error::Machine {
+            action: "read the password of a registry",
+            why: format!("{}: {error}", password_file.display()),
+        })?;
+        let password = common::text::trim_secret(&password).to_owned();
+        Ok(Some(DockerCredentials {
+            username: Some(user.clone()),
+            password: Some(password),
+            ..Default::default()
+        }))
+    }
+}
+
+/// The library encodes credentials in standard base64. Engines expect the alphabet for URLs, and pull without
+/// credentials that they cannot decode.
+pub(super) fn with_url_safe_auth(docker: Docker) -> Docker {
+    docker.with_request_modifier(|mut request| {
+        if let Some(header) = request.headers_mut().get_mut("x-registry-auth")
+            && let Ok(text) = header.to_str()
+            && let Ok(parse_leniently) = text.replace('+', "-").replace('/', "_").parse()
+        {
+            *header = parse_leniently;
+        }
+        request
+    })
+}
+
+/// The host of an image's registry, and the rest of its full name, with a tag or a digest.
+pub(super) fn split(image: &str) -> (&str, String) {
+    let (host, path) = match image.split_once('/') {
+        Some((host, path)) if host.strip_prefix("index.") == Some(HUB) => (HUB, path),
+        // The path of an image has no capital letters.
+        Some((host, path))
+            if host.contains(|c: char| c == '.' || c == ':' || c.is_ascii_uppercase())
+                || host == "localhost" =>
+        {
+            (host, path)
+        }
+        _ => (HUB, image),
+    };
+    let library = if host == HUB && !path.contains('/') { "library/" } else { "" };
+    let tag = if path.contains([':', '@']) { "" } else { ":latest" };
+    (host, format!("{library}{path}{tag}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_completed_as_the_engine_completes_them() {
+        let mirror = |mirror: &str| Registry { mirror: mirror.to_owned(), ..Registry::default() };
+        let all = [(HUB, mirror("near.example/hub/")), ("far.example:5000", mirror("near.example"))];
+        let registries = Registries(all.map(|(host, one)| (host.to_owned(), one)).into());
+        for (image, mirrored) in [
+            ("ubuntu", Some("near.example/hub/library/ubuntu:latest")),
+            ("docker.io/ubuntu:24.04", Some("near.example/hub/library/ubuntu:24.04")),
+            ("acme/tool@sha256:ab", Some("near.example/hub/acme/tool@sha256:ab")),
+            ("far.example:5000/tool", Some("near.example/tool:latest")),
+            ("far.example/tool", None),
+            ("localhost/tool", None),
+            ("Builder/tool", None),
+        ] {
+            assert_eq!(registries.mirrored(image).as_deref(), mirrored, "{image}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Numbers the image builds that run now, so that each gets a network of its own.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::ledger;
+
+#[derive(Debug, Default)]
+pub(super) struct RunningBuilds {
+    /// The numbers of the builds that run now, and when they started, in the ledger's time.
+    running: Mutex<BTreeMap<u16, u64>>,
+}
+
+/// The number of a running build, which no other build has until this is dropped.
+pub(super) struct BuildSlot<'a> {
+    builds: &'a RunningBuilds,
+    pub(super) number: u16,
+}
+
+impl Drop for BuildSlot<'_> {
+    fn drop(&mut self) {
+        lock(&self.builds.running).remove(&self.number);
+    }
+}
+
+impl RunningBuilds {
+    pub(super) fn oldest_start(&self) -> Option<u64> {
+        lock(&self.running).values().min().copied()
+    }
+
+    pub(super) fn begin(&self) -> BuildSlot<'_> {
+        let mut running = lock(&self.running);
+        let number = (0..u16::MAX).find(|number| !running.contains_key(number)).unwrap_or(u16::MAX);
+        running.insert(number, ledger::now());
+        BuildSlot { builds: self, number }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,182 @@
+//! Decides which of the images and volumes that a node created are removed next.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+const GIB: u64 = 1 << 30;
+/// An image with the tools of GitHub's runners and a few tool caches need this much.
+const MIN_DEFAULT_BUDGET: u64 = 20 * GIB;
+/// A large disk is not low just because a small share of it is free.
+const MAX_DEFAULT_LOW: u64 = 20 * GIB;
+
+/// The size of a file system, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    pub total: u64,
+    pub free: u64,
+}
+
+impl DiskSpace {
+    /// Measures the file system that has this path. Blocking.
+    pub fn measure(path: &Path) -> io::Result<Self> {
+        let disk = rustix::fs::statvfs(path)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Ok(Self { total: bytes(disk.f_blocks), free: bytes(disk.f_bavail) })
+    }
+}
+
+/// How much of the engine's disk the images and volumes of a node may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Budget {
+    /// In bytes. None is a quarter of the disk, but at least 20 GiB.
+    pub bytes: Option<u64>,
+    /// The disk is low with fewer free bytes. None is a tenth of the disk, but at most 20 GiB.
+    pub low: Option<u64>,
+    /// Whatever `low` says, the disk is low with fewer free bytes than this.
+    pub reserve: u64,
+    /// Items used within this time are kept, because their container may be about to be created.
+    pub grace: Duration,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { bytes: None, low: None, reserve: 0, grace: Duration::from_secs(60) }
+    }
+}
+
+impl Budget {
+    /// The budget in bytes. `disk` is None if it cannot be measured.
+    #[must_use]
+    pub fn limit(&self, disk: Option<DiskSpace>) -> u64 {
+        self.bytes.unwrap_or_else(|| disk.map_or(0, |disk| disk.total / 4).max(MIN_DEFAULT_BUDGET))
+    }
+
+    #[must_use]
+    pub fn is_low(&self, disk: DiskSpace) -> bool {
+        let low = self.low.unwrap_or_else(|| (disk.total / 10).min(MAX_DEFAULT_LOW));
+        disk.free < low.max(self.reserve)
+    }
+
+    /// The reason to evict when `used` bytes are taken. None if no eviction is needed.
+    pub(crate) fn pressure(&self, used: u64, disk: Option<DiskSpace>) -> Option<Reason> {
+        if disk.is_some_and(|disk| self.is_low(disk)) {
+            return Some(Reason::DiskLow);
+        }
+        (used > self.limit(disk)).then_some(Reason::OverBudget)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Image,
+    /// Tool caches are volumes, too.
+    Volume,
+}
+
+impl Kind {
+    pub const ALL: [Self; 2] = [Self::Image, Self::Volume];
+
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Image => "image",
+            Self::Volume => "volume",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    OverBudget,
+    DiskLow,
+}
+
+impl Reason {
+    pub const ALL: [Self; 2] = [Self::OverBudget, Self::DiskLow];
+
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::OverBudget => "over_budget",
+            Self::DiskLow => "disk_low",
+        }
+    }
+}
+
+/// An image or volume that was removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Eviction {
+    pub kind: Kind,
+    /// For an image without a tag, its id.
+    pub name: String,
+    pub bytes: u64,
+    pub reason: Reason,
+}
+
+/// The disk usage of a node's images and volumes, and their budget, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Usage {
+    pub bytes: u64,
+    pub budget: u64,
+}
+
+/// An image or volume that this node created.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Item {
+    pub(crate) kind: Kind,
+    /// The id of an image, or the name of a volume.
+    pub(crate) id: String,
+    pub(crate) bytes: u64,
+    /// The last use, in microseconds since 1970.
+    pub(crate) used: u64,
+}
+
+/// The items that nothing has used since `time`, least recently used first.
+pub(crate) fn candidates(mut items: Vec<Item>, time: u64) -> Vec<Item> {
+    items.retain(|item| item.used < time);
+    items.sort_by_key(|item| item.used);
+    items
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn disk(total: u64, free: u64) -> Option<DiskSpace> {
+        Some(DiskSpace { total: total * GIB, free: free * GIB })
+    }
+
+    #[test]
+    fn default_budget_grows_with_the_disk() {
+        let limits = [None, disk(40, 30), disk(400, 300)].map(|disk| Budget::default().limit(disk) / GIB);
+        assert_eq!(limits, [20, 20, 100]);
+    }
+
+    #[test]
+    fn pressure_comes_from_the_budget_or_a_low_disk() {
+        let default = Budget::default();
+        let set = Budget { bytes: Some(GIB), low: Some(2 * GIB), ..default };
+        for (budget, used, disk, expected) in [
+            (default, 25, disk(100, 10), None),
+            (default, 26, disk(100, 10), Some(Reason::OverBudget)),
+            (default, 0, disk(100, 9), Some(Reason::DiskLow)),
+            (default, 0, disk(4000, 20), None),
+            (default, 21, None, Some(Reason::OverBudget)),
+            (set, 1, disk(100, 2), None),
+            (set, 2, disk(100, 2), Some(Reason::OverBudget)),
+            (Budget { reserve: 3 * GIB, ..set }, 0, disk(100, 2), Some(Reason::DiskLow)),
+        ] {
+            assert_eq!(budget.pressure(used * GIB, disk), expected, "{budget:?} {used} {disk:?}");
+        }
+    }
+
+    #[test]
+    fn least_recently_used_goes_first_and_recently_used_stays() {
+        let item = |kind, used: u64| Item { kind, id: used.to_string(), bytes: 1, used };
+        let all =
+            vec![item(Kind::Image, 3), item(Kind::Image, 5), item(Kind::Volume, 1), item(Kind::Image, 2)];
+        let order: Vec<_> = candidates(all, 5).into_iter().map(|item| item.used).collect();
+        assert_eq!(order, [1, 2, 3]);
+    }
+}

@@ -1,0 +1,173 @@
+//! Tests building images and looking into them, with a real engine.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use containers::{DockerOptions, Error, Executor, SidecarExecutor};
+use domain::Resources;
+
+use crate::container::{Bench, IMAGE, Result, is_podman, said};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const MOST: Resources = Resources { cpu_millis: 500, memory_mib: 3072 };
+
+impl Bench {
+    /// Writes a directory with a Dockerfile that begins with the usual image.
+    pub fn action(&self, name: &str, instructions: &str) -> Result<PathBuf> {
+        let directory = self.dir.path().join(name);
+        fs::create_dir(&directory)?;
+        fs::write(directory.join("say"), "hello\n")?;
+        fs::write(directory.join("Dockerfile"), format!("FROM {IMAGE}\n{instructions}\n"))?;
+        Ok(directory)
+    }
+
+    /// Returns the name of the image, or the error, and what the engine said.
+    async fn build(&self, from: &Path, dockerfile: &str) -> (std::result::Result<String, Error>, String) {
+        let heard = Mutex::new(Vec::new());
+        let hear = |text: Vec<u8>| heard.lock().unwrap_or_else(PoisonError::into_inner).extend(text);
+        let built = self.executor.build_image(from, dockerfile, MOST, &hear).await;
+        let heard = heard.into_inner().unwrap_or_else(PoisonError::into_inner);
+        (built, String::from_utf8_lossy(&heard).into_owned())
+    }
+}
+
+#[tokio::test]
+async fn same_content_is_built_once() -> Result {
+    let bench = Bench::new(31, DockerOptions::default())?;
+    let steps = "COPY say /\nRUN cat /say /say > /twice && echo in a step\nLABEL troupe.node=other";
+    let (one, two) = (bench.action("one", steps)?, bench.action("two", steps)?);
+    let (first, second) = tokio::join!(bench.build(&one, "Dockerfile"), bench.build(&two, "Dockerfile"));
+    let name = first.0?;
+    assert_eq!(second.0?, name);
+    let (builder, waiter) = if first.1.is_empty() { (second.1, first.1) } else { (first.1, second.1) };
+    assert!(builder.to_lowercase().contains("step 1/") && builder.contains("in a step\n"), "{builder}");
+    assert_eq!(waiter, "", "it was built a second time");
+    assert_eq!(said(&["run", "--rm", "--network=none", &name, "cat", "/twice"])?, "hello\nhello");
+    let label = r#"{{index .Config.Labels "troupe.node"}}"#;
+    assert_eq!(said(&["image", "inspect", "--format", label, &name])?, bench.node.to_string());
+    fs::write(two.join("say"), "bye\n")?;
+    assert_ne!(bench.build(&two, "Dockerfile").await.0?, name);
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_build_is_refused_with_the_engine_message() -> Result {
+    let bench = Bench::new(32, DockerOptions::default())?;
+    let bad = bench.action("bad", "RUN echo what went wrong; exit 3")?;
+    let (failed, heard) = bench.build(&bad, "Dockerfile").await;
+    let refused = |failed: &std::result::Result<String, Error>, words: &str| matches!(failed, Err(Error::Refused { why, .. }) if why.contains(words));
+    let words = if is_podman()? { "exit status 3" } else { "returned a non-zero code: 3" };
+    assert!(refused(&failed, words), "{failed:?}");
+    assert!(heard.contains("what went wrong\n"), "{heard}");
+    let (failed, _) = bench.build(&bad, "absent/Dockerfile").await;
+    assert!(refused(&failed, "absent/Dockerfile"), "{failed:?}");
+    fs::write(bad.join("other"), "NONSENSE\n")?;
+    let (failed, _) = bench.build(&bad, "other").await;
+    assert!(refused(&failed, if is_podman()? { "requires a FROM" } else { "NONSENSE" }), "{failed:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn build_has_a_network_of_its_own_that_is_removed_with_the_slots() -> Result {
+    let bench = Bench::new(33, DockerOptions::default())?;
+    let action = bench.action("action", "RUN ip -4 -o addr show eth0 | awk '{ print \"at \" $4 }'")?;
+    let (built, heard) = bench.build(&action, "Dockerfile").await;
+    built?;
+    let network = format!("troupe-{}-build-0", bench.node);
+    let subnet = said(&["network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", &network])?;
+    let prefix = subnet.rsplit_once('.').ok_or("not IPv4")?.0;
+    assert!(heard.contains(&format!("at {prefix}.")), "{heard}, but the network is {subnet}");
+    bench.executor.forget_slots(1).await?;
+    said(&["network", "inspect", &network])?;
+    bench.executor.forget_slots(0).await?;
+    assert!(said(&["network", "inspect", &network]).is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn steps_of_a_build_have_the_limits_of_the_job() -> Result {
+    let bench = Bench::new(37, DockerOptions::default())?;
+    // The files of cgroups 2, then those of cgroups 1.
+    let limits = "cd /sys/fs/cgroup; cat memory.max cpu.max || \
+         cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us";
+    let action = bench.action("action", &format!("RUN echo limits: $({limits})"))?;
+    let (built, heard) = bench.build(&action, "Dockerfile").await;
+    built?;
+    assert!(heard.contains("limits: 3221225472 50000 100000\n"), "{heard}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn stages_and_images_are_found_by_the_engine() -> Result {
+    let bench = Bench::new(38, DockerOptions::default())?;
+    let steps = format!(
+        "RUN echo one \\\n  # a comment\n  > /one\nFROM {IMAGE} AS two\nCOPY --from=0 /one /\n\
+         ARG OF=/one\nADD say $OF-said\nFROM two\nCOPY --from={IMAGE} /bin/sh /sh\nRUN cat /one /one-said"
+    );
+    let action = bench.action("action", &steps)?;
+    let (built, heard) = bench.build(&action, "Dockerfile").await;
+    let name = built?;
+    assert!(heard.contains("one\n") && heard.contains("hello\n"), "{heard}");
+    // Its name is for the step that uses it, and neither its name nor its id for a job.
+    let id = said(&["image", "inspect", "--format={{.Id}}", &name])?;
+    let short = id.trim_start_matches("sha256:").get(..12).ok_or("no id")?;
+    for image in [name.as_str(), id.as_str(), short] {
+        let had = bench.executor.ensure_image(image).await;
+        assert!(matches!(&had, Err(Error::Refused { .. })), "{image}: {had:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn cancelled_build_ends_in_the_engine() -> Result {
+    let bench = Bench::new(36, DockerOptions::default())?;
+    let action = bench.action("action", "RUN echo started; sleep 100")?;
+    let begun = tokio::sync::Notify::new();
+    let hear = |text: Vec<u8>| {
+        if text == b"started\n" {
+            begun.notify_one();
+        }
+    };
+    tokio::select! {
+        built = bench.executor.build_image(&action, "Dockerfile", MOST, &hear) => {
+            return Err(format!("{built:?}").into());
+        }
+        () = begun.notified() => {}
+    }
+    let network = format!("troupe-{}-build-0", bench.node);
+    let ended = async {
+        while said(&["network", "inspect", "--format={{len .Containers}}", &network])? != "0" {
+            tokio::task::yield_now().await;
+        }
+        Result::Ok(())
+    };
+    tokio::time::timeout(PATIENCE, ended).await?
+}
+
+#[tokio::test]
+async fn built_image_is_removed_with_its_node() -> Result {
+    let bench = Bench::new(34, DockerOptions::default())?;
+    let action = bench.action("action", "COPY say /")?;
+    let name = bench.build(&action, "Dockerfile").await.0?;
+    assert_eq!(bench.executor.remove_all().await?.last(), Some(&format!("the image {name}")));
+    assert_eq!(bench.executor.remove_all().await?, [""; 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn files_of_an_image_are_found_before_it_runs() -> Result {
+    let mut bench = Bench::new(35, DockerOptions::default())?;
+    // A crash has left the container of an earlier look.
+    let left = format!("troupe-{}-look", bench.node);
+    said(&["create", "--name", &left, IMAGE, "true"])?;
+    let image = bench.image("VOLUME /data")?;
+    for (path, has) in [("/bin/sh", true), ("/lib/ld-musl-x86_64.so.1", false), ("/usr/bin/env", true)] {
+        assert_eq!(bench.executor.image_has(&image, path).await?, has, "{path}");
+    }
+    assert!(said(&["container", "inspect", &left]).is_err(), "the last look has left its container");
+    let absent = bench.executor.image_has("troupe/never-there:local", "/bin/sh").await;
+    assert!(matches!(&absent, Err(Error::ImageGone(why)) if why.contains("No such image")), "{absent:?}");
+    Ok(())
+}

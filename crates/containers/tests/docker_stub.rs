@@ -1,0 +1,494 @@
+//! Tests the Docker executor with a misbehaving engine: a stub on its own socket that gives the answers that
+//! a test sets.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use containers::{
+    ContainerExtras, ContainerId, ContainerSpec, DockerExecutor, DockerOptions, Error, Executor, Lease,
+};
+use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
+use futures::{FutureExt, StreamExt, stream};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use tokio::net::UnixListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const IMAGE: &str = "here:1";
+
+/// How the engine answers one request.
+#[derive(Clone)]
+enum Say {
+    /// A status and a JSON text.
+    This(u16, &'static str),
+    /// The start of a stream, then nothing more.
+    Stall(&'static str),
+    /// The start of a stream, then the connection breaks.
+    Cut(&'static str),
+    /// Nothing at all.
+    Nothing,
+}
+
+/// Maps requests, by method and end of the path, to answers. All other requests get 404.
+type Script = Arc<Mutex<Vec<(Method, &'static str, Say)>>>;
+
+struct Stub {
+    script: Script,
+    asked: watch::Sender<Vec<String>>,
+    executor: Arc<DockerExecutor>,
+    _dir: tempfile::TempDir,
+    _server: JoinSet<()>,
+}
+
+type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+
+fn body(say: Say) -> (u16, Body) {
+    let (code, text, then) = match say {
+        Say::This(code, text) => (code, text, stream::empty().boxed()),
+        Say::Stall(text) => (200, text, stream::pending().boxed()),
+        Say::Cut(text) => {
+            let error = std::io::Error::other("the engine stops");
+            (200, text, stream::once(async { Err(error) }).boxed())
+        }
+        Say::Nothing => (200, "", stream::pending().boxed()),
+    };
+    let frames = stream::iter([Ok(Frame::data(Bytes::from_static(text.as_bytes())))]).chain(then);
+    (code, UnsyncBoxBody::new(StreamBody::new(frames)))
+}
+
+async fn answer(
+    request: Request<Incoming>,
+    script: Script,
+    asked: watch::Sender<Vec<String>>,
+) -> std::result::Result<Response<Body>, Infallible> {
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let image = request.uri().query().unwrap_or_default().to_owned();
+    let found = script.lock().ok().and_then(|script| {
+        let fits = |(wanted, end, _): &&(Method, &str, Say)| {
+            *wanted == method && (path.ends_with(end) || format!("{path}?{image}").contains(end))
+        };
+        script.iter().find(fits).map(|(_, _, say)| say.clone())
+    });
+    asked.send_modify(|asked| asked.push(format!("{method} {path}?{image}")));
+    // The connection would break if the answer came before the end of the request.
+    drop(request.into_body().collect().await);
+    let say = found.unwrap_or(Say::This(404, r#"{"message":"not found"}"#));
+    if matches!(say, Say::Nothing) {
+        std::future::pending::<()>().await;
+    }
+    let (code, body) = body(say);
+    let mut response = Response::new(body);
+    *response.status_mut() = hyper::StatusCode::from_u16(code).unwrap_or_default();
+    Ok(response)
+}
+
+impl Stub {
+    fn new(pull_stall: Duration) -> Result<Self> {
+        Self::with(DockerOptions { pull_stall, ..DockerOptions::default() })
+    }
+
+    fn with(options: DockerOptions) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let socket = dir.path().join("docker.sock");
+        let listener = UnixListener::bind(&socket)?;
+        let (script, asked) = (Script::default(), watch::channel(Vec::new()).0);
+        let (of_server, heard) = (Arc::clone(&script), asked.clone());
+        let mut server = JoinSet::new();
+        server.spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((connection, _)) = listener.accept().await {
+                let (script, asked) = (Arc::clone(&of_server), heard.clone());
+                let service = service_fn(move |request| answer(request, Arc::clone(&script), asked.clone()));
+                connections.spawn(async move {
+                    let served = hyper::server::conn::http1::Builder::new()
+                        .serve_connection(TokioIo::new(connection), service);
+                    // This is an error when the stub breaks the connection.
+                    drop(served.await);
+                });
+            }
+        });
+        let pull_pauses = [Duration::from_millis(1); 3];
+        let options = DockerOptions { socket: Some(socket), pull_pauses, ..options };
+        let executor = DockerExecutor::connect_with(NodeId(1), "/nowhere/init".into(), options)?;
+        Ok(Self { script, asked, executor: Arc::new(executor), _dir: dir, _server: server })
+    }
+
+    /// Adds an answer, which takes precedence over earlier ones.
+    fn says(&self, method: Method, end: &'static str, say: Say) {
+        if let Ok(mut script) = self.script.lock() {
+            script.insert(0, (method, end, say));
+        }
+    }
+
+    async fn asked(&self, what: &str, times: usize) -> Result {
+        let mut asked = self.asked.subscribe();
+        let so_often = |asked: &Vec<String>| asked.iter().filter(|a| a.contains(what)).count() >= times;
+        drop(tokio::time::timeout(PATIENCE, asked.wait_for(so_often)).await??);
+        Ok(())
+    }
+
+    fn count(&self, what: &str) -> usize {
+        self.asked.borrow().iter().filter(|asked| asked.contains(what)).count()
+    }
+}
+
+fn spec() -> ContainerSpec {
+    ContainerSpec {
+        attempt: AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 1 },
+        fence: Fence(7),
+        node: NodeId(1),
+        image: IMAGE.to_owned(),
+        control_dir: PathBuf::from("/nowhere/control"),
+        workspace: PathBuf::from("/nowhere/workspace"),
+        mounts: Vec::new(),
+        env: BTreeMap::new(),
+        resources: Resources { cpu_millis: 500, memory_mib: 64 },
+        pids: 64,
+        slot: 0,
+        engine: None,
+        extras: ContainerExtras::default(),
+        lease: lease(),
+    }
+}
+
+const LONG: Duration = Duration::from_secs(3600);
+
+#[tokio::test]
+async fn silent_registry_blocks_only_pulls_of_its_own_image() -> Result {
+    let stub = Stub::new(LONG)?;
+    stub.says(Method::POST, "fromImage=tarpit", Say::Nothing);
+    stub.says(Method::GET, "/images/here:1/json", Say::This(200, "{}"));
+    stub.says(Method::POST, "fromImage=other", Say::Stall("{\"status\":\"Pulling\"}\n"));
+    let mut waiting = JoinSet::new();
+    for image in ["tarpit:1", "tarpit:1", "other:1"] {
+        let executor = Arc::clone(&stub.executor);
+        waiting.spawn(async move { executor.ensure_image(image).await });
+    }
+    stub.asked("fromImage=tarpit", 1).await?;
+    stub.asked("fromImage=other", 1).await?;
+    // Both callers look for the image, and the one that gets the lock looks again.
+    stub.asked("/images/tarpit:1/json", 3).await?;
+    tokio::time::timeout(PATIENCE, stub.executor.ensure_image(IMAGE)).await??;
+    assert_eq!(stub.count("fromImage=tarpit"), 1, "one image, one pull");
+    assert!(waiting.try_join_next().is_none());
+    Ok(())
+}
+
+#[tokio::test]
+async fn stalled_pull_fails_with_a_reason() -> Result {
+    let stub = Stub::new(Duration::from_millis(200))?;
+    stub.says(Method::POST, "fromImage=tarpit", Say::Nothing);
+    stub.says(Method::POST, "fromImage=slow", Say::Stall("{\"status\":\"Pulling\"}\n"));
+    for image in ["tarpit:1", "slow:1"] {
+        let had = tokio::time::timeout(PATIENCE, stub.executor.ensure_image(image)).await?;
+        let error = had.err().ok_or("it was had")?;
+        assert!(matches!(&error, Error::ImageMissing { .. }), "{error:?}");
+        assert!(error.to_string().contains("pull stalled: no data for 200ms"), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn pull_error_of_a_registry_is_final_and_of_a_stopping_engine_is_not() -> Result {
+    let stub = Stub::new(LONG)?;
+    stub.says(Method::POST, "fromImage=cut", Say::Cut("{\"status\":\"Pulling\"}\n"));
+    stub.says(Method::POST, "fromImage=half", Say::Cut("{\"status\":\"Pul"));
+    stub.says(
+        Method::POST,
+        "fromImage=stops",
+        Say::This(200, r#"{"errorDetail":{"message":"context canceled"},"error":"context canceled"}"#),
+    );
+    stub.says(Method::POST, "fromImage=short", Say::This(200, "{\"status\":\"Pulling\"}\n"));
+    for image in ["cut:1", "half:1", "stops:1", "short:1"] {
+        let error = stub.executor.ensure_image(image).await.err().ok_or("it was had")?;
+        assert!(matches!(&error, Error::Unreachable(_)), "{image}: {error:?}");
+    }
+    stub.says(
+        Method::POST,
+        "fromImage=full",
+        Say::This(
+            200,
+            r#"{"errorDetail":{"message":"no space left on device"},"error":"no space left on device"}"#,
+        ),
+    );
+    let error = stub.executor.ensure_image("full:1").await.err().ok_or("it was had")?;
+    assert!(matches!(&error, Error::Machine { .. }), "{error:?}");
+    stub.says(Method::POST, "fromImage=absent", Say::This(500, r#"{"message":"manifest unknown"}"#));
+    stub.says(
+        Method::POST,
+        "fromImage=limited",
+        Say::This(200, r#"{"errorDetail":{"message":"toomanyrequests"},"error":"toomanyrequests"}"#),
+    );
+    for image in ["absent:1", "limited:1"] {
+        let error = stub.executor.ensure_image(image).await.err().ok_or("it was had")?;
+        assert!(matches!(&error, Error::ImageMissing { .. }), "{image}: {error:?}");
+    }
+    assert_eq!(
+        (stub.count("fromImage=absent"), stub.count("fromImage=limited")),
+        (1, 4),
+        "only temporary errors are retried"
+    );
+    stub.says(Method::GET, "/images/here:1/json", Say::This(500, r#"{"message":"database locked"}"#));
+    let error = stub.executor.ensure_image(IMAGE).await.err().ok_or("it was had")?;
+    assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn engine_errors_are_retryable_and_never_the_jobs_fault() -> Result {
+    let stub = Stub::new(LONG)?;
+    let (executor, id) = (&stub.executor, ContainerId("c1".to_owned()));
+    let broken = Say::This(500, r#"{"message":"containerd: connection error"}"#);
+    for (method, end) in [
+        (Method::POST, "/wait"),
+        (Method::GET, "/containers/json"),
+        (Method::POST, "/stop"),
+        (Method::DELETE, "/c1"),
+    ] {
+        stub.says(method, end, broken.clone());
+    }
+    let waited = executor.wait(&id).map(|waited| waited.map(drop)).await;
+    let all = [
+        waited,
+        executor.list().await.map(drop),
+        executor.stop(&id, Duration::ZERO).await,
+        executor.remove(&id).await,
+    ];
+    for done in all {
+        assert!(matches!(&done, Err(Error::Unreachable(why)) if why.contains("containerd")), "{done:?}");
+    }
+    // The container has ended, but its exit details cannot be read yet.
+    stub.says(Method::POST, "/wait", Say::This(200, "{\"StatusCode\":0}\n"));
+    stub.says(Method::GET, "/c1/json", broken.clone());
+    let waited = executor.wait(&id).await;
+    assert!(matches!(&waited, Err(Error::Unreachable(_))), "{waited:?}");
+    stub.says(Method::POST, "/wait", Say::Cut(""));
+    let waited = executor.wait(&id).await;
+    assert!(matches!(&waited, Err(Error::Unreachable(_))), "{waited:?}");
+    stub.says(Method::POST, "/wait", Say::This(404, r#"{"message":"No such container"}"#));
+    let waited = executor.wait(&id).await;
+    assert!(matches!(&waited, Err(Error::Gone(_))), "{waited:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_start_is_blamed_on_the_job_the_machine_or_the_engine() -> Result {
+    let stub = Stub::new(LONG)?;
+    let start = || stub.executor.start(spec());
+    let broken = Say::This(500, r#"{"message":"containerd: connection error"}"#);
+    stub.says(Method::POST, "/networks/create", broken.clone());
+    let error = start().await.err().ok_or("it started")?;
+    assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    let full = r#"{"message":"could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network"}"#;
+    stub.says(Method::POST, "/networks/create", Say::This(404, full));
+    let error = start().await.err().ok_or("it started")?;
+    assert!(matches!(&error, Error::Machine { action: "create the network", .. }), "{error:?}");
+    stub.says(Method::GET, "-slot-0", broken.clone());
+    let error = start().await.err().ok_or("it started")?;
+    assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    stub.says(Method::GET, "-slot-0", Say::This(200, "{}"));
+    for (said, jobs) in [
+        (broken.clone(), false),
+        (Say::This(400, r#"{"message":"Minimum memory limit allowed is 6MB"}"#), true),
+    ] {
+        stub.says(Method::POST, "/containers/create", said);
+        let error = start().await.err().ok_or("it started")?;
+        assert_eq!(matches!(&error, Error::Refused { .. }), jobs, "{error:?}");
+        assert_eq!(matches!(&error, Error::Unreachable(_)), !jobs, "{error:?}");
+    }
+    stub.says(Method::POST, "/containers/create", Say::This(201, r#"{"Id":"c1","Warnings":[]}"#));
+    let ghost = r#"{"message":"unable to find user ghost: no matching entries in passwd file"}"#;
+    for (said, jobs) in [(broken, false), (Say::This(500, ghost), true)] {
+        stub.says(Method::POST, "/containers/c1/start", said);
+        let error = start().await.err().ok_or("it started")?;
+        assert_eq!(matches!(&error, Error::Refused { .. }), jobs, "{error:?}");
+        assert_eq!(matches!(&error, Error::Unreachable(_)), !jobs, "{error:?}");
+    }
+    // Someone removed the network. The container is removed, so that the next try creates both again.
+    stub.says(Method::DELETE, "/containers/c1", Say::This(204, ""));
+    stub.says(Method::POST, "/containers/c1/start", Say::This(404, r#"{"message":"network x not found"}"#));
+    let error = start().await.err().ok_or("it started")?;
+    assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    assert_eq!(stub.count("DELETE"), 1);
+    Ok(())
+}
+
+/// A lease for one hour.
+fn lease() -> Lease {
+    let until = Instant::now() + Duration::from_secs(3600);
+    Lease { until: watch::channel(Some(until)).1, kill: CancellationToken::new() }
+}
+
+#[tokio::test]
+async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
+    let stub = Stub::new(LONG)?;
+    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
+    let own = ("me".to_owned(), "secret".to_owned());
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
+    beside.ensure_image_as("team/private:1", Some(&own)).await?;
+    let refused = r#"{"errorDetail":{"message":"pull access denied"},"error":"pull access denied"}"#;
+    stub.says(Method::POST, "fromImage=team", Say::This(200, refused));
+    let had = stub.executor.ensure_image("team/private:1").await;
+    let error = had.err().ok_or("it was had without credentials")?;
+    let is_told = |why: &str| why.contains("denied") && why.contains("container.credentials");
+    assert!(matches!(&error, Error::ImageMissing { why, .. } if is_told(why)), "{error:?}");
+    // Its id does not give access either.
+    stub.says(Method::GET, "/images/sha256:new/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
+    assert!(stub.executor.ensure_image("sha256:new").await.is_err());
+    // Once the registry gives the image to anyone, every job may use it.
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    stub.executor.ensure_image("team/private:1").await?;
+    let pulls = stub.count("fromImage=team");
+    stub.executor.ensure_image("team/private:1").await?;
+    assert_eq!(stub.count("fromImage=team"), pulls);
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_build_is_blamed_on_the_dockerfile_the_machine_or_the_engine() -> Result {
+    let stub = Stub::new(LONG)?;
+    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
+    let dir = directory("FROM here:1")?;
+    let most = Resources { cpu_millis: 500, memory_mib: 4096 };
+    let build = || beside.build_image(dir.path(), "Dockerfile", most, &|_| {});
+    stub.says(Method::GET, "/images/here:1/json", Say::This(200, r#"{"Id":"sha256:a"}"#));
+    stub.says(Method::GET, "-build-0", Say::This(200, "{}"));
+    for said in [Say::Cut("{\"stream\":\"Step 1/2\"}\n"), Say::This(200, "{\"stream\":\"Step 1/2\"}\n")] {
+        stub.says(Method::POST, "/build", said);
+        let error = build().await.err().ok_or("it was built")?;
+        assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    }
+    stub.says(Method::POST, "/build", Say::This(500, r#"{"message":"no space left on device"}"#));
+    let error = build().await.err().ok_or("it was built")?;
+    assert!(matches!(&error, Error::Machine { .. }), "{error:?}");
+    let step = r#"{"errorDetail":{"message":"The command 'timeout 1 x' returned a non-zero code: 1"}}"#;
+    stub.says(Method::POST, "/build", Say::This(200, step));
+    let error = build().await.err().ok_or("it was built")?;
+    assert!(matches!(&error, Error::Refused { .. }), "{error:?}");
+    let limits = "&memory=4294967296&memswap=4294967296&cpuperiod=100000&cpuquota=50000";
+    assert_eq!((stub.count("/build?"), stub.count(limits)), (4, 4));
+    Ok(())
+}
+
+/// A directory with a Dockerfile.
+fn directory(dockerfile: &str) -> Result<tempfile::TempDir> {
+    let dir = tempfile::tempdir()?;
+    std::fs::write(dir.path().join("Dockerfile"), dockerfile)?;
+    Ok(dir)
+}
+
+#[tokio::test]
+async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
+    let stub = Stub::new(LONG)?;
+    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
+    beside.ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned()))).await?;
+    stub.says(Method::POST, "fromImage=team", Say::This(500, r#"{"message":"pull access denied"}"#));
+    let adds = r#"{"Id":"sha256:b","Config":{"OnBuild":["ADD http://192.0.2.1/ /x"]}}"#;
+    stub.says(Method::GET, "/images/adds:1/json", Say::This(200, adds));
+    stub.says(Method::GET, "/images/abc12/json", Say::This(200, r#"{"Id":"sha256:abc123"}"#));
+    for (dockerfile, words) in [
+        ("FROM team/private:1", "pull access denied"),
+        ("FROM scratch\nCOPY --from=team/private:1 / /", "pull access denied"),
+        ("FROM adds:1", "use RUN curl"),
+        ("FROM scratch\nADD http://192.0.2.1/ /x", "line 2 of the Dockerfile: ADD can only"),
+        ("FROM abc12", "the id of an image"),
+        ("FROM troupe.invalid/action:1", "for an action"),
+    ] {
+        let dir = directory(dockerfile)?;
+        let built = beside.build_image(dir.path(), "Dockerfile", Resources::default(), &|_| {}).await;
+        let error = built.err().ok_or(dockerfile)?.to_string();
+        assert!(error.contains(words), "{dockerfile}: {error}");
+    }
+    assert_eq!(stub.count("/build?"), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
+    let stub = Stub::new(LONG)?;
+    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
+    let own = ("me".to_owned(), "secret".to_owned());
+    for (image, end) in [
+        ("abc12", "/images/abc12/json"),
+        ("sha256:abc12", "/images/sha256:abc12/json"),
+        ("troupe.invalid/action:1", "/images/troupe.invalid/action:1/json"),
+    ] {
+        stub.says(Method::GET, end, Say::This(200, r#"{"Id":"sha256:abc123","RepoTags":["x:1"]}"#));
+        for had in [stub.executor.ensure_image(image).await, beside.ensure_image_as(image, Some(&own)).await]
+        {
+            assert!(matches!(&had, Err(Error::Refused { .. })), "{image}: {had:?}");
+        }
+    }
+    let tagged = r#"{"Id":"sha256:abc123","RepoTags":["abc12:latest"]}"#;
+    stub.says(Method::GET, "/images/abc12/json", Say::This(200, tagged));
+    stub.executor.ensure_image("abc12").await?;
+    assert_eq!(stub.count("fromImage="), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn what_an_image_has_is_remembered_until_it_changes() -> Result {
+    let stub = Stub::new(LONG)?;
+    let beside = stub.executor.sidecars().ok_or("the engine looks into images")?;
+    stub.says(Method::DELETE, "-look", Say::This(204, ""));
+    stub.says(Method::POST, "/containers/create", Say::This(201, r#"{"Id":"c1","Warnings":[]}"#));
+    for (image, looks) in [(r#"{"Id":"sha256:a"}"#, 1), (r#"{"Id":"sha256:b"}"#, 2)] {
+        stub.says(Method::GET, "/images/here:1/json", Say::This(200, image));
+        for _ in 0..2 {
+            assert!(!beside.image_has(IMAGE, "/lib/ld-musl-x86_64.so.1").await?);
+        }
+        assert_eq!(stub.count("HEAD"), looks);
+    }
+    stub.says(Method::HEAD, "/archive", Say::This(500, ""));
+    let error = beside.image_has(IMAGE, "/other").await.err().ok_or("it was found")?;
+    assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn images_are_listed_with_the_newest_tags_first() -> Result {
+    let stub = Stub::new(LONG)?;
+    let image = |created: u64, tag: &str, digest: &str| {
+        serde_json::json!({
+            "Id": "", "ParentId": "", "Size": 0, "SharedSize": 0, "Labels": {}, "Containers": 0,
+            "Created": created, "RepoTags": [tag], "RepoDigests": [digest],
+        })
+    };
+    let all = [
+        image(1, "a:1", "a@sha256:1"),
+        image(2, "b:1", "b@sha256:2"),
+        image(3, "troupe.invalid/action:1", "<none>@<none>"),
+    ];
+    stub.says(Method::GET, "/images/json", Say::This(200, serde_json::to_string(&all)?.leak()));
+    assert_eq!(stub.executor.images().await?, ["b:1", "a:1", "b@sha256:2", "a@sha256:1"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_job_starts_while_the_firewall_rules_cannot_be_set() -> Result {
+    let stub = Stub::with(DockerOptions { reachable: Some(Vec::new()), ..DockerOptions::default() })?;
+    stub.says(Method::GET, "/images/troupe-empty:1/json", Say::This(200, "{}"));
+    stub.says(Method::POST, "-guard", Say::This(400, r#"{"message":"the host's network is forbidden"}"#));
+    for result in [stub.executor.ensure_firewall().await, stub.executor.start(spec()).await.map(drop)] {
+        let is_refused = matches!(&result, Err(Error::Machine { why, .. }) if why.contains("is forbidden"));
+        assert!(is_refused, "{result:?}");
+    }
+    assert_eq!(stub.count("/containers/create"), 1, "only the guard's container, and only once");
+    Ok(())
+}

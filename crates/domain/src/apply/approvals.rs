@@ -1,0 +1,52 @@
+//! Holds runs from forks until somebody approves them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
+use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared_str};
+
+/// Approves a run, which can then begin. Succeeds if the run does not wait for an approval. Refused if it
+/// is finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApproveRun {
+    pub run: RunId,
+    pub sender: String,
+}
+
+impl ApplyCommand for ApproveRun {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run: id, ref sender } = *self;
+        let run = context.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
+        if run.outcome.is_some() {
+            return Err(wrong_state(format!("run {id}"), "finished", "approving it"));
+        }
+        if context.state.unapproved.remove(&id).is_some() {
+            context.state.approved.insert(id, shared_str(sender));
+            context.run_changed(id, RunChange::Approved);
+            // Join the concurrency group only now, so that an unapproved run blocks nobody.
+            context.join_run_group(id);
+            context.queue_run_status(id, None);
+            context.settle(id);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Cancels the oldest unapproved run if there are too many, so that strangers cannot fill the queue.
+    pub(super) fn evict_oldest_unapproved(&mut self, new: RunId) {
+        let repo = |id: &RunId| self.state.runs.get(id).and_then(|run| run.repo);
+        let waiting = self.state.unapproved.iter().map(|(id, ())| *id);
+        let waiting: Vec<_> = waiting.filter(|id| repo(id) == repo(&new)).collect();
+        if waiting.len() >= limits::MAX_UNAPPROVED
+            && let Some(first) = waiting.first().copied()
+        {
+            self.cancel_jobs(first, true, "too many runs of forks wait for approval");
+            self.runs_to_settle.push(first);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Ends attempts, and queues jobs again whose attempt was lost.
+
+use super::{ApplyContext, truncate_reason};
+use crate::{Effect, JobId, JobState, Outcome};
+
+impl ApplyContext<'_> {
+    /// Ends an attempt because its node is gone or in trouble. The job returns to the front of the queue,
+    /// unless it was cancelled or has been lost too often. (A job that is lost often may itself be what
+    /// breaks the nodes.)
+    ///
+    /// An attempt that a node ends at its drain deadline does not count as a loss, because the job did not
+    /// cause it. This cannot repeat forever, because a draining node takes no new jobs.
+    pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
+        let (fence, now) = (self.fence, self.state.now);
+        let node = self.state.jobs.get(&id).and_then(|job| self.state.nodes.get(&job.node));
+        let counts = !node.is_some_and(|node| node.is_drained_by(now));
+        let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
+            job.losses += u16::from(counts);
+            job.fence = fence;
+            let again = !counts || job.retry.should_retry(Outcome::Lost, job.losses + job.failures);
+            (job.node, job.losses, job.cancel_requested, !again)
+        }) else {
+            return;
+        };
+        if lost_too_often && !cancelled {
+            let reason = format!(
+                "lost {losses} times, on whichever node it was tried, and not tried again; last: {reason}"
+            );
+            self.end_attempt(id, Outcome::Lost, &reason);
+        } else {
+            self.end_attempt(id, Outcome::Lost, reason);
+        }
+        if counts {
+            self.effects.push(Effect::AttemptLost { node });
+        }
+        match (cancelled, lost_too_often) {
+            (true, _) => self.move_job(id, JobState::Finished(Outcome::Cancelled)),
+            (false, true) => self.move_job(id, JobState::Finished(Outcome::Lost)),
+            (false, false) => self.admit(id),
+        }
+        self.settle(id.run);
+    }
+
+    /// Marks the current attempt as ended.
+    pub(super) fn end_attempt(&mut self, id: JobId, outcome: Outcome, reason: &str) {
+        let Some(attempt) = self.state.jobs.get(&id).map(|job| job.attempt_id(id)) else { return };
+        let now = self.state.now;
+        self.state.paused_attempts.remove(&attempt);
+        self.state.attempts.update(&attempt, |attempt| {
+            attempt.outcome = Some(outcome);
+            attempt.finished_at = now;
+            attempt.reason = truncate_reason(reason);
+        });
+    }
+}

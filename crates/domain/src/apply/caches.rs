@@ -1,0 +1,186 @@
+//! Caches: stored once, and found by scope and key. They are removed when others need the space, or together
+//! with their last copy.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::removed_node_refusal;
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{
+    Authority, CacheEntry, CacheId, ClusterState, CopyLocation, NodeId, Release, Reply, RepoId, Right,
+    TrustLevel, limits, shared_str,
+};
+
+/// Records a cache that a job saved. An existing cache with the same key stays, unless its node is lost.
+/// If the repository's caches become too large, the least recently used ones are removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutCache {
+    pub repo: RepoId,
+    /// `apply` replaces its times with the replicated time.
+    pub entry: CacheEntry,
+    /// Limit for the size of all caches of the repository.
+    pub max_bytes: u64,
+}
+
+impl ApplyCommand for PutCache {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.entry.trust.is_some() { Release::THIRD } else { Release::FIRST }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Node(self.entry.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref entry, max_bytes: most_bytes } = *self;
+        if !context.state.repos.contains(&repo) {
+            return Err(not_found("repository", repo));
+        }
+        for (field, text) in [("key", &entry.key), ("scope", &entry.scope)] {
+            if text.is_empty() || text.len() > limits::MAX_NAME_BYTES {
+                let why = format!("{} bytes, 1 to {} are allowed", text.len(), limits::MAX_NAME_BYTES);
+                return Err(invalid(field, why));
+            }
+        }
+        if entry.size > most_bytes {
+            let why = format!("{} bytes, the limit of the repository is {most_bytes}", entry.size);
+            return Err(invalid("size", why));
+        }
+        if context.state.removed.contains(&entry.node) {
+            return Err(removed_node_refusal(entry.node, "keeping a cache"));
+        }
+        let id = entry.id(repo);
+        if !context.state.has_cache(&id, *entry.trust) {
+            let now = context.state.now;
+            context.state.use_blob(entry.blob(), entry.node);
+            context.remove_cache(&id);
+            context.state.caches.insert(id, CacheEntry { created_at: now, used_at: now, ..entry.clone() });
+            context.evict_caches(repo, most_bytes);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that a job used a cache.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UseCache {
+    pub repo: RepoId,
+    pub scope: String,
+    pub key: String,
+    pub version: [u8; 32],
+}
+
+impl ApplyCommand for UseCache {
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = &(self.repo, shared_str(&self.scope), shared_str(&self.key), self.version);
+        let now = context.state.now;
+        let used = context.state.caches.update(id, |entry| entry.used_at = now);
+        used.map(|()| Reply::Done).ok_or_else(|| not_found("cache", &id.2))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveCaches {
+    pub repo: RepoId,
+    /// Removes only caches of this scope. Empty for all scopes.
+    pub scope: String,
+    /// Removes only caches whose key starts with this prefix.
+    pub key_prefix: String,
+}
+
+impl ApplyCommand for RemoveCaches {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.remove_caches(self.repo, &self.scope, &self.key_prefix)
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn remove_cache(&mut self, id: &CacheId) {
+        if let Some(entry) = self.state.caches.remove(id) {
+            self.state.release_blob(entry.blob());
+        }
+    }
+
+    /// Removes the least recently used caches until the rest is within the limits.
+    fn evict_caches(&mut self, repo: RepoId, most_bytes: u64) {
+        let segments: Vec<_> =
+            self.state.caches_of(repo).filter(|(_, entry)| entry.version == CacheEntry::SEGMENT).collect();
+        if segments.len() > limits::MAX_SEGMENTS
+            && let Some(id) =
+                segments.iter().min_by_key(|(_, entry)| entry.used_at).map(|(id, _)| (*id).clone())
+        {
+            self.remove_cache(&id);
+        }
+        loop {
+            let (mut count, mut bytes, mut oldest) = (0, 0_u64, None);
+            for (id, entry) in self.state.caches_of(repo) {
+                count += 1;
+                bytes = bytes.saturating_add(entry.size);
+                let age = (entry.used_at, id.clone());
+                if oldest.as_ref().is_none_or(|oldest| age < *oldest) {
+                    oldest = Some(age);
+                }
+            }
+            let Some((_, id)) = oldest.filter(|_| count > limits::MAX_CACHES || bytes > most_bytes) else {
+                return;
+            };
+            self.remove_cache(&id);
+        }
+    }
+
+    pub(super) fn remove_caches(&mut self, repo: RepoId, scope: &str, key_prefix: &str) -> ApplyResult {
+        let wanted =
+            |(_, of, key, _): &CacheId| (scope.is_empty() || **of == *scope) && key.starts_with(key_prefix);
+        let gone: Vec<_> =
+            self.state.caches_of(repo).map(|(id, _)| id.clone()).filter(|id| wanted(id)).collect();
+        for id in gone {
+            self.remove_cache(&id);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Removes the caches whose bytes only this node had.
+    pub(super) fn forget_caches_of(&mut self, node: NodeId) {
+        let of_node =
+            self.state.caches.iter().filter(|(_, entry)| match self.state.copies.get(&entry.digest) {
+                Some(copies) => copies.places.is_empty(),
+                None => entry.node == node,
+            });
+        let gone: Vec<_> = of_node.map(|(id, _)| id.clone()).collect();
+        for id in gone {
+            self.remove_cache(&id);
+        }
+    }
+}
+
+impl ClusterState {
+    /// Whether the cache's bytes are available. A copy on a lost node does not count.
+    #[must_use]
+    pub fn is_cache_available(&self, entry: &CacheEntry) -> bool {
+        match self.copies.get(&entry.digest) {
+            Some(copies) => copies.places.iter().any(|place| self.is_live(*place)),
+            None => self.is_live(CopyLocation::Node(entry.node)),
+        }
+    }
+
+    /// Whether there is a cache that a run of this level cannot replace.
+    #[must_use]
+    pub fn has_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
+        self.caches.get(id).is_some_and(|there| self.is_cache_available(there) && !there.yields_to(level))
+    }
+
+    /// The caches of a repository.
+    pub fn caches_of(&self, repo: RepoId) -> impl Iterator<Item = (&CacheId, &CacheEntry)> {
+        let all = self.caches.range((repo, shared_str(""), shared_str(""), [0; 32])..);
+        all.take_while(move |(id, _)| id.0 == repo)
+    }
+}

@@ -1,0 +1,39 @@
+//! Ends a delivery before it has runs.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
+use crate::{Authority, DeliveryId, DeliveryState, Reply, Right};
+
+/// Ends a delivery without runs. What a node still reports about its expansion is refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelDelivery {
+    pub delivery: DeliveryId,
+    /// Who cancels it.
+    pub sender: String,
+}
+
+impl ApplyCommand for CancelDelivery {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = self.delivery;
+        let delivery = context.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?.clone();
+        match &delivery.state {
+            DeliveryState::Pending { .. } | DeliveryState::Expanding { .. } => {
+                let reason = truncate_reason(&format!("cancelled by {}", self.sender));
+                context.end_delivery(id, &delivery, Arc::new([]), reason);
+            }
+            // Perhaps the same command, sent again after its answer was lost.
+            DeliveryState::Expanded { runs, .. } if runs.is_empty() => {}
+            DeliveryState::Expanded { .. } => {
+                return Err(wrong_state(format!("delivery {id}"), "expanded into runs", "cancelling it"));
+            }
+        }
+        Ok(Reply::Done)
+    }
+}

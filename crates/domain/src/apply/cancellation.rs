@@ -1,0 +1,120 @@
+//! Cancels runs and jobs.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
+use crate::{
+    Authority, ClusterState, Effect, Entry, JobChange, JobForm, JobId, JobState, Outcome, Reply, Right,
+    RunChange, RunId,
+};
+
+/// Cancels a run. Jobs that have not started finish as cancelled, and running jobs are told to stop. Jobs
+/// that are `lasting` continue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelRun {
+    pub run: RunId,
+    /// Also cancels `lasting` jobs.
+    pub force: bool,
+}
+
+impl ApplyCommand for CancelRun {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run: id, force } = *self;
+        let run = context.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
+        if run.outcome.is_some() {
+            return Err(wrong_state(format!("run {id}"), "finished", "cancelling it"));
+        }
+        // A run that has not begun leaves nothing to clean up, so its `lasting` jobs are cancelled too.
+        let force =
+            force || context.state.unapproved.contains(&id) || context.state.waits_in_concurrency_group(id);
+        let token = context.token.and_then(|by| context.state.tokens.get(&by));
+        let why = token.map(|token| format!("token:{} cancelled its run", token.name));
+        context.cancel_jobs(id, force, &why.unwrap_or_default());
+        context.settle(id);
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Whether a job runs even if its run is cancelled. True for `lasting` and undecided jobs, and for
+    /// members of a group that is one of these.
+    pub(crate) fn runs_after_cancel(&self, id: JobId) -> bool {
+        self.with_groups(id)
+            .any(|id| self.jobs.get(&id).is_some_and(|job| job.lasting || job.form == JobForm::Undecided))
+    }
+
+    /// The jobs that a cancel without `force` would not end, without groups. Includes undecided jobs, whose
+    /// conditions are evaluated later.
+    #[must_use]
+    pub fn jobs_surviving_cancel(&self, run: RunId) -> Vec<JobId> {
+        // Cancel it in a copy, so that the answer cannot differ from what a cancel does.
+        let mut after = self.clone();
+        after.apply(0, &Entry::new(self.now, CancelRun { run, force: false }.into()));
+        let jobs = after.jobs_of(run).filter(|(_, job)| !matches!(job.form, JobForm::Group { .. }));
+        jobs.filter(|(_, job)| job.outcome().is_none() && !job.cancel_requested).map(|(id, _)| id).collect()
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Cancels all jobs of a run. The caller must settle the run afterwards.
+    pub(super) fn cancel_jobs(&mut self, id: RunId, force: bool, why: &str) {
+        if self.state.runs.update(&id, |run| std::mem::replace(&mut run.cancel_requested, true))
+            == Some(false)
+        {
+            self.run_changed(id, RunChange::CancelRequested);
+        }
+        // A paused container could not stop in an orderly way.
+        if self.state.paused_runs.remove(&id).is_some() {
+            self.run_changed(id, RunChange::Resumed);
+        }
+        let jobs: Vec<_> = self.state.jobs_of(id).map(|(id, _)| id).collect();
+        for job in jobs {
+            self.cancel_one(job, force, why);
+        }
+    }
+
+    /// Cancels a job, or all members of a group, even if they are `lasting`. The caller must settle the run
+    /// afterwards.
+    pub(super) fn cancel_job(&mut self, id: JobId, why: &str) {
+        self.cancel_one(id, true, why);
+    }
+
+    /// Skips `lasting` jobs, unless `force` is set.
+    fn cancel_one(&mut self, id: JobId, force: bool, why: &str) {
+        if !force && self.state.runs_after_cancel(id) {
+            return;
+        }
+        let Some(job) = self.state.jobs.get(&id).filter(|job| job.outcome().is_none()).cloned() else {
+            return;
+        };
+        self.record_reason(id, why);
+        if !job.cancel_requested && matches!(job.state, JobState::Placed | JobState::Running | JobState::Open)
+        {
+            self.record_change(job.to_change(id, JobChange::CancelRequested));
+        }
+        match job.state {
+            JobState::Finished(_) => {}
+            JobState::Placed | JobState::Running => {
+                let attempt = job.attempt_id(id);
+                let (node, fence) = (job.node, job.fence);
+                self.state.jobs.update(&id, |job| job.cancel_requested = true);
+                self.effects.push(Effect::CancelAttempt { node, attempt, fence });
+            }
+            JobState::Waiting(_) | JobState::Queued | JobState::Held | JobState::Deciding => {
+                self.state.jobs.update(&id, |job| job.cancel_requested = true);
+                self.move_job(id, JobState::Finished(Outcome::Cancelled));
+            }
+            JobState::Open => {
+                self.state.jobs.update(&id, |job| job.cancel_requested = true);
+                let members: Vec<_> = self.state.members(id.run, id.index).map(|(id, _)| id).collect();
+                for member in members {
+                    self.cancel_one(member, force, why);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Initialises the cluster, and recovers it from the state of one node.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{
+    Authority, ClusterId, ClusterState, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Right, Timestamp,
+    Token, TokenId,
+};
+
+/// The first command of a cluster, proposed by the node that initialises it. Refused if it was applied
+/// before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InitCluster {
+    pub cluster: ClusterId,
+    /// Id of the first admin token.
+    pub token: TokenId,
+    /// SHA-256 of the admin token's secret.
+    pub token_hash: [u8; 32],
+}
+
+impl ApplyCommand for InitCluster {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { cluster, token, token_hash: hash } = *self;
+        if context.state.cluster.is_some() {
+            return Err(Refusal::AlreadyDone { what: "initialising the cluster".to_owned() });
+        }
+        context.state.cluster = Some(cluster);
+        let name = "bootstrap".to_owned();
+        let created_at = context.state.now;
+        let bootstrap = Token { name, hash, right: Right::Admin, created_at, expires_at: None };
+        context.state.tokens.insert(token, bootstrap);
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Turns the state of one node into a new cluster, after the other nodes were lost for good. The cluster
+    /// gets a new id, and all members except `survivor` are removed. `others` lists members that may never
+    /// have registered.
+    ///
+    /// Acts like the entry at `index`, and is as deterministic.
+    pub fn recover(
+        &mut self,
+        index: LogIndex,
+        at: Timestamp,
+        cluster: ClusterId,
+        survivor: NodeId,
+        others: &[(NodeId, NodeName)],
+    ) {
+        self.now = self.now.max(at);
+        self.cluster = Some(cluster);
+        let registered = self.nodes.iter().map(|(id, node)| (*id, node.name.clone()));
+        let admitted = self.admitted.iter().map(|(id, node)| (*id, node.name.clone()));
+        let mut gone: Vec<_> = registered.chain(admitted).collect();
+        gone.extend(others.iter().cloned());
+        let mut context = ApplyContext {
+            state: self,
+            fence: Fence(index),
+            effects: Vec::new(),
+            changes: &mut Vec::new(),
+            runs_to_settle: Vec::new(),
+            token: None,
+        };
+        for (id, name) in gone.iter().filter(|(id, _)| *id != survivor) {
+            if !context.state.removed.contains(id) {
+                context.forget_member(*id, name);
+            }
+        }
+    }
+}

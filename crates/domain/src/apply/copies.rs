@@ -1,0 +1,149 @@
+//! Records where the copies of blobs are. A blob is listed as long as a log, artifact or cache uses it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{
+    Authority, Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Release, ReplicaPolicy, Reply,
+};
+
+/// Reports new copies. Ignores blobs that nothing uses any more.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddCopies {
+    pub copies: Vec<(Digest, CopyLocation)>,
+}
+
+impl ApplyCommand for AddCopies {
+    /// The node that asked for the copies reports them.
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        for (digest, place) in &self.copies {
+            context.state.add_copy(digest, *place);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that a node deletes its copies of blobs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DropCopies {
+    pub node: NodeId,
+    pub digests: Vec<Digest>,
+    /// Drop a copy only if this many remain, so that two nodes never rely on each other's. None for copies
+    /// that are damaged or missing.
+    pub keep: Option<u8>,
+}
+
+impl ApplyCommand for DropCopies {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        for digest in &self.digests {
+            let rest = remove_location(state.copy_locations(digest), CopyLocation::Node(self.node));
+            if self.keep.is_none_or(|keep| ReplicaPolicy::new(state, keep).are_enough(&rest)) {
+                state.copies.update(digest, |copies| copies.places = rest.into());
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+fn remove_location(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocation> {
+    places.iter().copied().filter(|place| *place != gone).collect()
+}
+
+impl ClusterState {
+    /// Whether copies are made and recorded. Nodes of the first release know nothing of them.
+    #[must_use]
+    pub fn replicates_blobs(&self) -> bool {
+        self.release >= Release::SECOND
+    }
+
+    /// The places that have a blob, including lost nodes.
+    #[must_use]
+    pub fn copy_locations(&self, digest: &Digest) -> &[CopyLocation] {
+        self.copies.get(digest).map_or(&[], |copies| &copies.places)
+    }
+
+    /// Each use of a blob by a log, artifact or cache. Cost: O(state).
+    pub fn used_blobs(&self) -> impl Iterator<Item = Blob> {
+        let logs = self.logs.iter().map(|(_, log)| log.blob);
+        let packs = self.artifacts.iter().flat_map(|(_, entry)| entry.pack.blobs());
+        logs.chain(packs).chain(self.legacy_blobs().map(|(blob, _)| blob))
+    }
+
+    /// The kinds of blobs that the first release knew, each with the node that made it.
+    pub fn legacy_blobs(&self) -> impl Iterator<Item = (Blob, NodeId)> {
+        let attempts = self.attempts.iter().map(|(_, attempt)| attempt);
+        let files =
+            attempts.flat_map(|attempt| attempt.artifacts.iter().map(|file| (file.blob(), attempt.node)));
+        files.chain(self.caches.iter().map(|(_, cache)| (cache.blob(), cache.node)))
+    }
+
+    /// Indexes the blobs that release 0.1 stored, so that they get replicated.
+    pub(super) fn index_existing_blobs(&mut self) {
+        let before = self.clone();
+        for (blob, node) in before.legacy_blobs() {
+            self.use_blob(blob, node);
+        }
+        for (id, attempt) in before.attempts.iter() {
+            let second = if attempt.outcome.is_none() { self.log_follower(attempt.node) } else { None };
+            self.open_logs.insert(*id, second);
+        }
+    }
+
+    /// Counts one more use of a blob that `node` has.
+    pub(super) fn use_blob(&mut self, blob: Blob, node: NodeId) {
+        if !self.replicates_blobs() {
+            return;
+        }
+        if self.copies.contains(&blob.digest) {
+            self.share_blob(blob);
+            self.add_copy(&blob.digest, CopyLocation::Node(node));
+        } else {
+            let places =
+                if self.removed.contains(&node) { [].into() } else { [CopyLocation::Node(node)].into() };
+            self.copies
+                .insert(blob.digest, Copies { size: blob.size, places, uses: 1, forgotten: false.into() });
+        }
+    }
+
+    /// Counts one more use of a blob that is in use. Its copies stay where they are.
+    pub(super) fn share_blob(&mut self, blob: Blob) {
+        self.copies.update(&blob.digest, |copies| copies.uses += 1);
+    }
+
+    pub(super) fn release_blob(&mut self, blob: Blob) {
+        let left = self.copies.update(&blob.digest, |copies| {
+            copies.uses -= 1;
+            copies.uses
+        });
+        if left == Some(0) {
+            self.copies.remove(&blob.digest);
+        }
+    }
+
+    /// Records a copy, if the blob is in use and the place was not removed.
+    pub(super) fn add_copy(&mut self, digest: &Digest, place: CopyLocation) {
+        let was_removed = matches!(place, CopyLocation::Node(node) if self.removed.contains(&node));
+        let known = self.copy_locations(digest);
+        if !was_removed && let Err(at) = known.binary_search(&place) {
+            let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
+            self.copies.update(digest, |copies| (copies.places, *copies.forgotten) = (places, false));
+        }
+    }
+
+    pub(super) fn forget_copies_of(&mut self, node: NodeId) {
+        let (before, place) = (self.copies.clone(), CopyLocation::Node(node));
+        for (digest, _) in before.iter().filter(|(_, copies)| copies.places.contains(&place)) {
+            self.copies
+                .update(digest, |copies| copies.places = remove_location(&copies.places, place).into());
+        }
+    }
+}

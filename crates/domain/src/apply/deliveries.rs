@@ -1,0 +1,168 @@
+//! Accepts each delivery once, and removes those that started no run.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{
+    Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
+    Reply, RepoId, Right, SinceFormat, TokenId, limits, shared_str,
+};
+
+/// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
+/// delivery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptDelivery {
+    /// Used only if the delivery is new.
+    pub id: DeliveryId,
+    pub repo: RepoId,
+    /// The forge's delivery id, prefixed by the proposer (`github:<id>`). Empty if there is none.
+    pub key: String,
+    /// SHA-256 over repository, event name and body. Serves as a second key.
+    pub digest: [u8; 32],
+    pub event: Event,
+    /// For a dispatch, run only the workflow at this path. Otherwise empty.
+    pub only_path: String,
+}
+
+impl ApplyCommand for AcceptDelivery {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.event.whole.is_empty() { self.event.kind.since() } else { Release::SECOND }
+    }
+
+    fn authority(&self) -> Authority {
+        match self.event.kind {
+            EventKind::WorkflowDispatch | EventKind::RepositoryDispatch | EventKind::AdHoc => {
+                Authority::Person(Right::Submit)
+            }
+            EventKind::Schedule | EventKind::WorkflowRun => Authority::Leader,
+            // The node that received a webhook has already verified its signature.
+            _ => Authority::Member,
+        }
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { id, repo, ref key, digest, ref event, ref only_path } = *self;
+        if !context.state.repos.contains(&repo) {
+            return Err(not_found("repository", repo));
+        }
+        if key.len() > limits::MAX_KEY_BYTES {
+            return Err(invalid(
+                "delivery key",
+                format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES),
+            ));
+        }
+        if event.payload.len() > limits::MAX_PAYLOAD_BYTES {
+            let found = event.payload.len();
+            return Err(invalid(
+                "payload",
+                format!("{found} bytes, the limit is {}", limits::MAX_PAYLOAD_BYTES),
+            ));
+        }
+        if event.whole.len() > limits::MAX_COMPRESSED_PAYLOAD_BYTES {
+            let found = event.whole.len();
+            let why = format!(
+                "{found} bytes when compressed, the limit is {}",
+                limits::MAX_COMPRESSED_PAYLOAD_BYTES
+            );
+            return Err(invalid("payload", why));
+        }
+        let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
+        let by_body: Arc<str> = format!("body:{repo}:{}", hex(&digest)).into();
+        let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
+        if let Some((known, of)) = context.find_delivery_by_key(&by_id).filter(|_| !key.is_empty()) {
+            // An API client that reuses a key claims to repeat the same request.
+            let asked = matches!(event.kind, EventKind::WorkflowDispatch | EventKind::RepositoryDispatch);
+            if asked && of != digest {
+                return Err(Refusal::KeyConflict { key: key.to_owned() });
+            }
+            return Ok(Reply::Delivery { id: known, duplicate: true });
+        }
+        if let Some((known, _)) = context.find_delivery_by_key(&by_body) {
+            if !context.continues_last_push(known, &by_ref, event) {
+                return Ok(Reply::Delivery { id: known, duplicate: true });
+            }
+            context.release_key(&by_body, known);
+        }
+        if context.state.deliveries.contains(&id) {
+            return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
+        }
+        let by_id = Some(by_id).filter(|_| !key.is_empty());
+        let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
+        for key in [Some(by_body), by_id, by_ref].into_iter().flatten() {
+            context.remember_key(key, KeyTarget::Delivery(id), digest);
+        }
+        context.put_delivery(id, repo, context.token, event.clone(), only_path);
+        Ok(Reply::Delivery { id, duplicate: false })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Whether a push with a known body is nevertheless a new push. It is if it starts at the commit where
+    /// the last push of its ref ended: someone moves a branch back and forth. Otherwise the same push was
+    /// sent again.
+    fn continues_last_push(&self, known: DeliveryId, by_ref: &Arc<str>, event: &Event) -> bool {
+        let last = self.find_delivery_by_key(by_ref).filter(|(last, _)| *last != known);
+        let ended = last.and_then(|(last, _)| Some(&self.state.deliveries.get(&last)?.event.commit));
+        event.kind == EventKind::Push
+            && !event.before.is_empty()
+            && ended.is_some_and(|commit| *commit == event.before)
+    }
+
+    /// Removes the pending deliveries of a removed repository, because they cannot be expanded any more.
+    pub(super) fn forget_pending_deliveries(&mut self, repo: RepoId) {
+        let of_repo = |id: &DeliveryId| self.state.deliveries.get(id).is_some_and(|one| one.repo == repo);
+        let gone: Vec<DeliveryId> =
+            self.state.pending_deliveries.iter().map(|(id, ())| *id).filter(of_repo).collect();
+        for id in gone {
+            self.state.pending_deliveries.remove(&id);
+            self.state.deliveries.remove(&id);
+        }
+    }
+
+    /// Stores a delivery for expansion. `by` is the API token that asked for it, if any.
+    pub(super) fn put_delivery(
+        &mut self,
+        id: DeliveryId,
+        repo: RepoId,
+        by: Option<TokenId>,
+        event: Event,
+        only_path: &str,
+    ) {
+        let delivery = Delivery {
+            repo,
+            event: Arc::new(event),
+            only_path: shared_str(only_path),
+            accepted_at: self.state.now,
+            tries: 0,
+            state: DeliveryState::Pending { not_before: self.state.now, reason: shared_str("") },
+            accepted: if self.has_release_0_2() { self.fence.0.into() } else { SinceFormat::default() },
+            by: by.filter(|_| self.has_release_0_2()).into(),
+        };
+        self.state.deliveries.insert(id, delivery);
+        self.state.pending_deliveries.insert(id, ());
+        self.effects.push(Effect::WakeExpansion);
+    }
+
+    /// Removes a delivery that led to no runs, together with its keys. Other deliveries are removed with
+    /// their last run.
+    pub(super) fn forget_delivery_without_runs(&mut self, id: DeliveryId) {
+        let delivery = self.state.deliveries.get(&id);
+        if delivery
+            .is_some_and(|d| matches!(&d.state, DeliveryState::Expanded { runs, .. } if runs.is_empty()))
+        {
+            self.state.deliveries.remove(&id);
+        }
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}

@@ -1,0 +1,154 @@
+//! Adds, changes and removes the environments of repositories.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::trust::check_refs;
+use crate::{
+    Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
+    limits, shared_str,
+};
+
+/// Registers an environment, or changes the one with this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutEnvironment {
+    pub repo: RepoId,
+    pub name: String,
+    /// If true, jobs for this environment wait for an approval.
+    pub approval: bool,
+    /// If true, nobody can approve the jobs of a run that they asked for. None keeps the current setting.
+    pub prevent_self_review: SinceFormat<2, Option<bool>>,
+    /// See [`crate::Environment::refs`]. None keeps the current ones.
+    pub refs: SinceFormat<3, Option<Vec<String>>>,
+    /// None keeps the current time.
+    pub wait_seconds: SinceFormat<3, Option<u32>>,
+}
+
+impl ApplyCommand for PutEnvironment {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.refs.is_some() || self.wait_seconds.is_some() {
+            Release::THIRD
+        } else if self.prevent_self_review.is_some() {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref name, .. } = *self;
+        if !context.state.repos.contains(&repo) {
+            return Err(not_found("repository", repo));
+        }
+        check_name("name", name)?;
+        check_refs(self.refs.as_deref().unwrap_or_default()).map_err(|why| invalid("refs", why))?;
+        if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
+            return Err(invalid("wait_seconds", "the limit is 30 days"));
+        }
+        let id = environment_key(repo, name);
+        let count = context.state.environments_of(repo).count();
+        if count >= limits::MAX_ENVIRONMENTS && !context.state.environments.contains(&id) {
+            return Err(invalid("name", format!("there are {count} environments, which is the limit")));
+        }
+        let known = context.state.environments.get(&id);
+        let prevent_self_review = self.prevent_self_review.or(known.map(|known| *known.prevent_self_review));
+        let refs = self.refs.as_deref().or(known.map(|known| known.refs.as_slice()));
+        let wait_seconds = self.wait_seconds.or(known.map(|known| *known.wait_seconds));
+        let environment = Environment {
+            name: shared_str(name),
+            approval: self.approval,
+            changed_at: context.state.now,
+            prevent_self_review: prevent_self_review.unwrap_or_default().into(),
+            refs: refs.unwrap_or_default().to_vec().into(),
+            wait_seconds: wait_seconds.unwrap_or_default().into(),
+        };
+        context.state.environments.insert(id, environment);
+        if self.refs.is_some() {
+            context.fail_jobs_of_other_refs(repo);
+        }
+        if self.approval && context.has_release_0_2() {
+            context.hold_unreviewed(repo);
+        }
+        context.shorten_wait_timers();
+        context.release_reviewed_jobs();
+        Ok(Reply::Done)
+    }
+}
+
+/// Removes an environment and its secrets. Jobs that wait for its approval begin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveEnvironment {
+    pub repo: RepoId,
+    pub name: String,
+}
+
+impl ApplyCommand for RemoveEnvironment {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref name } = *self;
+        context
+            .state
+            .environments
+            .remove(&environment_key(repo, name))
+            .ok_or_else(|| not_found("environment", name))?;
+        context.forget_environment_secrets(repo, Some(name));
+        context.forget_environment_variables(repo, name);
+        context.shorten_wait_timers();
+        context.release_reviewed_jobs();
+        Ok(Reply::Done)
+    }
+}
+
+/// The key of an environment in the state.
+pub(super) fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
+    (repo, name.to_lowercase().into())
+}
+
+/// Refuses a name that is empty, too long, has control characters, or cannot be part of an API path.
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
+    let max = limits::MAX_ENVIRONMENT_NAME_BYTES;
+    let fine = (1..=max).contains(&name.len()) && !name.contains(char::is_control);
+    if fine && !matches!(name, "." | "..") {
+        return Ok(());
+    }
+    let why = format!(
+        "{} bytes, 1 to {max} without control characters are allowed, and neither . nor ..",
+        name.len()
+    );
+    Err(invalid(field, why))
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn forget_environments(&mut self, repo: RepoId) {
+        let names: Vec<_> = self.state.environments_of(repo).map(|one| Arc::clone(&one.name)).collect();
+        for name in names {
+            self.state.environments.remove(&environment_key(repo, &name));
+            self.forget_environment_variables(repo, &name);
+        }
+        self.forget_environment_secrets(repo, None);
+    }
+}
+
+impl ClusterState {
+    /// The registered environment that a job is for.
+    pub(super) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
+        self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
+    }
+
+    /// The environments of a repository, by name.
+    pub fn environments_of(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
+        let all = self.environments.range((repo, shared_str(""))..);
+        all.take_while(move |((of, _), _)| *of == repo).map(|(_, environment)| environment)
+    }
+}

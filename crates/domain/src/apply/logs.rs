@@ -1,0 +1,81 @@
+//! Tracks each log from its placement until it is sealed.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::removed_node_refusal;
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, ClusterState, CopyLocation, NodeId, Reply, SealedLog};
+
+/// Reports logs that were not sealed with the end of their attempts, for example because those were lost.
+/// Ignores attempts that are open or forgotten.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealLogs {
+    /// The node with the blobs. It ran the attempts, or has copies of their logs.
+    pub node: NodeId,
+    /// None if the node ran the attempt and has no log of it.
+    pub logs: Vec<(AttemptId, Option<SealedLog>)>,
+}
+
+impl ApplyCommand for SealLogs {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.removed.contains(&self.node) {
+            return Err(removed_node_refusal(self.node, "sealing logs"));
+        }
+        for (attempt, log) in &self.logs {
+            context.state.seal_log(*attempt, *log, self.node);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// The longest log wins: a lost node may return with lines that its follower never received.
+    pub(super) fn seal_log(&mut self, id: AttemptId, log: Option<SealedLog>, by: NodeId) {
+        let Some(attempt) = self.attempts.get(&id).filter(|attempt| attempt.outcome.is_some()) else {
+            return;
+        };
+        if by == attempt.node || !self.nodes.contains(&attempt.node) {
+            self.open_logs.remove(&id);
+        }
+        let known = self.logs.get(&id).copied();
+        let Some(log) = log.filter(|log| known.is_none_or(|known| known.frame_bytes < log.frame_bytes))
+        else {
+            return;
+        };
+        self.use_blob(log.blob, by);
+        if let Some(shorter) = self.logs.insert(id, log) {
+            self.release_blob(shorter.blob);
+        }
+    }
+
+    pub(super) fn forget_log(&mut self, id: AttemptId) {
+        self.open_logs.remove(&id);
+        if let Some(log) = self.logs.remove(&id) {
+            self.release_blob(log.blob);
+        }
+    }
+
+    /// Assigns a follower to each open log that has none, or whose follower is lost.
+    pub(super) fn replace_log_followers(&mut self) {
+        for ((node, job), ()) in self.held.clone().iter() {
+            let Some(id) = self.jobs.get(job).map(|record| record.attempt_id(*job)) else { continue };
+            let Some(second) = self.open_logs.get(&id) else { continue };
+            if !second.is_some_and(|second| self.is_live(CopyLocation::Node(second))) {
+                self.open_logs.insert(id, self.log_follower(*node));
+            }
+        }
+    }
+
+    /// Closes the logs of a removed node. It cannot return, so what its followers sealed is final.
+    pub(super) fn close_logs_of(&mut self, node: NodeId) {
+        for (id, _) in self.open_logs.clone().iter() {
+            if self.logs.contains(id) && self.attempts.get(id).is_some_and(|attempt| attempt.node == node) {
+                self.open_logs.remove(id);
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Finds the logs, artifacts and caches whose bytes are gone, and forgets them.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right};
+
+/// Logs, artifacts and caches that have no copy left.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LostOutput {
+    pub logs: Vec<AttemptId>,
+    /// Each with its name. Files of `x-troupe.artifacts` have an empty one.
+    pub artifacts: BTreeSet<(AttemptId, String)>,
+    pub caches: u64,
+}
+
+impl ClusterState {
+    /// The output that would be lost if only these blobs and unsealed logs remained. Skips forgotten output. Cost: O(state).
+    #[must_use]
+    pub fn output_lost_without(
+        &self,
+        has_blob: impl Fn(Blob) -> bool,
+        has_log: impl Fn(AttemptId) -> bool,
+    ) -> LostOutput {
+        let is_forgotten = |blob: Blob| self.copies.get(&blob.digest).is_some_and(|copies| *copies.forgotten);
+        let has_blob = |blob| has_blob(blob) || is_forgotten(blob);
+        let mut lost = LostOutput::default();
+        for (id, attempt) in self.attempts.iter() {
+            let lacks_sealed = match self.logs.get(id) {
+                Some(log) => !has_blob(log.blob),
+                None => self.open_logs.contains(id) || !self.replicates_blobs(),
+            };
+            if lacks_sealed && !has_log(*id) {
+                lost.logs.push(*id);
+            }
+            let files = attempt.artifacts.iter().filter(|file| !has_blob(file.blob()));
+            lost.artifacts.extend(files.map(|file| (*id, file.name.clone())));
+        }
+        for ((id, name), entry) in self.artifacts.iter() {
+            if !entry.pack.blobs().into_iter().all(has_blob) {
+                lost.artifacts.insert((*id, name.to_string()));
+            }
+        }
+        lost.caches = self.caches.iter().filter(|(_, cache)| !has_blob(cache.blob())).count() as u64;
+        lost
+    }
+
+    /// What [`ForgetLostOutput`] would forget. Cost: O(state).
+    #[must_use]
+    pub fn lost_output(&self) -> LostOutput {
+        // The state does not say who has a log that is not sealed.
+        self.output_lost_without(|blob| !self.is_gone(blob), |id| !self.logs.contains(&id))
+    }
+
+    /// A copy on a lost node counts, because that node may come back.
+    fn is_gone(&self, blob: Blob) -> bool {
+        self.copies.get(&blob.digest).is_some_and(|copies| copies.places.is_empty())
+    }
+}
+
+/// Forgets the logs, artifacts and caches of which no member has a copy. Their runs stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetLostOutput;
+
+impl ApplyCommand for ForgetLostOutput {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let before = context.state.clone();
+        for (id, _) in before.caches.iter().filter(|(_, cache)| before.is_gone(cache.blob())) {
+            context.remove_cache(id);
+        }
+        let state = &mut *context.state;
+        for ((id, name), last) in before.artifacts.iter() {
+            if last.pack.blobs().into_iter().any(|blob| before.is_gone(blob)) {
+                // Otherwise an artifact that it has overwritten would be seen again. Files without a name
+                // overwrite nothing.
+                let is_hidden = |other: u64| other < last.id && !name.is_empty();
+                state.remove_artifacts(id.job.run, |of, other| {
+                    of == &**name && (other == last.id || is_hidden(other))
+                });
+            }
+        }
+        // Finished attempts never change, so their references stay and the blobs are only marked.
+        for (digest, _) in before.copies.iter().filter(|(_, copies)| copies.places.is_empty()) {
+            state.copies.update(digest, |copies| *copies.forgotten = true);
+        }
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,85 @@
+//! Removes members, and finds them by id or name.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
+use crate::{Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right};
+
+/// Removes a node for good. Its id is never used again, and its name becomes free. Succeeds if the node
+/// was already removed. Refused while the node has jobs and is not lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveMember {
+    pub node: NodeId,
+    /// Needed for nodes that never registered.
+    pub name: NodeName,
+}
+
+impl ApplyCommand for RemoveMember {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, ref name } = *self;
+        if context.state.removed.contains(&id) {
+            return Ok(Reply::Done);
+        }
+        if let Some(known) = context.state.member_name(id).filter(|known| *known != name) {
+            let (name, owner) = (name.to_string(), format!("another node than {id}, which is {known}"));
+            return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
+        }
+        // The node may run its jobs until its lease expires. They must not run elsewhere before that.
+        let jobs = context.state.held_jobs(id).count();
+        if jobs > 0 && context.state.nodes.get(&id).is_some_and(|node| !node.lost) {
+            let state = format!(
+                "not lost and has {jobs} of the cluster's jobs (drain it and wait, or wait until it is lost)"
+            );
+            return Err(wrong_state(format!("node {name}"), state, "removing it"));
+        }
+        context.forget_member(id, name);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn forget_member(&mut self, id: NodeId, name: &NodeName) {
+        if self.state.nodes.contains(&id) {
+            self.lose_work(id, &format!("node {name} was removed"));
+        }
+        self.state.forget_copies_of(id);
+        self.state.forget_uncopied_uploads();
+        self.state.close_logs_of(id);
+        self.forget_caches_of(id);
+        if self.state.nodes.remove(&id).is_some() {
+            self.node_changed(id, NodeChange::Removed);
+        }
+        self.state.admitted.remove(&id);
+        self.state.secret_keys.remove(&id);
+        self.state.announced_settings.remove(&id);
+        self.state.traits.remove(&id);
+        self.state.contents.remove(&id);
+        self.state.tally.nodes.remove(&id);
+        let removed = RemovedNode { name: name.clone(), at: self.state.now, index: self.fence.0 };
+        self.state.removed.insert(id, removed);
+    }
+}
+
+pub(super) fn removed_node_refusal(id: NodeId, wanted: &str) -> Refusal {
+    wrong_state(format!("node {id}"), "removed from the cluster", wanted)
+}
+
+impl ClusterState {
+    /// The name of a member. None if the id is unknown or was removed.
+    #[must_use]
+    pub fn member_name(&self, id: NodeId) -> Option<&NodeName> {
+        let registered = self.nodes.get(&id).map(|node| &node.name);
+        registered.or_else(|| self.admitted.get(&id).map(|admission| &admission.name))
+    }
+
+    #[must_use]
+    pub fn find_member(&self, name: &NodeName) -> Option<NodeId> {
+        let registered = self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
+        let admitted = || self.admitted.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
+        registered.or_else(admitted)
+    }
+}

@@ -1,0 +1,110 @@
+//! Ends the jobs of workflows whose labels no member has: at once if the policy lists a label, otherwise after a day.
+//! Ad hoc jobs wait until somebody cancels them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::limits::{MAX_BATCH, MISSING_LABELS_MILLIS};
+use crate::{
+    Authority, ClusterState, JobForm, JobId, JobState, Labels, MissingLabels, Outcome, Release, Reply,
+    Timestamp,
+};
+
+/// Fails the listed jobs if they have waited too long for a node with their labels.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpireJobs {
+    pub jobs: Vec<JobId>,
+}
+
+impl ApplyCommand for ExpireJobs {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        for id in &self.jobs {
+            let state = &*context.state;
+            let labels =
+                state.overdue_labels(*id, state.now).filter(|labels| state.no_member_has_labels(labels));
+            let Some(labels) = labels else { continue };
+            let why = format!(
+                "no node had the labels {} for 24 hours; to skip or fail such jobs at once, list the label under \
+                 [missing_labels] in `troupe queue policy`",
+                labels.iter().collect::<Vec<_>>().join(", ")
+            );
+            context.end_unplaced(*id, Outcome::Failed, &why);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Whether jobs with these labels expire because no member has all of them. Lost nodes count as members.
+    pub(crate) fn no_member_has_labels(&self, labels: &Labels) -> bool {
+        self.release >= Release::THIRD && self.nodes.iter().all(|(_, node)| !node.labels.covers(labels))
+    }
+
+    /// The labels of a workflow's job that has been queued for too long.
+    fn overdue_labels(&self, id: JobId, now: Timestamp) -> Option<&Labels> {
+        let job = self.jobs.get(&id).filter(|job| job.state == JobState::Queued)?;
+        let is_overdue = now.millis_since(job.queued_at) >= MISSING_LABELS_MILLIS;
+        (is_overdue && self.repo_of(id.run).is_some()).then_some(&job.labels)
+    }
+
+    /// The first jobs for [`ExpireJobs`]. Cost: O(queue).
+    #[must_use]
+    pub fn expired_jobs(&self, now: Timestamp) -> Vec<JobId> {
+        let mut known = BTreeMap::new();
+        let old = self.queue.iter().filter(|(key, ())| now.millis_since(key.since) >= MISSING_LABELS_MILLIS);
+        let has_expired = |id: &JobId| {
+            let labels = self.overdue_labels(*id, now);
+            labels.is_some_and(|labels| {
+                *known.entry(labels).or_insert_with(|| self.no_member_has_labels(labels))
+            })
+        };
+        old.map(|(key, ())| key.job).filter(has_expired).take(MAX_BATCH).collect()
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Ends a job that is ready, if the policy says that the cluster will never have one of its labels. Returns
+    /// whether it did.
+    pub(super) fn end_without_labels(&mut self, id: JobId) -> bool {
+        let (state, missing) = (&*self.state, &self.state.policy().missing_labels);
+        if **missing == MissingLabels::default() || state.repo_of(id.run).is_none() {
+            return false;
+        }
+        let job = state.jobs.get(&id).filter(|job| job.form == JobForm::Job && job.attempts == 0);
+        let found =
+            job.and_then(|job| missing.find(&job.labels).filter(|_| state.no_member_has_labels(&job.labels)));
+        let Some((label, outcome)) = found else { return false };
+        let why = format!(
+            "this cluster has no node with the label {label:?} ([missing_labels] in `troupe queue policy`)"
+        );
+        if outcome == Outcome::Skipped {
+            // The run may be green, so it must say that something was not tested.
+            self.add_warning(id.run, &format!("jobs were skipped: {why}"));
+        }
+        self.end_unplaced(id, outcome, &why);
+        true
+    }
+
+    /// Applies a new policy to the jobs that are already queued.
+    pub(super) fn end_queued_without_labels(&mut self) {
+        if *self.state.policy().missing_labels != MissingLabels::default() {
+            for (key, ()) in self.state.queue.clone().iter() {
+                self.end_without_labels(key.job);
+            }
+        }
+    }
+
+    fn end_unplaced(&mut self, id: JobId, outcome: Outcome, why: &str) {
+        self.record_reason(id, why);
+        self.move_job(id, JobState::Finished(outcome));
+        if self.runs_to_settle.last() != Some(&id.run) {
+            self.runs_to_settle.push(id.run);
+        }
+    }
+}

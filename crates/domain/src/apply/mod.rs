@@ -1,0 +1,159 @@
+//! Applies commands, with one file for each family of commands. Deterministic in `(state, index, entry)`.
+//!
+//! Each function checks everything first. It changes the state only when nothing can be refused any more.
+
+mod admission;
+mod approvals;
+mod artifacts;
+mod attempts;
+mod backups;
+mod caches;
+mod cancel_delivery;
+mod cancellation;
+mod changes;
+mod cluster;
+mod concurrency;
+mod context;
+mod copies;
+mod deliveries;
+mod environment_rules;
+mod environment_secrets;
+mod environment_variables;
+mod environments;
+mod expansions;
+mod finishing;
+mod jobs;
+mod joining;
+mod logs;
+mod lost_output;
+mod members;
+mod missing_labels;
+mod node_properties;
+mod nodes;
+mod notification_rules;
+mod notifications;
+mod occupancy;
+mod open_limits;
+mod outbox;
+mod partial_reruns;
+mod pausing;
+mod placements;
+mod policy;
+mod propagation;
+mod releases;
+mod reports;
+mod repos;
+mod request_keys;
+mod rerun_plan;
+mod reruns;
+mod resealing;
+mod reservations;
+mod retention;
+mod retries;
+mod reviews;
+mod run_numbers;
+mod run_validation;
+mod runs;
+mod secret_keys;
+mod secret_limits;
+mod secrets;
+mod sessions;
+mod settings;
+mod tokens;
+mod triggers;
+mod variables;
+mod verdicts;
+
+pub use admission::*;
+pub use approvals::*;
+pub use artifacts::*;
+pub use backups::*;
+pub use caches::*;
+pub use cancel_delivery::*;
+pub use cancellation::*;
+pub use cluster::*;
+pub use copies::*;
+pub use deliveries::*;
+pub use environment_secrets::*;
+pub use environment_variables::*;
+pub use environments::*;
+pub use expansions::*;
+pub use finishing::*;
+pub use joining::*;
+pub use logs::*;
+pub use lost_output::*;
+pub use members::*;
+pub use missing_labels::*;
+pub use node_properties::*;
+pub use nodes::*;
+pub use notification_rules::*;
+pub use notifications::*;
+pub use outbox::*;
+pub use partial_reruns::*;
+pub use pausing::*;
+pub use placements::*;
+pub use policy::*;
+pub use releases::*;
+pub use reports::*;
+pub use repos::*;
+pub use rerun_plan::*;
+pub use reruns::*;
+pub use resealing::*;
+pub use reservations::*;
+pub use retention::*;
+pub use retries::*;
+pub use reviews::*;
+pub use runs::*;
+pub use secret_keys::*;
+pub use secret_limits::*;
+pub use secrets::*;
+pub use sessions::*;
+pub use settings::*;
+pub use tokens::*;
+pub use triggers::*;
+pub use variables::*;
+pub use verdicts::*;
+
+pub(crate) use context::{ApplyCommand, ApplyContext, ApplyResult};
+use context::{invalid, not_found, truncate_reason, wrong_state};
+
+use crate::{Change, ClusterState, Effect, Entry, Fence, LogIndex, Reply};
+
+/// Maximum number of old keys that one entry removes, so that no entry is slow.
+const KEYS_FORGOTTEN_PER_ENTRY: usize = 16;
+
+impl ClusterState {
+    /// Applies one committed entry. Deterministic in `(self, index, entry)`. Never fails: a command that
+    /// cannot be done returns [`Reply::Refused`]. It then changes only the replicated time and the remembered
+    /// keys.
+    pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> (Reply, Vec<Effect>) {
+        self.apply_with_changes(index, entry, &mut Vec::new())
+    }
+
+    /// As [`Self::apply`], and appends the changes of runs, jobs and nodes to `changes`.
+    pub fn apply_with_changes(
+        &mut self,
+        index: LogIndex,
+        entry: &Entry,
+        changes: &mut Vec<Change>,
+    ) -> (Reply, Vec<Effect>) {
+        self.now = self.now.max(entry.at);
+        let (fence, by) = (Fence(index), *entry.by);
+        let mut context = ApplyContext {
+            state: self,
+            fence,
+            effects: Vec::new(),
+            changes,
+            runs_to_settle: Vec::new(),
+            token: by,
+        };
+        context.forget_old_keys(KEYS_FORGOTTEN_PER_ENTRY);
+        let allowed = context.state.recheck_token(entry);
+        let reply = allowed.and_then(|()| entry.command.apply(&mut context)).unwrap_or_else(Reply::Refused);
+        while let Some(run) = context.runs_to_settle.pop() {
+            context.settle(run);
+        }
+        let effects = context.effects;
+        (reply, effects)
+    }
+}

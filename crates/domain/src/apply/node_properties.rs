@@ -1,0 +1,62 @@
+//! What nodes announce about themselves for the planner. This is not part of their registration, which the first
+//! release must be able to read.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
+use crate::{Authority, BootId, NodeContents, NodeId, NodeProperties, Reply};
+
+/// Replaces a node's traits. Jobs that it already has stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnounceTraits {
+    pub node: NodeId,
+    /// Must be the process that registered last.
+    pub boot: BootId,
+    pub traits: Arc<NodeProperties>,
+}
+
+impl ApplyCommand for AnnounceTraits {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        let node = state.nodes.get(&self.node).ok_or_else(|| not_found("node", self.node))?;
+        if node.boot != self.boot {
+            return Err(wrong_state(
+                format!("node {}", node.name),
+                "registered anew",
+                "announcing old traits",
+            ));
+        }
+        self.traits.check().map_err(|why| invalid("traits", why))?;
+        state.traits.insert(self.node, Arc::clone(&self.traits));
+        state.end_reservation_on(self.node);
+        Ok(Reply::Done)
+    }
+}
+
+/// Replaces the list of what a node has on its disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnounceContents {
+    pub node: NodeId,
+    pub contents: Arc<NodeContents>,
+}
+
+impl ApplyCommand for AnnounceContents {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.nodes.contains(&self.node) {
+            return Err(not_found("node", self.node));
+        }
+        self.contents.check().map_err(|why| invalid("contents", why))?;
+        context.state.contents.insert(self.node, Arc::clone(&self.contents));
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,179 @@
+//! Registers and drains nodes, and handles their loss.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::removed_node_refusal;
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
+use crate::{
+    Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Node, NodeChange, NodeId, NodeName,
+    Refusal, Release, Reply, Right, ShutdownDrain, Timestamp, shared_str,
+};
+
+/// Registers a node. Proposed at every start, and again after the node was lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRegistration {
+    pub node: NodeId,
+    /// Bound to the node id at the first registration.
+    pub name: NodeName,
+    /// Identifies this start of the node's process.
+    pub boot: BootId,
+    /// Address of the cluster port, `host:port`.
+    pub cluster_addr: String,
+    /// Address of the HTTP API, `host:port`.
+    pub http_addr: String,
+    pub labels: Labels,
+    pub capacity: Capacity,
+    /// The version of the node's binary.
+    pub version: String,
+}
+
+impl ApplyCommand for NodeRegistration {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    /// Registers a node. A known node keeps its jobs, because it may have adopted their containers.
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.removed.contains(&self.node) {
+            return Err(removed_node_refusal(self.node, "registering"));
+        }
+        if let Some(owner) = context.state.find_member(&self.name).filter(|id| *id != self.node) {
+            let (name, owner) = (self.name.to_string(), format!("node {owner}"));
+            return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
+        }
+        if let Some(known) = context.state.member_name(self.node).filter(|known| **known != self.name) {
+            let (name, owner) = (self.node.to_string(), known.to_string());
+            return Err(Refusal::NameTaken { what: "node id".to_owned(), name, owner });
+        }
+        let (release, agreed) = (Release::from_version(&self.version), context.state.release);
+        if release < agreed {
+            let wanted = format!(
+                "joining a cluster that has agreed on release {agreed}; start a build of that release or a later one"
+            );
+            return Err(wrong_state(format!("node {}", self.name), format!("of release {release}"), &wanted));
+        }
+        let known = context.state.nodes.get(&self.node);
+        let node = Node {
+            name: self.name.clone(),
+            boot: self.boot,
+            cluster_addr: self.cluster_addr.clone(),
+            http_addr: self.http_addr.clone(),
+            labels: self.labels.clone(),
+            capacity: self.capacity,
+            version: self.version.clone(),
+            drain: known.is_some_and(|known| known.drain),
+            drain_until: known.and_then(|known| known.drain_until),
+            leave: known.and_then(|known| known.leave).filter(|leave| leave.boot == self.boot),
+            lost: false,
+            registered_at: context.state.now,
+        };
+        context.state.put_node(self.node, node);
+        context.state.end_reservation_on(self.node);
+        context.node_changed(self.node, NodeChange::Registered);
+        context.state.replace_log_followers();
+        context.effects.push(Effect::WakeExpansion);
+        Ok(Reply::Done)
+    }
+}
+
+/// Stops or allows new placements on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetDrain {
+    pub node: NodeId,
+    /// True stops new placements. False allows them again.
+    pub drain: bool,
+    /// When the node ends the jobs that it still runs. None lets them finish. Allowed only with `drain`.
+    pub until: Option<Timestamp>,
+    /// If set, the drain ends with this process, and other drains of the node stay as they are. Refused
+    /// if the node has registered again since.
+    pub boot: Option<BootId>,
+}
+
+impl ApplyCommand for SetDrain {
+    fn authority(&self) -> Authority {
+        // A node that is about to stop may drain itself until its next start.
+        if self.boot.is_some() { Authority::Node(self.node) } else { Authority::Person(Right::Admin) }
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, drain, until, boot: life } = *self;
+        let node = context.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
+        if !drain && until.is_some() {
+            return Err(invalid("deadline_seconds", "only a node that drains has one"));
+        }
+        if life.is_some_and(|life| life != node.boot) {
+            return Err(wrong_state(format!("node {id}"), "registered anew", "draining its earlier life"));
+        }
+        let before = node.clone();
+        context.state.nodes.update(&id, |node| match life {
+            None => (node.drain, node.drain_until) = (drain, until),
+            Some(boot) => node.leave = drain.then_some(ShutdownDrain { boot, until }),
+        });
+        if context.state.nodes.get(&id) != Some(&before) {
+            context.state.end_reservation_on(id);
+            context.node_changed(id, NodeChange::Drain);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// The leader saw the node's lease expire. The node's attempts end as `Lost`, and their jobs return to
+/// the front of the queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoseNode {
+    pub node: NodeId,
+    /// The process that was lost. Refused if the node has registered again since.
+    pub boot: BootId,
+}
+
+impl ApplyCommand for LoseNode {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, boot } = *self;
+        let node = context.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
+        if node.boot != boot || node.lost {
+            return Err(wrong_state(
+                format!("node {id}"),
+                if node.lost { "lost" } else { "registered anew" },
+                "losing it",
+            ));
+        }
+        let reason = format!("node {} was lost", node.name);
+        context.node_changed(id, NodeChange::Lost);
+        context.lose_work(id, &reason);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Marks a node as lost, together with its attempts and expansions.
+    pub(super) fn lose_work(&mut self, id: NodeId, reason: &str) {
+        self.state.nodes.update(&id, |node| node.lost = true);
+        self.state.end_reservation_on(id);
+        for job in self.held_by(id) {
+            self.lose_attempt(job, reason);
+        }
+        self.state.replace_log_followers();
+        let expanding =
+            |state: &DeliveryState| matches!(state, DeliveryState::Expanding { node, .. } if *node == id);
+        let deliveries: Vec<_> =
+            self.state.pending_deliveries.iter().map(|(delivery, ())| *delivery).collect();
+        for id in deliveries {
+            let Some(delivery) = self.state.deliveries.get(&id).filter(|d| expanding(&d.state)) else {
+                continue;
+            };
+            // The delivery keeps its place before later ones.
+            let not_before = if self.has_release_0_2() { delivery.accepted_at } else { self.state.now };
+            let state = DeliveryState::Pending { not_before, reason: shared_str(reason) };
+            self.state.deliveries.update(&id, |d| d.state = state);
+            self.effects.push(Effect::WakeExpansion);
+        }
+    }
+
+    fn held_by(&self, node: NodeId) -> Vec<JobId> {
+        self.state.held_jobs(node).map(|(job, _)| job).collect()
+    }
+}

@@ -1,0 +1,228 @@
+//! Creates the messages about a run in the entry that finishes it, and keeps them until they are sent.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
+use crate::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
+use crate::{
+    Authority, ClusterState, Effect, Event, EventKind, JobForm, LatestResult, Notification, NotificationId,
+    NotificationRule, Outcome, Reply, RepoId, RepoName, Run, RunId, RunSeries, branches,
+};
+
+/// Maximum number of failed jobs that a message lists.
+const MAX_NAMED_JOBS: usize = 10;
+
+/// Records the result of sending a message. Changes nothing if the message is no longer pending.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportNotification {
+    pub id: NotificationId,
+    pub result: SendResult,
+}
+
+/// The reasons must not contain secrets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SendResult {
+    Sent,
+    /// The message is tried again.
+    Failed(String),
+    GivenUp(String),
+}
+
+impl ApplyCommand for ReportNotification {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.state.record_send(&self.id, &self.result);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Queues a message for each rule that matches the finished run.
+    pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
+        let Some(repo) = run.repo.filter(|_| self.has_release_0_2()) else { return };
+        let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
+        let failed = outcome.is_failure();
+        // A cancelled or skipped run says nothing about the code.
+        if !failed && outcome != Outcome::Succeeded {
+            return;
+        }
+        let event = self.state.root_event(run);
+        let before = self.state.record_result(repo, run, &event, failed);
+        if !failed && before != PreviousResult::Failure {
+            return;
+        }
+        let rules = self.state.rules.clone();
+        let mut message = None;
+        for (rule, _) in rules.iter().filter(|(_, one)| one.rule.matches_run(&name, &event, failed)) {
+            let describe = || Arc::new(self.state.build_notification(id, run, &name, outcome, before));
+            let message = Arc::clone(message.get_or_insert_with(describe));
+            self.enqueue(NotificationId { rule: Arc::clone(rule), index: self.fence.0, run: id }, message);
+        }
+    }
+
+    fn enqueue(&mut self, id: NotificationId, message: Arc<Notification>) {
+        let is_full = self.state.notifications_of(&id.rule).count() >= MAX_NOTIFICATIONS;
+        let oldest = self.state.notifications_of(&id.rule).next().map(|(id, _)| id.clone());
+        if let Some(oldest) = oldest.filter(|_| is_full) {
+            let why = format!("dropped the oldest of {MAX_NOTIFICATIONS} pending messages");
+            self.state.record_send(&oldest, &SendResult::GivenUp(why));
+            self.effects.push(Effect::NotificationDropped { rule: oldest.rule });
+        }
+        self.state.notifications.insert(id, message);
+        self.effects.push(Effect::WakeNotifier);
+    }
+
+    pub(super) fn forget_results(&mut self, repo: RepoId) {
+        for (series, _) in self.state.clone().results_of(repo) {
+            self.state.latest_results.remove(series);
+        }
+    }
+}
+
+/// What was known about a series when one of its runs finished.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PreviousResult {
+    NoFailure,
+    Failure,
+    /// The result of a later run.
+    Superseded,
+}
+
+impl ClusterState {
+    fn record_send(&mut self, id: &NotificationId, result: &SendResult) {
+        if !self.notifications.contains(id) {
+            return;
+        }
+        if !matches!(result, SendResult::Failed(_)) {
+            self.notifications.remove(id);
+        }
+        self.rules.update(&id.rule, |record| match result {
+            SendResult::Sent => record.last_sent_at = Some(self.now),
+            SendResult::Failed(why) => record.last_error = Some((self.now, truncate_reason(why))),
+            SendResult::GivenUp(why) => {
+                record.last_error = Some((self.now, truncate_reason(why)));
+                record.dropped += 1;
+            }
+        });
+    }
+
+    /// The event at the start of a `workflow_run` chain. Later runs in the chain always have the default branch's
+    /// ref, so they do not say what was built.
+    fn root_event(&self, run: &Run) -> Arc<Event> {
+        let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
+        Arc::clone(&chain.take(MAX_WORKFLOW_RUN_DEPTH + 1).last().unwrap_or(run).event)
+    }
+
+    /// Makes a run the latest of its series, unless a later one has finished first.
+    fn record_result(&mut self, repo: RepoId, run: &Run, event: &Event, failed: bool) -> PreviousResult {
+        // Such runs have the ref of the default branch, whichever pull request they are about.
+        if event.concerns_pull_request() && !event.kind.builds_pull_request() {
+            return PreviousResult::NoFailure;
+        }
+        let cron = truncate_field(if event.kind == EventKind::Schedule { &event.title } else { "" });
+        let series = RunSeries {
+            repo,
+            path: truncate_field(&run.path),
+            git_ref: truncate_field(&event.git_ref),
+            cron,
+        };
+        let known = self.latest_results.get(&series).copied();
+        let accepted = match known {
+            // A rerun may outlive the record of its delivery.
+            Some(known) if known.delivery == run.delivery => known.accepted,
+            _ => run.delivery.and_then(|id| self.deliveries.get(&id)).map_or(0, |one| *one.accepted),
+        };
+        match known {
+            Some(known) if (known.accepted, known.number) > (accepted, run.number) => {
+                return PreviousResult::Superseded;
+            }
+            Some(_) => {}
+            None => self.evict_oldest_series(repo),
+        }
+        let latest = LatestResult { failed, delivery: run.delivery, accepted, number: run.number };
+        self.latest_results.insert(series, latest);
+        if known.is_some_and(|known| known.failed) {
+            PreviousResult::Failure
+        } else {
+            PreviousResult::NoFailure
+        }
+    }
+
+    fn evict_oldest_series(&mut self, repo: RepoId) {
+        if self.results_of(repo).count() < MAX_SERIES {
+            return;
+        }
+        let oldest = self.results_of(repo).min_by_key(|(_, latest)| latest.number);
+        if let Some(oldest) = oldest.map(|(series, _)| series.clone()) {
+            self.latest_results.remove(&oldest);
+        }
+    }
+
+    fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
+        let first = RunSeries { repo, path: String::new(), git_ref: String::new(), cron: String::new() };
+        self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
+    }
+
+    fn build_notification(
+        &self,
+        id: RunId,
+        run: &Run,
+        repo: &RepoName,
+        outcome: Outcome,
+        before: PreviousResult,
+    ) -> Notification {
+        let failed = self.jobs_of(id).filter(|(_, job)| {
+            !matches!(job.form, JobForm::Group { .. }) && job.result().is_some_and(Outcome::is_failure)
+        });
+        let (event, sender) = (self.root_event(run), run.rerun_by.as_deref().unwrap_or(&run.event.sender));
+        let token = self.token_of_sender(sender);
+        Notification {
+            at: self.now,
+            outcome,
+            outdated: before == PreviousResult::Superseded,
+            repo: repo.clone(),
+            number: run.number,
+            workflow: truncate_field(if run.name.is_empty() { &run.path } else { &run.name }),
+            path: truncate_field(&run.path),
+            title: truncate_field(if run.title.is_empty() { &run.event.title } else { &run.title }),
+            event: run.event.kind,
+            git_ref: truncate_field(&event.git_ref),
+            commit: truncate_field(&event.commit),
+            sender: token.map_or_else(|| truncate_field(sender), |token| format!("token:{}", token.name)),
+            error: run.error.as_deref().map(|error| truncate_reason(error).to_string()),
+            failed_jobs: failed
+                .take(MAX_NAMED_JOBS)
+                .map(|(id, job)| (id.index, truncate_field(&job.name)))
+                .collect(),
+        }
+    }
+}
+
+impl NotificationRule {
+    fn matches_run(&self, repo: &RepoName, event: &Event, failed: bool) -> bool {
+        let git_ref = if event.base_ref.is_empty() { &event.git_ref } else { &event.base_ref };
+        let wants_outcome = if failed { self.on_failure } else { self.on_recovery };
+        wants_outcome
+            && (self.repos.is_empty() || self.repos.contains(repo))
+            && (self.pull_requests || !event.concerns_pull_request())
+            && branches::include(&self.branches, git_ref)
+    }
+}
+
+fn truncate_field(text: &str) -> String {
+    text.chars().take(255).collect()
+}
+
+impl ClusterState {
+    /// The messages of a rule that wait to be sent, oldest first.
+    pub fn notifications_of(&self, rule: &str) -> impl Iterator<Item = (&NotificationId, &Notification)> {
+        let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0) };
+        let own = self.notifications.range(first..).take_while(move |(id, _)| &*id.rule == rule);
+        own.map(|(id, message)| (id, &**message))
+    }
+}

@@ -1,0 +1,63 @@
+//! Applies the limits on open jobs to the runs of deliveries. A forge does not retry, so room is made where possible.
+
+use super::ApplyContext;
+use super::runs::RunOrigin;
+use crate::{ClusterState, NewRun, Refusal, RepoId, Scope};
+
+impl ApplyContext<'_> {
+    /// Changes nothing if the run does not fit.
+    pub(super) fn create_within_limits(
+        &mut self,
+        run: &NewRun,
+        origin: RunOrigin<'_>,
+    ) -> Result<(), Refusal> {
+        let repo = origin.repo;
+        let Err(refusal) = self.state.check_open_limits(repo, run.jobs.len()) else {
+            self.create_run(run, origin);
+            return Ok(());
+        };
+        // The run may skip jobs, or cancel an older run. Only creating it shows how many jobs stay open.
+        let before = self.state.clone();
+        let (effects, changes, touched) = (self.effects.len(), self.changes.len(), self.runs_to_settle.len());
+        self.create_run(run, origin);
+        if !self.state.unapproved.contains(&run.id) {
+            self.displace_unapproved(repo);
+        }
+        if self.state.overfull_scopes(repo).is_empty() {
+            return Ok(());
+        }
+        *self.state = before;
+        self.effects.truncate(effects);
+        self.changes.truncate(changes);
+        self.runs_to_settle.truncate(touched);
+        Err(refusal)
+    }
+
+    /// Cancels runs that wait for an approval, so that strangers cannot use up a limit.
+    fn displace_unapproved(&mut self, repo: Option<RepoId>) {
+        for (id, ()) in self.state.unapproved.clone().iter() {
+            let overfull = self.state.overfull_scopes(repo);
+            if self
+                .state
+                .tenant(self.state.repo_of(*id))
+                .scopes
+                .iter()
+                .any(|(scope, _)| overfull.contains(scope))
+            {
+                self.cancel_jobs(*id, true, "it was not approved, and the limit on open jobs was reached");
+                self.runs_to_settle.push(*id);
+            }
+        }
+    }
+}
+
+impl ClusterState {
+    fn overfull_scopes(&self, repo: Option<RepoId>) -> Vec<Scope> {
+        let tenant = self.tenant(repo);
+        let over = tenant
+            .scopes
+            .iter()
+            .filter(|(scope, it)| it.open_jobs.is_some_and(|max| self.tally.count(scope).open > max));
+        over.map(|(scope, _)| scope.clone()).collect()
+    }
+}

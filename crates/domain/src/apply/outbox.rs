@@ -1,0 +1,108 @@
+//! Keeps the commit statuses that are still to be sent, and remembers which forges refuse them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
+use crate::{Authority, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId};
+
+/// Maximum stored length of a forge's error message.
+const MAX_REASON_CHARS: usize = 300;
+
+/// A commit status was sent to the forge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoticeSent {
+    pub run: RunId,
+    /// Index of the entry that caused this status. If the status has changed since, the new one must
+    /// still be sent.
+    pub fence: Fence,
+}
+
+impl ApplyCommand for NoticeSent {
+    fn authority(&self) -> Authority {
+        // A node that was the leader until a moment ago may still report a status that it sent.
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run, fence: sent } = *self;
+        // If the status has changed since, the new one must still be sent.
+        if context.state.outbox.get(&run).is_some_and(|notice| notice.fence == sent) {
+            context.state.outbox.remove(&run);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Says whether the forge of a repository accepts its commit statuses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportStatus {
+    pub repo: RepoId,
+    /// None if the forge has accepted a status again.
+    pub refusal: Option<String>,
+}
+
+impl ApplyCommand for ReportStatus {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        if !state.repos.contains(&self.repo) {
+            return Err(not_found("repository", self.repo));
+        }
+        if let Some(why) = &self.refusal {
+            let why = why.chars().take(MAX_REASON_CHARS).collect();
+            state.refused_statuses.insert(self.repo, RefusedStatus { at: state.now, why });
+        } else {
+            state.refused_statuses.remove(&self.repo);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// The commit status of a job was sent to the forge, or nobody needs it any more.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobStatusSent {
+    pub job: JobId,
+    /// Index of the entry that caused this status. If the status has changed since, the new one must still be sent.
+    pub fence: Fence,
+}
+
+impl ApplyCommand for JobStatusSent {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.job_outbox.get(&self.job) == Some(&self.fence) {
+            context.state.job_outbox.remove(&self.job);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
+    pub(super) fn queue_job_status(&mut self, id: JobId) {
+        let repo = self.state.repo_of(id.run).and_then(|repo| self.state.repos.get(&repo));
+        if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some()) {
+            self.state.job_outbox.insert(id, self.fence);
+            if self.effects.last() != Some(&Effect::WakeOutbox) {
+                self.effects.push(Effect::WakeOutbox);
+            }
+        }
+    }
+
+    /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
+    /// status of the run.
+    pub(super) fn queue_run_status(&mut self, run: RunId, outcome: Option<Outcome>) {
+        let repo = self.state.runs.get(&run).and_then(|run| self.state.repos.get(&run.repo?));
+        if repo.is_some_and(|repo| repo.access.status.is_some()) {
+            self.state
+                .outbox
+                .insert(run, PendingStatus { run, outcome, at: self.state.now, fence: self.fence });
+            self.effects.push(Effect::WakeOutbox);
+        }
+    }
+}

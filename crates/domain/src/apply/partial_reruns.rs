@@ -1,0 +1,103 @@
+//! Runs some jobs of a finished run again, as a new run that takes over the others.
+//!
+//! The new run gets its own records of the reused jobs, which share the blobs of logs and artifacts. So readers
+//! need not know about reruns, and retention may remove the old run.
+
+use serde::{Deserialize, Serialize};
+
+use super::rerun_plan::{RerunAction, RerunScope};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Table};
+
+/// Runs the chosen jobs again, and all jobs that depend on them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunJobs {
+    /// Id of the new run.
+    pub id: RunId,
+    /// Must be finished.
+    pub of: RunId,
+    pub scope: RerunScope,
+    pub sender: String,
+    /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
+    pub key: String,
+}
+
+impl ApplyCommand for RerunJobs {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.rerun_once(self.id, self.of, Some(self.scope), &self.sender, &self.key)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Gives a rerun the id and number that the jobs of the original run saw.
+    pub(super) fn link_to_first_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
+        let own = || {
+            let number = self.state.runs.get(&of)?.workflow_run_number();
+            Some(FirstRun { id: of, number, attempts: 0, full_rerun: None.into() })
+        };
+        let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
+        let mut attempts = self.state.last_run_attempt(of);
+        if self.has_release_0_3() {
+            // `of` may have been repeated before.
+            let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
+            attempts = others.map(|(run, _)| self.state.last_run_attempt(*run)).fold(attempts, u32::max);
+        }
+        let full_rerun = if scope.is_none() { Some(id).into() } else { first.full_rerun };
+        self.state.first_runs.insert(id, FirstRun { attempts, full_rerun, ..first });
+    }
+
+    /// Adds a job to a rerun. A reused job gets the results of the job `old`.
+    pub(super) fn add_rerun_job(&mut self, id: JobId, new: Job, old: JobId, action: RerunAction) {
+        if action != RerunAction::Fresh {
+            copy(&mut self.state.once_undecided, old, id);
+        }
+        let Some(was) = self.state.jobs.get(&old).filter(|_| action == RerunAction::Reused) else {
+            return self.add_job(id, new, JobChange::State);
+        };
+        let job = Job { kind: new.kind, ..was.clone() };
+        let state = &mut *self.state;
+        for number in 1..=job.attempts {
+            state.share_attempt(AttemptId { job: old, number }, AttemptId { job: id, number });
+        }
+        state.share_artifacts(job.attempt_id(old), job.attempt_id(id));
+        copy(&mut state.outputs, old, id);
+        copy(&mut state.reasons, old, id);
+        copy(&mut state.reviews, old, id);
+        state.reused.insert(id, state.reused.get(&old).copied().unwrap_or(old));
+        state.count_finished_job(id.run);
+        self.add_job(id, job, JobChange::Reused);
+    }
+}
+
+impl ClusterState {
+    /// The highest `github.run_attempt` that the jobs of a run have seen.
+    fn last_run_attempt(&self, run: RunId) -> u32 {
+        let ran = self.jobs_of(run).filter(|(job, _)| !self.reused.contains(job));
+        let max = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
+        self.first_runs.get(&run).map_or(0, |first| first.attempts).saturating_add(max)
+    }
+
+    fn share_attempt(&mut self, from: AttemptId, to: AttemptId) {
+        let Some(attempt) = self.attempts.get(&from).cloned() else { return };
+        for file in attempt.artifacts.iter() {
+            self.share_blob(file.blob());
+        }
+        self.attempts.insert(to, attempt);
+        if let Some(log) = self.logs.get(&from).copied() {
+            self.share_blob(log.blob);
+            self.logs.insert(to, log);
+        }
+    }
+}
+
+fn copy<V: Clone + std::hash::Hash>(table: &mut Table<JobId, V>, from: JobId, to: JobId) {
+    if let Some(value) = table.get(&from).cloned() {
+        table.insert(to, value);
+    }
+}

@@ -1,0 +1,68 @@
+//! Replaces the queue's policy.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid};
+use crate::{Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Table};
+
+/// A lower limit stops no job. It holds back new ones until enough have ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutPolicy {
+    pub policy: Arc<Policy>,
+}
+
+impl ApplyCommand for PutPolicy {
+    fn since(&self) -> Release {
+        let Policy { machines, missing_labels, .. } = &*self.policy;
+        let is_plain = *machines == SinceFormat::default() && *missing_labels == SinceFormat::default();
+        if is_plain { Release::SECOND } else { Release::THIRD }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        self.policy.check().map_err(|why| invalid("policy", why))?;
+        let state = &mut *context.state;
+        if *state.policy() != *self.policy {
+            state.stored_policy.insert((), Arc::clone(&self.policy));
+            state.refresh_scopes();
+            context.end_queued_without_labels();
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Rebuilds the counters, and drops the history of shares and rates that no longer exist.
+    pub(super) fn refresh_scopes(&mut self) {
+        for (share, _) in self.accounts.clone().iter() {
+            if self.scope_exists(share) {
+                self.update_account(share);
+            } else {
+                self.accounts.remove(share);
+            }
+        }
+        for (key @ (meter, _), _) in self.metered.clone().iter() {
+            if self.rate_limit(meter).is_none()
+                || matches!(meter, Meter::Starts(scope) if !self.scope_exists(scope))
+            {
+                self.metered.remove(key);
+            }
+        }
+        // The new limits may block jobs with reservations, whose capacity would then stay unused.
+        self.reservations = Table::default();
+        self.recount_scopes();
+    }
+
+    fn scope_exists(&self, scope: &Scope) -> bool {
+        match scope {
+            Scope::Group(name) => self.policy().groups.contains_key(name),
+            Scope::Repo(Some(repo)) => self.repos.contains(repo) || self.tally.count(scope).open > 0,
+            Scope::Cluster | Scope::Repo(None) | Scope::Label(_) => true,
+        }
+    }
+}

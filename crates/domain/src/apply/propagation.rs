@@ -1,0 +1,225 @@
+//! Passes the outcomes of jobs on to the jobs that need them, to their groups and to their run.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::ApplyContext;
+use crate::{
+    ChangeSubject, ClusterState, Condition, GroupMember, Job, JobForm, JobId, JobState, Outcome, RunChange,
+    RunId,
+};
+
+impl ClusterState {
+    /// Counts what a job still waits for: unfinished jobs that it needs, and its group while that is neither
+    /// open nor finished.
+    pub(crate) fn open_needs(&self, id: JobId, job: &Job) -> u16 {
+        let of = |index: u16| self.jobs.get(&JobId { index, ..id });
+        let needs = job.needs.iter().filter(|need| of(**need).is_some_and(|job| job.outcome().is_none()));
+        let opens = |group: &Job| group.state == JobState::Open || group.outcome().is_some();
+        let group = job.group.and_then(of).is_some_and(|group| !opens(group));
+        needs.count() as u16 + u16::from(group)
+    }
+
+    /// The first of these jobs whose state depends on other jobs. Reads them leaf by leaf, because a run may have hundreds.
+    fn next_unsettled(&self, run: RunId, mut indices: Range<u16>) -> Option<JobId> {
+        while !indices.is_empty() {
+            let leaf = self.jobs.leaf_from(&JobId { run, index: indices.start });
+            let jobs = &leaf[..leaf.len().min(indices.len())];
+            let can_move =
+                |job: &Job| matches!(job.state, JobState::Waiting(_) | JobState::Held | JobState::Open);
+            if let Some((id, _)) = jobs.iter().find(|(id, job)| id.run == run && can_move(job)) {
+                return Some(*id);
+            }
+            indices.start = jobs.last().filter(|(id, _)| id.run == run)?.0.index + 1;
+        }
+        None
+    }
+
+    /// Whether a job starts, given how the jobs before it ended.
+    pub(super) fn condition_holds(&self, id: JobId, job: &Job) -> bool {
+        is_condition_met(
+            job.condition,
+            self.ancestors(id.run, job).into_iter().filter_map(|id| self.jobs.get(&id)?.result()),
+        )
+    }
+
+    fn ancestors(&self, run: RunId, job: &Job) -> BTreeSet<JobId> {
+        let (mut found, mut open) = (BTreeSet::new(), job.needs.to_vec());
+        while let Some(index) = open.pop() {
+            let id = JobId { run, index };
+            if found.insert(id)
+                && let Some(needed) = self.jobs.get(&id)
+            {
+                open.extend_from_slice(&needed.needs);
+            }
+        }
+        found
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Begins, decides or skips a job whose needs are all finished.
+    pub(super) fn start_or_skip(&mut self, id: JobId) {
+        let Some(job) = self.state.jobs.get(&id) else { return };
+        if job.form == JobForm::Undecided {
+            self.move_job(id, JobState::Deciding);
+            return;
+        }
+        if self.state.condition_holds(id, job) {
+            self.admit(id);
+        } else {
+            self.move_job(id, JobState::Finished(Outcome::Skipped));
+        }
+    }
+
+    /// Passes the outcomes of a run's jobs on to the jobs that need them, until nothing changes. Then
+    /// finishes the run if all its jobs are finished.
+    pub(super) fn settle(&mut self, run: RunId) {
+        loop {
+            let Some(jobs) = self.state.runs.get(&run).map(|run| run.jobs) else { return };
+            let mut changed = false;
+            let mut next = 0;
+            while let Some(id) = self.state.next_unsettled(run, next..jobs) {
+                changed |= self.settle_job(id);
+                next = id.index + 1;
+            }
+            if !changed {
+                break;
+            }
+        }
+        self.finish_run(run);
+    }
+
+    /// Moves a job as far as the other jobs of its run allow. Returns whether this may affect the other jobs.
+    fn settle_job(&mut self, id: JobId) -> bool {
+        let Some(job) = self.state.jobs.get(&id) else { return false };
+        match job.state {
+            JobState::Waiting(before) => {
+                let group = job.group.and_then(|index| self.state.jobs.get(&JobId { index, ..id }));
+                if let Some(JobState::Finished(outcome)) = group.map(|group| group.state) {
+                    // The group never opened, or it ended before this job began.
+                    let cancelled = outcome == Outcome::Cancelled;
+                    let outcome = if cancelled { outcome } else { Outcome::Skipped };
+                    self.move_job(id, JobState::Finished(outcome));
+                    return true;
+                }
+                let open = self.state.open_needs(id, job);
+                if open == 0 {
+                    self.start_or_skip(id);
+                } else if open != before {
+                    self.move_job(id, JobState::Waiting(open));
+                }
+                open == 0
+            }
+            JobState::Held => {
+                self.admit(id);
+                self.state.jobs.get(&id).is_some_and(|job| job.state != JobState::Held)
+            }
+            JobState::Open => self.settle_group(id),
+            _ => false,
+        }
+    }
+
+    /// With fail-fast, cancels the other members after one has failed. Finishes the group with its last
+    /// member.
+    fn settle_group(&mut self, id: JobId) -> bool {
+        let form = self.state.jobs.get(&id).map(|job| job.form);
+        let members: Vec<_> =
+            self.state.members(id.run, id.index).map(|(id, job)| (id, job.outcome())).collect();
+        // A failure that a partial rerun took over must not cancel the member that it runs again.
+        let first = members.iter().find(|(id, _)| {
+            self.result(*id).is_some_and(Outcome::is_failure) && !self.state.reused.contains(id)
+        });
+        if matches!(form, Some(JobForm::Group { fail_fast: true, .. }))
+            && let Some(first) = first.and_then(|(id, _)| self.state.jobs.get(id))
+        {
+            let why = format!("{} failed, and its matrix has fail-fast", first.name);
+            for (member, _) in members.iter().filter(|(_, outcome)| outcome.is_none()) {
+                self.cancel_job(*member, &why);
+            }
+        }
+        let results: Option<Vec<_>> = members.iter().map(|(id, _)| self.result(*id)).collect();
+        let Some(results) = results else { return false };
+        self.move_job(id, JobState::Finished(worst_outcome(results.into_iter())));
+        true
+    }
+
+    fn finish_run(&mut self, id: RunId) {
+        let open = |run: &&crate::Run| run.open_jobs == 0 && run.outcome.is_none();
+        let Some(run) = self.state.runs.get(&id).filter(open).cloned() else { return };
+        // The outcome of a group already includes its members.
+        let of_all = self.state.jobs_of(id).filter(|(_, job)| job.group.is_none());
+        let outcomes: Vec<_> = of_all.filter_map(|(_, job)| job.result()).collect();
+        let outcome = if run.error.is_some() { Outcome::Failed } else { worst_outcome(outcomes.into_iter()) };
+        let now = self.state.now;
+        self.state.runs.update(&id, |run| {
+            run.outcome = Some(outcome);
+            run.finished_at = now;
+        });
+        self.state.paused_runs.remove(&id);
+        self.state.unapproved.remove(&id);
+        self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
+        self.notify(id, &run, outcome);
+        self.queue_run_status(id, Some(outcome));
+        self.trigger_workflow_runs(id, Some(outcome));
+        if let Some(of) = &run.concurrency {
+            self.leave_group(GroupMember { run: id, job: None }, of);
+        }
+    }
+
+    /// The outcome of a job as other jobs see it. The failure of a job that may fail does not count.
+    fn result(&self, id: JobId) -> Option<Outcome> {
+        self.state.jobs.get(&id)?.result()
+    }
+}
+
+/// The worst outcome. From worst to best: failed, timed out, lost, cancelled, succeeded, skipped.
+fn worst_outcome(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
+    let badness = |outcome: &Outcome| match outcome {
+        Outcome::Skipped => 0,
+        Outcome::Succeeded => 1,
+        Outcome::Cancelled => 2,
+        Outcome::Lost => 3,
+        Outcome::TimedOut => 4,
+        Outcome::Failed => 5,
+    };
+    outcomes.max_by_key(badness).unwrap_or(Outcome::Skipped)
+}
+
+/// Whether a job with this condition starts, given how its ancestors ended. Like GitHub's status functions,
+/// this considers all ancestors, not only the direct ones.
+fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
+    match condition {
+        Condition::Always => true,
+        Condition::Never => false,
+        Condition::Success => ancestors.all(|outcome| outcome == Outcome::Succeeded),
+        Condition::Failure => ancestors.any(Outcome::is_failure),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Outcome::{Cancelled, Failed, Lost, Skipped, Succeeded, TimedOut};
+
+    /// The cases in GitHub's documentation of `success()`, `failure()` and `always()` for jobs.
+    #[test]
+    fn conditions_look_at_all_ancestors() {
+        let cases: [(&[Outcome], bool, bool); 8] = [
+            (&[], true, false),
+            (&[Succeeded, Succeeded], true, false),
+            (&[Succeeded, Failed], false, true),
+            (&[Skipped], false, false),
+            (&[Cancelled], false, false),
+            (&[TimedOut], false, true),
+            (&[Lost], false, true),
+            (&[Failed, Skipped], false, true),
+        ];
+        for (ancestors, success, failure) in cases {
+            let holds = |condition| is_condition_met(condition, ancestors.iter().copied());
+            assert_eq!(holds(Condition::Success), success, "success() after {ancestors:?}");
+            assert_eq!(holds(Condition::Failure), failure, "failure() after {ancestors:?}");
+            assert!(holds(Condition::Always), "always() after {ancestors:?}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The release that all nodes of the cluster have agreed on.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
+use crate::{Authority, ClusterState, Release, Reply};
+
+/// Raises the agreed release, because every node now has this release or a later one. All nodes may then use
+/// its features, and none can go back to an earlier release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaiseRelease {
+    /// Must be later than the current release.
+    pub to: Release,
+}
+
+impl ApplyCommand for RaiseRelease {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut context.state;
+        match state.next_release() {
+            Some(next) if state.release < self.to && self.to <= next => {
+                if std::mem::replace(&mut state.release, self.to) < Release::SECOND {
+                    state.start_workflow_run_numbers();
+                    state.index_existing_blobs();
+                }
+                Ok(Reply::Done)
+            }
+            _ => {
+                let (what, present) =
+                    (format!("release {}", self.to), format!("at release {}", state.release));
+                Err(wrong_state(what, present, "raising the cluster's release"))
+            }
+        }
+    }
+}
+
+impl ClusterState {
+    /// The lowest release of all nodes, if it is later than the agreed one. Lost nodes count, because they
+    /// can come back. None while an admitted node has not registered, because its release is unknown.
+    #[must_use]
+    pub fn next_release(&self) -> Option<Release> {
+        let all_are_known = self.admitted.iter().all(|(id, _)| self.nodes.contains(id));
+        let lowest = self.nodes.iter().map(|(_, node)| Release::from_version(&node.version)).min()?;
+        (all_are_known && lowest > self.release).then_some(lowest)
+    }
+}

@@ -1,0 +1,294 @@
+//! Registers, changes and removes repositories.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, environments, invalid, not_found, wrong_state};
+use crate::{
+    Authority, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
+    RepoName, Right, Sealed, SinceFormat, TrustSettings, limits,
+};
+
+/// Registers a repository, or changes the one with this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutRepo {
+    /// Used only if the repository is new, or replaces one with another source.
+    pub id: RepoId,
+    pub name: RepoName,
+    pub clone_url: String,
+    /// HMAC key of the webhooks.
+    pub webhook_secret: Sealed,
+    /// Added to the labels of each job.
+    pub labels: Labels,
+    /// Credentials for the forge and the git server.
+    pub access: ForgeAccess,
+    /// If true, runs of pull requests from forks wait for an approval.
+    pub approve_forks: bool,
+    /// If true, each job of the repository gets a Docker engine of its own, and can become root on its node.
+    pub docker: SinceFormat<2, bool>,
+    /// If true, workflows of other repositories may use its actions and workflows.
+    pub shares_actions: SinceFormat<2, bool>,
+    /// If true, badges can be read without a token.
+    pub public_badges: SinceFormat<2, bool>,
+    pub checks: SinceFormat<3, CheckSettings>,
+    pub trust: SinceFormat<3, TrustSettings>,
+    /// If true, the repository stays the same, even if its URL seems to lead to another one.
+    pub renamed: SinceFormat<3, bool>,
+    /// The version that some of these values were copied from. Refused if the repository has changed
+    /// since. None if nothing was copied.
+    pub expected_version: Option<Fence>,
+}
+
+impl PutRepo {
+    /// Registers a repository with the default of every setting.
+    #[must_use]
+    pub fn new(id: RepoId, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
+        let (
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            over,
+        ) = Default::default();
+        Self {
+            id,
+            name,
+            clone_url,
+            webhook_secret,
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            expected_version: over,
+        }
+    }
+}
+
+impl ApplyCommand for PutRepo {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if *self.trust != TrustSettings::default()
+            || *self.renamed
+            || *self.checks != CheckSettings::default()
+        {
+            Release::THIRD
+        } else if *self.docker || *self.shares_actions || *self.public_badges {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let repo = Repo {
+            name: self.name.clone(),
+            clone_url: self.clone_url.clone(),
+            webhook_secret: self.webhook_secret.clone(),
+            access: self.access.clone(),
+            approve_forks: self.approve_forks,
+            labels: self.labels.clone(),
+            next_number: 1,
+            created_at: context.state.now,
+            version: context.fence,
+            docker: self.docker,
+            shares_actions: self.shares_actions,
+            public_badges: self.public_badges,
+            checks: self.checks,
+            trust: self.trust.clone(),
+        };
+        context.put_repo(self.id, repo, self.expected_version, *self.renamed)
+    }
+}
+
+/// Removes a repository. Its runs stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveRepo {
+    pub id: RepoId,
+}
+
+impl ApplyCommand for RemoveRepo {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.remove_repo(self.id)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Registers a repository, or changes the one with this name. If `over` is set, the repository must still
+    /// have that version.
+    pub(super) fn put_repo(
+        &mut self,
+        id: RepoId,
+        new: Repo,
+        over: Option<Fence>,
+        renamed: bool,
+    ) -> ApplyResult {
+        if new.clone_url.is_empty() || new.clone_url.len() > 2048 {
+            return Err(invalid("clone_url", "1 to 2048 bytes are allowed"));
+        }
+        let clone = match &new.access.clone {
+            CloneCredential::Nobody => None,
+            CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => {
+                Some(("clone credential", sealed))
+            }
+        };
+        let status = new.access.status.as_ref().map(|status| ("status token", &status.token));
+        for (field, sealed) in
+            [("webhook_secret", &new.webhook_secret)].into_iter().chain(clone).chain(status)
+        {
+            if !(1..=limits::MAX_SEALED_BYTES).contains(&sealed.0.len()) {
+                let why = format!(
+                    "{} bytes when sealed, 1 to {} are allowed",
+                    sealed.0.len(),
+                    limits::MAX_SEALED_BYTES
+                );
+                return Err(invalid(field, why));
+            }
+        }
+        new.trust.check().map_err(|(field, why)| invalid(field, why))?;
+        let existing = self.state.repo_names.get(&new.name).copied();
+        let target = existing.unwrap_or(id);
+        if existing.is_none() && self.state.repos.contains(&id) {
+            return Err(invalid("id", "belongs to another repository"));
+        }
+        let before = self.state.repos.get(&target);
+        if over.is_some() && before.map(|repo| repo.version) != over {
+            let what = format!("repository {}", new.name);
+            return Err(wrong_state(
+                what,
+                "not any more what it was",
+                "keeping what was left out; ask again",
+            ));
+        }
+        let next_number = before.map_or(new.next_number, |repo| repo.next_number);
+        let created_at = before.map_or(new.created_at, |repo| repo.created_at);
+        let moved = !renamed && before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
+        if moved && self.has_release_0_3() {
+            return self.replace_repo(target, id, new);
+        }
+        if moved && self.has_release_0_2() {
+            // Otherwise anyone who can push to the new source could read the secrets.
+            self.forget_secrets(target);
+            self.forget_environment_secrets(target, None);
+        }
+        // The token or the URL may have been corrected.
+        self.state.refused_statuses.remove(&target);
+        self.state.repo_names.insert(new.name.clone(), target);
+        self.state.repos.insert(target, Repo { next_number, created_at, ..new });
+        if existing.is_none() && self.state.is_counted(target) {
+            self.state.recount_scopes();
+        }
+        Ok(Reply::Repo { id: target, existed: existing.is_some() })
+    }
+
+    /// Replaces a repository whose source has changed. The new id cuts it off from the old mirrors, caches, volumes and runs.
+    fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> ApplyResult {
+        if id != old && self.state.repos.contains(&id) {
+            return Err(invalid("id", "belongs to another repository"));
+        }
+        // Keep the environments: their rules only restrict, and deployments must not silently lose their reviews.
+        let environments: Vec<_> = self.state.environments_of(old).cloned().collect();
+        self.remove_repo(old)?;
+        self.put_repo(id, new, None, false)?;
+        for environment in environments {
+            self.state.environments.insert(environments::environment_key(id, &environment.name), environment);
+        }
+        Ok(Reply::Repo { id, existed: true })
+    }
+
+    pub(super) fn remove_repo(&mut self, id: RepoId) -> ApplyResult {
+        let repo = self.state.repos.remove(&id).ok_or_else(|| not_found("repository", id))?;
+        self.state.refresh_scopes();
+        self.cancel_unreviewed(id);
+        self.state.repo_names.remove(&repo.name);
+        self.state.triggers.remove(&id);
+        self.state.refused_statuses.remove(&id);
+        self.forget_pending_deliveries(id);
+        self.forget_secrets(id);
+        self.forget_variables(id);
+        self.forget_environments(id);
+        self.forget_workflow_run_numbers(id);
+        self.forget_results(id);
+        self.remove_caches(id, "", "")
+    }
+}
+
+/// Whether two clone URLs lead to the same repository, regardless of protocol and user.
+pub fn is_same_source(one: &str, other: &str) -> bool {
+    let (one, other) = (RepoLocation::from_url(one), RepoLocation::from_url(other));
+    let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
+        web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
+    };
+    one.host == other.host && (one.path == other.path || is_same(&one, &other) || is_same(&other, &one))
+}
+
+/// The location of a repository, as forges compare it. Ports are ignored, because each protocol has its own.
+struct RepoLocation {
+    is_web: bool,
+    host: String,
+    path: String,
+}
+
+impl RepoLocation {
+    fn from_url(url: &str) -> Self {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let host = authority.rsplit('@').next().unwrap_or(authority);
+        let is_port = |port: &str| !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
+        let host = host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(host, _)| host);
+        let path = path.trim_matches('/');
+        let path = path.strip_suffix(".git").unwrap_or(path);
+        Self { is_web: scheme.starts_with("http"), host: host.to_lowercase(), path: path.to_lowercase() }
+    }
+
+    /// The path that SSH uses, if this is an HTTP URL of a Bitbucket Data Center.
+    fn path_after_scm(&self) -> Option<&str> {
+        self.path.strip_prefix("scm/").or_else(|| self.path.split_once("/scm/").map(|(_, path)| path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_same_source;
+
+    #[test]
+    fn clone_urls_are_compared_without_protocol_and_user() {
+        let one = "https://git.example/Team/App.git";
+        for same in [
+            "https://git.example/team/app",
+            "http://git.example:80/team/app/",
+            "ssh://git@git.example/team/app.git",
+            "ssh://git@git.example:2222/team/app.git",
+        ] {
+            assert!(is_same_source(one, same), "{same}");
+        }
+        for other in [
+            "https://git.example/team/app2",
+            "https://git.example/evil/app",
+            "https://other.example/team/app",
+            "https://git.example@other.example/team/app",
+        ] {
+            assert!(!is_same_source(one, other), "{other}");
+        }
+        let data_center = "https://git.example/bitbucket/scm/team/app.git";
+        assert!(is_same_source(data_center, "ssh://git@git.example:7999/team/app.git"));
+        assert!(!is_same_source("https://git.example/scm/app", "https://git.example/app"));
+    }
+}

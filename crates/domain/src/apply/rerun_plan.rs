@@ -1,0 +1,108 @@
+//! Decides which jobs of a finished run a partial rerun runs again, and which it takes over.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{not_found, wrong_state};
+use crate::{ClusterState, Job, JobForm, JobId, Outcome, Refusal, RunId};
+
+/// The jobs to run again, apart from those that depend on them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RerunScope {
+    /// Jobs that failed, timed out, were lost or were cancelled.
+    Failed,
+    /// The job with this index. For a group, all its members.
+    Job(u16),
+}
+
+/// What becomes of a job in the new run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RerunAction {
+    Reused,
+    /// Starts from the beginning. A job that was undecided is decided again.
+    Fresh,
+    /// A group that keeps its members, of which some run again.
+    Reopened,
+    /// A member of a job that is decided again. The new verdict brings its own members.
+    Dropped,
+}
+
+impl ClusterState {
+    /// The jobs of a run that a partial rerun would not take over, without groups. Their conditions still
+    /// apply. Refuses what [`crate::RerunJobs`] would refuse.
+    pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
+        let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
+        let again = all.filter(|((_, job), action)| {
+            *action != RerunAction::Reused && !matches!(job.form, JobForm::Group { .. })
+        });
+        Ok(again.map(|((id, _), _)| id).collect())
+    }
+
+    /// What the rerun does with each job, by index.
+    pub(super) fn plan_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<RerunAction>, Refusal> {
+        if self.check_rerunnable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
+            return Err(wrong_state(format!("run {run}"), "of a removed repository", "a partial rerun"));
+        }
+        let mut fresh = match scope {
+            RerunScope::Failed => self.failed_jobs(run)?,
+            RerunScope::Job(index) => BTreeSet::from([self.check_startable(JobId { run, index })?]),
+        };
+        let jobs: Vec<_> = self.jobs_of(run).collect();
+        let mut changing = BTreeSet::new();
+        loop {
+            let known = fresh.len() + changing.len();
+            for (id, job) in &jobs {
+                if fresh.contains(&id.index)
+                    || job.needs.iter().any(|need| changing.contains(need))
+                    || job.group.is_some_and(|group| fresh.contains(&group))
+                {
+                    fresh.insert(id.index);
+                    changing.extend(self.with_groups(*id).map(|id| id.index));
+                }
+            }
+            if fresh.len() + changing.len() == known {
+                break;
+            }
+        }
+        let is_decided_again = |id: JobId| fresh.contains(&id.index) && self.once_undecided.contains(&id);
+        let action = |id: JobId| match (fresh.contains(&id.index), changing.contains(&id.index)) {
+            (true, _) if self.with_groups(id).skip(1).any(is_decided_again) => RerunAction::Dropped,
+            (true, _) => RerunAction::Fresh,
+            (false, true) => RerunAction::Reopened,
+            (false, false) => RerunAction::Reused,
+        };
+        Ok(jobs.iter().map(|(id, _)| action(*id)).collect())
+    }
+
+    /// The jobs that did not succeed. Includes a group only if none of its members failed.
+    fn failed_jobs(&self, run: RunId) -> Result<BTreeSet<u16>, Refusal> {
+        let is_bad = |job: &Job| !matches!(job.outcome(), Some(Outcome::Succeeded | Outcome::Skipped));
+        let bad = || self.jobs_of(run).filter(|(_, job)| is_bad(job));
+        let explained: BTreeSet<_> = bad().filter_map(|(_, job)| job.group).collect();
+        let failed = &bad().map(|(id, _)| id.index).collect::<BTreeSet<_>>() - &explained;
+        if failed.is_empty() {
+            return Err(wrong_state(
+                format!("run {run}"),
+                "finished and has no failed jobs",
+                "this rerun; rerun all jobs or one",
+            ));
+        }
+        Ok(failed)
+    }
+
+    /// Returns the index of a job, unless the new run would only skip it.
+    fn check_startable(&self, id: JobId) -> Result<u16, Refusal> {
+        let job = self.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
+        let may_start = |id| {
+            self.jobs
+                .get(&id)
+                .is_some_and(|job| job.form == JobForm::Undecided || self.condition_holds(id, job))
+        };
+        if self.with_groups(id).all(may_start) {
+            return Ok(id.index);
+        }
+        let state = "ruled out by its `if`, or by the outcome of the jobs that it needs";
+        Err(wrong_state(format!("job {:?}", job.key), state, "running it again alone"))
+    }
+}

@@ -1,0 +1,54 @@
+//! Retries failed jobs that ask for it, after a wait.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{Authority, Effect, JobId, Outcome, Reply, Timestamp};
+
+/// A job has waited long enough for its next try, or for its environment. Refused before that time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndBackoff {
+    pub job: JobId,
+}
+
+impl ApplyCommand for EndBackoff {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    /// Lets a job continue after it has waited long enough.
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = self.job;
+        let until = *context.state.backoffs.get(&id).ok_or_else(|| not_found("backoff of job", id))?;
+        if until > context.state.now {
+            return Err(invalid("job", format!("{id} must wait for {} ms", until.0 - context.state.now.0)));
+        }
+        context.state.backoffs.remove(&id);
+        context.settle(id.run);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Ends an attempt whose job is tried again. Returns false and changes nothing if the job is not tried
+    /// again.
+    pub(super) fn schedule_retry(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
+        let (fence, now) = (self.fence, self.state.now);
+        let wanted = |job: &&crate::Job| {
+            !job.cancel_requested && job.retry.should_retry(outcome, job.losses + job.failures + 1)
+        };
+        let Some(job) = self.state.jobs.get(&id).filter(wanted) else { return false };
+        let wait = job.retry.backoff_millis(job.failures + 1);
+        self.state.jobs.update(&id, |job| {
+            job.failures += 1;
+            job.fence = fence;
+        });
+        self.end_attempt(id, outcome, reason);
+        if wait > 0 {
+            self.state.backoffs.insert(id, Timestamp(now.0 + wait));
+            self.effects.push(Effect::WakeClock);
+        }
+        self.admit(id);
+        true
+    }
+}

@@ -1,0 +1,136 @@
+//! Holds the jobs of environments that require a review until somebody approves or rejects them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
+use crate::{
+    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Reply,
+    RepoId, Review, Right, Run, RunId, TokenId, shared_str,
+};
+
+/// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
+/// wait for a review.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReviewJob {
+    pub job: JobId,
+    pub approve: bool,
+    pub sender: String,
+}
+
+impl ApplyCommand for ReviewJob {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { job: id, approve, ref sender } = *self;
+        let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
+        if context.state.hold_reason(id) != Some(HoldReason::Review) || job.state != JobState::Held {
+            return Err(wrong_state(format!("job {id}"), job.state.as_str(), "reviewing it"));
+        }
+        if sender.is_empty() {
+            return Err(invalid("sender", "is empty"));
+        }
+        if approve && context.state.is_own_review(id, context.token) {
+            let state = "for an environment that wants somebody else than whoever asked for its run";
+            return Err(wrong_state(format!("job {id}"), state, "approving it with the same token"));
+        }
+        if approve {
+            context.ask_for_review(id);
+            context.state.reviews.update(&id, |review| review.by = shared_str(sender));
+            context.job_changed(id, JobChange::Approved);
+            context.queue_run_status(id.run, None);
+        } else {
+            let environment = job.environment.as_deref().unwrap_or_default();
+            let reason = format!("{sender} did not approve it for the environment {environment:?}");
+            context.state.reasons.insert(id, truncate_reason(&reason));
+            context.move_job(id, JobState::Finished(Outcome::Failed));
+        }
+        context.settle(id.run);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records that a job waits for a review.
+    pub(super) fn ask_for_review(&mut self, id: JobId) {
+        if !self.state.reviews.contains(&id) {
+            self.state.reviews.insert(id, Review { asked_at: self.state.now, by: shared_str("") });
+            self.job_changed(id, JobChange::AwaitsReview);
+            self.queue_run_status(id.run, None);
+        }
+    }
+
+    /// Removes an open review, because nobody needs to answer it any more.
+    pub(super) fn end_review(&mut self, id: JobId) {
+        if self.state.reviews.get(&id).is_some_and(Review::is_open) {
+            self.state.reviews.remove(&id);
+        }
+    }
+
+    /// Lets jobs begin that no longer need a review.
+    pub(super) fn release_reviewed_jobs(&mut self) {
+        let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
+        let free = open.filter(|(id, _)| self.state.hold_reason(**id) != Some(HoldReason::Review));
+        let runs: Vec<RunId> = free.map(|(id, _)| id.run).collect();
+        self.runs_to_settle.extend(runs);
+    }
+
+    /// Holds queued jobs that need a review from now on.
+    pub(super) fn hold_unreviewed(&mut self, repo: RepoId) {
+        let queued = self.state.queue.iter().map(|(key, ())| key.job);
+        let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
+        let jobs: Vec<_> = queued
+            .filter(of_repo)
+            .filter(|id| self.state.hold_reason(*id) == Some(HoldReason::Review))
+            .collect();
+        for id in jobs {
+            self.move_job(id, JobState::Held);
+            self.ask_for_review(id);
+            if let Some(of) = self.state.jobs.get(&id).and_then(|job| job.concurrency.clone()) {
+                self.leave_group(GroupMember { run: id.run, job: Some(id.index) }, &of);
+            }
+            self.runs_to_settle.push(id.run);
+        }
+    }
+
+    /// Cancels jobs that wait for a review which nobody can give any more. They must not begin without it.
+    pub(super) fn cancel_unreviewed(&mut self, repo: RepoId) {
+        let open = self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(id, _)| *id);
+        let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
+        let jobs: Vec<_> = open.filter(of_repo).collect();
+        for id in jobs {
+            self.state
+                .reasons
+                .insert(id, shared_str("its repository was removed before anybody reviewed it"));
+            self.cancel_job(id, "");
+            self.runs_to_settle.push(id.run);
+        }
+    }
+}
+
+impl ClusterState {
+    /// Whether a job's environment requires an approval that the job does not have yet.
+    pub(crate) fn waits_for_review(&self, id: JobId, job: &Job, run: &Run) -> bool {
+        self.environment_of(job, run).is_some_and(|rule| rule.approval)
+            && self.reviews.get(&id).is_none_or(Review::is_open)
+    }
+
+    /// The environment whose secrets a job may use. None while the job still needs a review.
+    #[must_use]
+    pub fn granted_environment(&self, id: JobId) -> Option<&str> {
+        let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
+        // A placed job had every approval that was required when it was placed.
+        let is_placed = matches!(job.state, JobState::Placed | JobState::Running);
+        job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))
+    }
+
+    /// Whether the reviewer also asked for the run, and the environment forbids that. Compares their API
+    /// tokens.
+    fn is_own_review(&self, id: JobId, by: Option<TokenId>) -> bool {
+        let environment = || self.environment_of(self.jobs.get(&id)?, self.runs.get(&id.run)?);
+        by.is_some()
+            && self.askers.get(&id.run).copied() == by
+            && environment().is_some_and(|environment| *environment.prevent_self_review)
+    }
+}

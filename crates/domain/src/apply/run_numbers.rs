@@ -1,0 +1,115 @@
+//! Numbers runs: within their repository, for people, and within their workflow, as `github.run_number`.
+
+use std::sync::Arc;
+
+use super::ApplyContext;
+use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared_str};
+
+impl Run {
+    /// The run's number among the runs of its workflow.
+    #[must_use]
+    pub fn workflow_run_number(&self) -> u64 {
+        if *self.counted == 0 { self.number } else { *self.counted }
+    }
+
+    /// What the jobs of the run with this id see as `github.run_id`.
+    #[must_use]
+    pub fn github_id(&self, id: RunId, first: Option<&FirstRun>) -> String {
+        let first = first.map_or(id, |first| first.id);
+        let number = first.numeric().filter(|_| *self.is_like_github);
+        number.map_or_else(|| first.to_string(), |number| number.to_string())
+    }
+}
+
+impl ClusterState {
+    /// The run that a key names. A number names the latest rerun, if there is one.
+    #[must_use]
+    pub fn find_run(&self, key: RunKey) -> Option<RunId> {
+        let number = match key {
+            RunKey::Id(id) => return Some(id),
+            RunKey::Number(number) => number,
+        };
+        let reruns = self.first_runs.iter().filter(|(_, first)| first.id.numeric() == Some(number));
+        let latest = reruns.max_by_key(|(_, first)| first.attempts).map(|(id, _)| *id);
+        latest.or_else(|| self.find_by_numeric_id(number))
+    }
+
+    /// The run of a workflow whose own id has this numeric form.
+    pub(super) fn find_by_numeric_id(&self, number: u64) -> Option<RunId> {
+        let same = self
+            .runs
+            .range(RunId::lowest_with_number(number)..)
+            .take_while(|(id, _)| id.numeric() == Some(number));
+        same.filter(|(_, run)| run.repo.is_some() && run.rerun_of.is_none()).map(|(id, _)| *id).next()
+    }
+
+    /// The number that the next run of a workflow gets among the runs of that workflow.
+    #[must_use]
+    pub fn next_workflow_run_number(&self, repo: RepoId, path: &str) -> u64 {
+        let last = |path| self.workflow_runs.get(&(repo, shared_str(path))).copied();
+        last(path).or_else(|| last("")).unwrap_or(0) + 1
+    }
+}
+
+impl ApplyContext<'_> {
+    /// The number of the repository's next run, or of the next ad hoc run.
+    pub(super) fn next_number(&self, repo: Option<RepoId>) -> u64 {
+        let of_repo = repo.and_then(|repo| self.state.repos.get(&repo));
+        of_repo.map_or(self.state.ad_hoc_number + 1, |repo| repo.next_number)
+    }
+
+    /// Returns the next number and uses it up.
+    pub(super) fn take_number(&mut self, repo: Option<RepoId>) -> u64 {
+        let number = self.next_number(repo);
+        match repo.filter(|repo| self.state.repos.contains(repo)) {
+            Some(repo) => drop(self.state.repos.update(&repo, |repo| repo.next_number += 1)),
+            None => self.state.ad_hoc_number += 1,
+        }
+        number
+    }
+
+    /// Numbers a new run within its workflow. Runs without jobs do not count, because their path can be
+    /// anything that someone asked for.
+    pub(super) fn assign_workflow_run_number(&mut self, id: RunId) {
+        let Some((repo, path)) = self
+            .state
+            .runs
+            .get(&id)
+            .filter(|run| run.jobs > 0)
+            .and_then(|run| Some((run.repo?, Arc::clone(&run.path))))
+        else {
+            return;
+        };
+        if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.has_release_0_3()) {
+            self.state.runs.update(&id, |run| run.counted = first.number.into());
+        } else if self.has_release_0_2() && !path.is_empty() && self.state.repos.contains(&repo) {
+            let number = self.state.next_workflow_run_number(repo, &path);
+            self.state.workflow_runs.insert((repo, path), number);
+            self.state.runs.update(&id, |run| run.counted = number.into());
+        }
+    }
+
+    pub(super) fn forget_workflow_run_numbers(&mut self, repo: RepoId) {
+        let counts = self.state.workflow_runs.range((repo, shared_str(""))..).map(|(key, _)| key.clone());
+        let counts: Vec<_> = counts.take_while(|(of, _)| *of == repo).collect();
+        for key in counts {
+            self.state.workflow_runs.remove(&key);
+        }
+    }
+}
+
+impl ClusterState {
+    /// Starts to number each workflow on its own. Existing repositories continue after their last number, so
+    /// that no number is used twice.
+    pub(super) fn start_workflow_run_numbers(&mut self) {
+        let begun: Vec<_> = self
+            .repos
+            .iter()
+            .filter(|(_, repo)| repo.next_number > 1)
+            .map(|(id, repo)| (*id, repo.next_number - 1))
+            .collect();
+        for (repo, last) in begun {
+            self.workflow_runs.insert((repo, shared_str("")), last);
+        }
+    }
+}

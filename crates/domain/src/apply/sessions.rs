@@ -1,0 +1,90 @@
+//! Signs browsers in and out (docs/adr/0026).
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
+use crate::{Authority, Digest, Reply, Right, Session, Timestamp, TokenId};
+
+/// Creates a session or a link for the token that asks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenSession {
+    /// SHA-256 of the browser's cookie, or of the link's code.
+    pub key: Digest,
+    pub pad: Vec<u8>,
+    pub link_until: Option<Timestamp>,
+    /// The session or link that this one descends from. A link is used up.
+    pub from: Option<Digest>,
+}
+
+impl ApplyCommand for OpenSession {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Read)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let token = context.token.ok_or_else(|| invalid("token", "a session needs one"))?;
+        if self.pad.len() > MAX_PAD_BYTES {
+            return Err(invalid("token", format!("longer than {MAX_PAD_BYTES} bytes")));
+        }
+        // The same command, sent again after its answer was lost.
+        if context.state.sessions.contains(&self.key) {
+            return Ok(Reply::Done);
+        }
+        let (mut family, mut expires_at) = (context.fence, context.state.now.plus_millis(SESSION_MILLIS));
+        if let Some(from) = &self.from {
+            let parent = context.own_session(from).ok_or_else(|| not_found("session of token", token))?;
+            (family, expires_at) = (parent.family, parent.expires_at);
+            if parent.link_until.is_some() {
+                context.state.sessions.remove(from);
+            }
+        }
+        context.evict_sessions(token);
+        let (pad, link_until) = (self.pad.as_slice().into(), self.link_until);
+        context.state.sessions.insert(self.key, Session { token, pad, family, expires_at, link_until });
+        Ok(Reply::Done)
+    }
+}
+
+/// Ends a session and all of its family.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloseSession {
+    pub key: Digest,
+}
+
+impl ApplyCommand for CloseSession {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Read)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if let Some(family) = context.own_session(&self.key).map(|session| session.family) {
+            context.end_sessions(|session| session.family == family);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    fn own_session(&self, key: &Digest) -> Option<&Session> {
+        let session = self.state.sessions.get(key)?;
+        (Some(session.token) == self.token && session.is_valid(self.state.now)).then_some(session)
+    }
+
+    fn end_sessions(&mut self, ends: impl Fn(&Session) -> bool) {
+        for (key, _) in self.state.sessions.clone().iter().filter(|(_, session)| ends(session)) {
+            self.state.sessions.remove(key);
+        }
+    }
+
+    /// Removes expired sessions. If the token is at its limit, also removes its oldest link or session.
+    fn evict_sessions(&mut self, token: TokenId) {
+        let (now, tokens) = (self.state.now, self.state.tokens.clone());
+        self.end_sessions(|session| !session.is_valid(now) || !tokens.contains(&session.token));
+        let own = || self.state.sessions.iter().filter(|(_, session)| session.token == token);
+        let oldest = own().min_by_key(|(_, session)| (session.link_until.is_none(), session.expires_at));
+        if let Some((&key, _)) = oldest.filter(|_| own().count() >= MAX_SESSIONS_PER_TOKEN) {
+            self.state.sessions.remove(&key);
+        }
+    }
+}

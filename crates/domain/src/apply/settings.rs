@@ -1,0 +1,120 @@
+//! Announces and adopts the settings that concern the whole cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::settings::{Difference, Setting, SettingType, Value, Values};
+use crate::{Authority, ClusterState, NodeId, Reply};
+
+/// Leaves room for the settings of later releases.
+const MAX_SETTINGS: usize = 256;
+
+/// Replaces the values that a node has announced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnounceSettings {
+    pub node: NodeId,
+    pub values: Arc<Values>,
+}
+
+impl ApplyCommand for AnnounceSettings {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.nodes.contains(&self.node) {
+            return Err(not_found("node", self.node));
+        }
+        let count = self.values.len();
+        if count > MAX_SETTINGS {
+            return Err(invalid("values", format!("{count} settings, the limit is {MAX_SETTINGS}")));
+        }
+        context.state.announced_settings.insert(self.node, Arc::clone(&self.values));
+        Ok(Reply::Done)
+    }
+}
+
+/// Adopts each value that all of these nodes have announced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdoptSettings {
+    /// The state does not know who votes, so the leader names them.
+    pub nodes: Vec<NodeId>,
+}
+
+impl ApplyCommand for AdoptSettings {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        for (name, value) in context.state.settings_to_adopt(&self.nodes) {
+            context.state.settings.insert(name, value);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// The value that the cluster has adopted. If there is none, a node uses its own.
+    #[must_use]
+    pub fn agreed_setting<T: SettingType>(&self, setting: &Setting<T>) -> Option<T> {
+        T::from_value(self.settings.get(&setting.name.into()).filter(|_| !self.has_one_member())?)
+    }
+
+    /// The largest value that is adopted or announced, or 0. Whatever deletes or demotes uses this, so that it does
+    /// nothing that any member's configuration forbids.
+    #[must_use]
+    pub fn largest_setting(&self, setting: &Setting<u64>) -> u64 {
+        let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
+        let announced = announced.filter_map(|(_, values)| u64::from_value(values.get(setting.name)?));
+        announced.chain(self.agreed_setting(setting)).max().unwrap_or(0)
+    }
+
+    /// Whether data may be deleted because of this setting: only once all voters agree on it.
+    #[must_use]
+    pub fn may_delete_by<T: SettingType>(&self, setting: &Setting<T>) -> bool {
+        self.has_one_member() || self.agreed_setting(setting).is_some()
+    }
+
+    /// Whether a node has announced another value than the adopted one.
+    #[must_use]
+    pub fn deviates<T: SettingType + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
+        let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
+        own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
+    }
+
+    /// A single node has nobody to agree with, so its configuration applies at once.
+    fn has_one_member(&self) -> bool {
+        self.nodes.len() == 1
+    }
+
+    /// The values that all of these nodes have announced, and that are not adopted yet.
+    #[must_use]
+    pub fn settings_to_adopt(&self, nodes: &[NodeId]) -> Values {
+        let announced: Option<Vec<_>> = nodes.iter().map(|node| self.announced_settings.get(node)).collect();
+        let Some((first, others)) = announced.as_deref().and_then(<[_]>::split_first) else {
+            return Values::new();
+        };
+        let is_due = |(name, value): &(&Arc<str>, &Value)| {
+            self.settings.get(name) != Some(value)
+                && others.iter().all(|other| other.get(*name) == Some(value))
+        };
+        first.iter().filter(is_due).map(|(name, value)| (Arc::clone(name), value.clone())).collect()
+    }
+
+    /// The settings that differ between members, by name.
+    #[must_use]
+    pub fn differing_settings(&self) -> Vec<Difference<'_>> {
+        let mut all = BTreeMap::<&Arc<str>, BTreeMap<&Value, Vec<NodeId>>>::new();
+        for (node, values) in self.announced_settings.iter() {
+            for (name, value) in values.iter() {
+                all.entry(name).or_default().entry(value).or_default().push(*node);
+            }
+        }
+        let differing = all.into_iter().filter(|(_, values)| values.len() > 1);
+        differing.map(|(name, values)| Difference { name, agreed: self.settings.get(name), values }).collect()
+    }
+}

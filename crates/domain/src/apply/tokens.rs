@@ -1,0 +1,93 @@
+//! Creates API tokens, and revokes API tokens and unused join tokens.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
+use crate::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
+use crate::{Authority, Refusal, Reply, Right, Timestamp, Token, TokenId};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateToken {
+    pub id: TokenId,
+    /// What the token is for.
+    pub name: String,
+    /// SHA-256 of the token's secret.
+    pub hash: [u8; 32],
+    pub right: Right,
+    /// None if the token never expires.
+    pub expires_at: Option<Timestamp>,
+}
+
+impl ApplyCommand for CreateToken {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { id, ref name, hash, right, expires_at } = *self;
+        let token = Token { name: name.clone(), hash, right, created_at: context.state.now, expires_at };
+        if token.name.is_empty() || token.name.len() > MAX_TOKEN_NAME_BYTES {
+            return Err(invalid("name", format!("1 to {MAX_TOKEN_NAME_BYTES} bytes are allowed")));
+        }
+        if context.state.tokens.contains(&id) {
+            return Err(Refusal::AlreadyDone { what: format!("making the token {id}") });
+        }
+        context.forget_expired_tokens();
+        let count = context.state.tokens.len();
+        if count >= MAX_TOKENS {
+            return Err(invalid(
+                "tokens",
+                format!("there are {count}, which is the limit; revoke some first"),
+            ));
+        }
+        context.state.tokens.insert(id, token);
+        Ok(Reply::Done)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokeToken {
+    pub id: TokenId,
+}
+
+impl ApplyCommand for RevokeToken {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = self.id;
+        // A used join token is kept. It shows who joined with it, and the node may have to repeat its
+        // request.
+        if let Some(token) = context.state.join_tokens.get(&id) {
+            if token.used.is_some() {
+                return Err(wrong_state(format!("join token {id}"), "used already", "revoking it"));
+            }
+            context.state.join_tokens.remove(&id);
+            return Ok(Reply::Done);
+        }
+        let lasting = |token: &Token| token.right == Right::Admin && token.expires_at.is_none();
+        let token = context.state.tokens.get(&id).ok_or_else(|| not_found("token", id))?;
+        if lasting(token) && context.state.tokens.iter().filter(|(_, token)| lasting(token)).count() == 1 {
+            return Err(wrong_state(format!("token {id}"), "the last admin token", "revoking it"));
+        }
+        context.state.tokens.remove(&id);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Removes tokens that expired more than a day ago. Until then they are shown, so that people can see why
+    /// a token is refused.
+    fn forget_expired_tokens(&mut self) {
+        let now = self.state.now;
+        let is_old = |token: &Token| {
+            token.expires_at.is_some_and(|at| now.millis_since(at) > EXPIRED_TOKEN_RETENTION_MILLIS)
+        };
+        let old: Vec<_> =
+            self.state.tokens.iter().filter(|(_, token)| is_old(token)).map(|(id, _)| *id).collect();
+        for id in old {
+            self.state.tokens.remove(&id);
+        }
+    }
+}

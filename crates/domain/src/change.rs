@@ -1,0 +1,112 @@
+//! The changes of runs, jobs and nodes that applying an entry yields. The API shows them as events.
+//!
+//! They are not part of the state, and contain no text, so that recording one is cheap.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::{JobId, JobState, LogIndex, NodeId, Outcome, ParseIdError, RepoId, RunId, Timestamp};
+
+/// Orders all changes of a cluster. Equal on all nodes. Shown as `INDEX-ORDINAL`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChangeId {
+    pub index: LogIndex,
+    /// Position among the changes of the entry, from 0.
+    pub ordinal: u32,
+}
+
+impl ChangeId {
+    /// The position after all changes of an entry.
+    #[must_use]
+    pub fn end_of(index: LogIndex) -> Self {
+        Self { index, ordinal: u32::MAX }
+    }
+}
+
+impl fmt::Display for ChangeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.index, self.ordinal)
+    }
+}
+
+impl FromStr for ChangeId {
+    type Err = ParseIdError;
+    fn from_str(s: &str) -> Result<Self, Self::Err> {
+        let bad = || ParseIdError::new("event id", s, "INDEX-ORDINAL, as in 1207-0");
+        let (index, ordinal) = s.split_once('-').ok_or_else(bad)?;
+        Ok(Self { index: index.parse().map_err(|_| bad())?, ordinal: ordinal.parse().map_err(|_| bad())? })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Change {
+    pub id: ChangeId,
+    /// Replicated time.
+    pub at: Timestamp,
+    pub subject: ChangeSubject,
+}
+
+/// What changed, with its values after the change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChangeSubject {
+    Run {
+        run: RunId,
+        repo: Option<RepoId>,
+        how: RunChange,
+    },
+    Job {
+        job: JobId,
+        state: JobState,
+        /// Number of the current or last attempt. 0 before the first one.
+        attempt: u16,
+        /// Node of that attempt. Meaningless before the first one.
+        node: NodeId,
+        how: JobChange,
+    },
+    Node {
+        node: NodeId,
+        drains: bool,
+        how: NodeChange,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunChange {
+    /// Comes before all changes of the run's jobs.
+    Created,
+    AwaitsApproval,
+    Approved,
+    Paused,
+    Resumed,
+    CancelRequested,
+    /// Comes after all changes of the run's jobs. Also ends a pause, or the wait for an approval.
+    Finished(Outcome),
+    /// Retention removed the run and its jobs.
+    Removed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobChange {
+    /// The job is new, or has another state.
+    State,
+    /// The job is new and finished: a partial rerun took it over.
+    Reused,
+    AwaitsReview,
+    Approved,
+    /// The job is placed, running or an open group, and was told to end.
+    CancelRequested,
+    Paused,
+    Resumed,
+    /// Its node reported progress of the steps.
+    Steps,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeChange {
+    /// The node is new, has restarted, or is back after it was lost.
+    Registered,
+    /// A drain began, ended, or got another deadline.
+    Drain,
+    Lost,
+    Removed,
+}

@@ -1,0 +1,160 @@
+//! The list of commands: every possible change of the replicated state. Each is a struct in `apply/`.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{
+    AcceptDelivery, AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings,
+    AnnounceTraits, ApproveRun, AssignExpansion, Authority, CancelDelivery, CancelRun, CloseSession,
+    ClusterState, CreateJoinToken, CreateToken, DecideJob, DeferDelivery, DeleteArtifact, DropCopies,
+    EndBackoff, EndReservation, ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput,
+    ForgetRuns, FreeSlot, InitCluster, JobStatusSent, Join, LoseNode, NoticeSent, OpenSession, PauseRun,
+    Place, PutArtifact, PutCache, PutEnvironment, PutEnvironmentSecret, PutEnvironmentVariable,
+    PutLimitedSecret, PutPolicy, PutRepo, PutRule, PutSecret, PutVariable, RaiseRelease, RecordBackup,
+    Release, RemoveCaches, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
+    RemoveMember, RemoveRepo, RemoveRule, RemoveSecret, RemoveVariable, ReportNotification, ReportStatus,
+    Rerun, RerunJobs, Reseal, ResealRule, Reserve, ResumeRun, ReviewJob, RevokeToken, SealLogs, SetDrain,
+    SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache,
+};
+
+/// A command with its proposer's time. Replicated time never goes back: `apply` uses this time or the last
+/// one, whichever is later.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The proposer's clock.
+    pub at: Timestamp,
+    /// The API token of the person who asked for the command. Written only once all nodes can read it. It
+    /// comes before the command, which is long, so that the writer learns early which format version the
+    /// entry needs.
+    pub by: SinceFormat<2, Option<TokenId>>,
+    /// Shared with its proposer, which may have to send it again.
+    pub command: Arc<Command>,
+}
+
+impl Entry {
+    /// An entry that a node proposes by itself, not for a person.
+    #[must_use]
+    pub fn new(at: Timestamp, command: Command) -> Self {
+        Self { at, command: Arc::new(command), by: SinceFormat::default() }
+    }
+}
+
+type RegisterNode = crate::NodeRegistration;
+type Report = crate::AttemptReport;
+
+/// Defines [`Command`] and its encoding. A command with one tag is encoded as its position and its fields. The
+/// position after the last of these stands for a second tag, which is the position among the other commands.
+macro_rules! commands {
+    (one_tag { $($short:ident,)* } two_tags { $($release:ident { $($long:ident,)* })* }) => {
+        commands!(@type $(FIRST $short)* $($($release $long)*)*);
+        commands!(@encoding [$($short)*] [$($($long)*)*]);
+    };
+    (@type $($release:ident $name:ident)*) => {
+        /// A change of the state. Changes that must happen together are one command.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum Command {
+            $($name($name),)*
+        }
+
+        $(impl From<$name> for Command {
+            fn from(command: $name) -> Self {
+                Self::$name(command)
+            }
+        })*
+
+        impl Command {
+            /// The name used in tests and logs.
+            #[must_use]
+            pub fn name(&self) -> &'static str {
+                match self { $(Self::$name(_) => stringify!($name),)* }
+            }
+
+            /// The first release whose nodes can read this command. It is refused until the cluster has agreed on it.
+            #[must_use]
+            pub fn since(&self) -> Release {
+                match self { $(Self::$name(command) => command.since().max(Release::$release),)* }
+            }
+
+            /// Who may propose this command.
+            #[must_use]
+            pub fn authority(&self) -> Authority {
+                match self { $(Self::$name(command) => command.authority(),)* }
+            }
+
+            /// Whether the command asks for new work. All others continue or end work that was accepted before.
+            #[must_use]
+            pub fn brings_work(&self) -> bool {
+                match self { $(Self::$name(_) => $name::ADDS_WORK,)* }
+            }
+
+            pub(crate) fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+                match self { $(Self::$name(command) => command.apply(context),)* }
+            }
+        }
+    };
+    (@encoding [$($short:ident)*] [$($long:ident)*]) => {
+        impl Serialize for Command {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                #[derive(Serialize)]
+                enum FirstTag<'a> { $($short(&'a $short),)* SecondTag(SecondTag<'a>) }
+                #[derive(Serialize)]
+                enum SecondTag<'a> { $($long(&'a $long),)* }
+                let tagged = match self {
+                    $(Self::$short(command) => FirstTag::$short(command),)*
+                    $(Self::$long(command) => FirstTag::SecondTag(SecondTag::$long(command)),)*
+                };
+                tagged.serialize(serializer)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for Command {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                #[derive(Deserialize)]
+                enum FirstTag { $($short($short),)* SecondTag(SecondTag) }
+                #[derive(Deserialize)]
+                enum SecondTag { $($long($long),)* }
+                Ok(match FirstTag::deserialize(deserializer)? {
+                    $(FirstTag::$short(command) => Self::$short(command),)*
+                    $(FirstTag::SecondTag(SecondTag::$long(command)) => Self::$long(command),)*
+                })
+            }
+        }
+    };
+}
+
+// The order is the encoding, which golden bytes in raft-store check. Add a command only at the very end, under the
+// release that introduces it.
+commands! {
+    one_tag {
+        InitCluster, RegisterNode, SetDrain, LoseNode, PutRepo, RemoveRepo, CreateToken, RevokeToken,
+        AcceptDelivery, AssignExpansion, ExpandDelivery, DeferDelivery, SubmitRun, Rerun, CancelRun,
+        Place, Unplace, Report, NoticeSent, ForgetRuns, CreateJoinToken, Join, RemoveMember, PauseRun,
+        ResumeRun, DecideJob, ApproveRun, PutSecret, RemoveSecret, PutCache, UseCache, RemoveCaches,
+        Tick, PutVariable, RemoveVariable, PutEnvironment, RemoveEnvironment, ReviewJob, EndBackoff,
+    }
+    two_tags {
+        // It needs no earlier agreement: the command itself says that every node can read it.
+        FIRST { RaiseRelease, }
+        SECOND {
+            Reseal, AnnounceKeys, PutEnvironmentSecret, RemoveEnvironmentSecret, AddCopies, DropCopies,
+            SealLogs, FreeSlot, FinishAttempt, PutArtifact, DeleteArtifact, ExpireArtifacts, OpenSession,
+            CloseSession, RerunJobs, PutRule, RemoveRule, ResealRule, ReportNotification, PutPolicy,
+            AnnounceTraits, AnnounceContents, Reserve, EndReservation,
+        }
+        THIRD {
+            CancelDelivery, ForgetLostOutput, AnnounceSettings, AdoptSettings, ReportStatus, RecordBackup,
+            ExpireJobs, JobStatusSent, PutEnvironmentVariable, RemoveEnvironmentVariable, PutLimitedSecret,
+        }
+    }
+}
+
+impl ClusterState {
+    /// Checks that the cluster has agreed on a release that knows this command. Otherwise returns the needed
+    /// release and the agreed one.
+    pub fn check_release(&self, command: &Command) -> Result<(), (Release, Release)> {
+        let needed = command.since();
+        if self.release < needed { Err((needed, self.release)) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,82 @@
+//! The invariants of logs, artifacts and copies.
+
+use std::collections::BTreeMap;
+
+use super::{Check, is_held, violation};
+use crate::{ClusterState, CopyLocation};
+
+/// O-1: `copies` lists exactly the blobs in use, with the number of their uses. No copy is on a removed node.
+pub(super) fn copies_match_used_blobs(state: &ClusterState) -> Check {
+    let mut used = BTreeMap::new();
+    for blob in state.used_blobs().filter(|_| state.replicates_blobs()) {
+        *used.entry(blob.digest).or_insert(0_u32) += 1;
+    }
+    let listed: BTreeMap<_, _> = state.copies.iter().map(|(digest, copies)| (*digest, copies.uses)).collect();
+    if listed != used {
+        return violation("O-1", format!("listed {listed:?}, used {used:?}"));
+    }
+    let mut places = state.copies.iter().flat_map(|(_, copies)| copies.places.iter());
+    match places.find(|place| matches!(place, CopyLocation::Node(node) if state.removed.contains(node))) {
+        Some(place) => violation("O-1", format!("a copy is on the removed {place:?}")),
+        None => Ok(()),
+    }
+}
+
+/// O-2: logs and artifacts belong to known attempts, their bytes are counted once, and only a job that a node
+/// holds waits for copies.
+pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
+    let logs = state.logs.iter().map(|(id, _)| id).chain(state.open_logs.iter().map(|(id, _)| id));
+    let mut owners = logs.chain(state.artifacts.iter().map(|((id, _), _)| id));
+    if let Some(id) = owners.find(|id| !state.attempts.contains(id)) {
+        return violation("O-2", format!("the unknown attempt {id} has a log or an artifact"));
+    }
+    let (mut sums, mut shares) = (BTreeMap::new(), BTreeMap::new());
+    for ((id, _), entry) in state.artifacts.iter() {
+        if *shares.entry(entry.id).and_modify(|others| *others += 1).or_insert(0_u32) == 0 {
+            *sums.entry(state.repo_of(id.job.run)).or_insert(0_u64) += entry.pack.stored_bytes();
+        }
+    }
+    if !state.artifact_shares.iter().eq(shares.iter().filter(|(_, others)| **others > 0)) {
+        return violation(
+            "O-2",
+            format!("artifacts are shared {shares:?}, counted {:?}", state.artifact_shares),
+        );
+    }
+    if !state.artifact_bytes.iter().eq(sums.iter().filter(|(_, sum)| **sum > 0)) {
+        return violation("O-2", format!("artifacts take {sums:?}, counted {:?}", state.artifact_bytes));
+    }
+    match state.copying.iter().find(|(id, ())| !is_held(state, id)) {
+        Some((id, ())) => violation("O-2", format!("job {id} waits for copies, but no node holds it")),
+        None => Ok(()),
+    }
+}
+
+/// O-3: the log of an open attempt has a second node that is not lost, if there is such a node.
+pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
+    for (id, attempt) in
+        state.attempts.iter().filter(|(_, one)| state.replicates_blobs() && one.outcome.is_none())
+    {
+        let second = state.open_logs.get(id).copied().flatten();
+        let is_right = match second {
+            Some(second) => second != attempt.node && state.is_live(CopyLocation::Node(second)),
+            None => state.log_follower(attempt.node).is_none(),
+        };
+        if !is_right {
+            return violation(
+                "O-3",
+                format!("the log of {id} on {} has the second node {second:?}", attempt.node),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// O-4: a sealed log stays as long as its attempt. Only a longer one replaces it.
+pub(super) fn sealed_logs_never_shrink(before: &ClusterState, after: &ClusterState) -> Check {
+    for (id, was) in before.logs.iter().filter(|(id, _)| after.attempts.contains(id)) {
+        if !after.logs.get(id).is_some_and(|now| now == was || now.frame_bytes > was.frame_bytes) {
+            return violation("O-4", format!("the log of {id} was {was:?}"));
+        }
+    }
+    Ok(())
+}

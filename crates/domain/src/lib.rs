@@ -1,0 +1,76 @@
+//! The pure core of Troupe: job model, queue, planner and replicated state machine.
+//!
+//! Never reads a clock, a random source, a file or a socket. Time, ids and randomness are parameters.
+
+mod apply;
+mod authority;
+mod authorization;
+mod branches;
+mod change;
+mod command;
+mod effect;
+mod format;
+mod ids;
+pub mod invariants;
+mod leases;
+pub mod limits;
+mod model;
+pub mod names;
+mod plan;
+mod planted_bugs;
+mod query;
+mod queue;
+mod release;
+mod replicas;
+mod reply;
+pub mod settings;
+mod sharing;
+mod state;
+mod table;
+mod trust;
+
+pub use apply::*;
+pub use authority::Authority;
+pub use authorization::{Denial, Requester};
+pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChange};
+pub use command::{Command, Entry};
+pub use effect::Effect;
+pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, in_version, write_format};
+pub use ids::{
+    AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
+    RepoName, RunId, RunKey, Timestamp, TokenId,
+};
+pub use leases::{
+    Correction, Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements, Unavailability, UnavailableNodes,
+};
+pub use model::*;
+pub use plan::{Plan, Planner};
+#[cfg(feature = "test-faults")]
+pub use planted_bugs::{plant as plant_bugs, plant_divergence};
+pub use query::JobCounts;
+pub use queue::{
+    Allowance, Amount, DEFAULT_POOL, Explanation, Expression, ExpressionError, JobCount, LimitKind, Limits,
+    Machine, Machines, Meter, Mismatch, MissingLabels, NodeContents, NodeProperties, Policy, ReachedLimit,
+    RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory, Shortage, Strategy, Tally, Turn, WaitExplainer,
+    WaitReason, check_identifier,
+};
+pub use release::Release;
+pub use replicas::ReplicaPolicy;
+pub use reply::{Refusal, Reply};
+pub use state::{ClusterState, Devices, Outputs, QueueKey};
+pub use table::Table;
+pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope, full_refs};
+
+/// The log index at which a command is applied.
+pub type LogIndex = u64;
+
+/// Shared text, for fields that many records have in common.
+fn shared_str(text: &str) -> std::sync::Arc<str> {
+    // The default needs no allocation.
+    if text.is_empty() { std::sync::Arc::default() } else { text.into() }
+}
+
+/// As [`shared_str`], for lists.
+fn shared_list<T: Clone>(items: &[T]) -> std::sync::Arc<[T]> {
+    if items.is_empty() { std::sync::Arc::default() } else { items.into() }
+}

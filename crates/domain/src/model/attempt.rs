@@ -1,0 +1,103 @@
+//! The record of an attempt, with its steps, annotations and files.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Fence, JobId, NodeId, Outcome, Timestamp};
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Attempt {
+    pub node: NodeId,
+    pub fence: Fence,
+    pub placed_at: Timestamp,
+    /// The node's clock. 0 until the container has started.
+    pub started_at: Timestamp,
+    /// When the end of the attempt was applied. 0 before that.
+    pub finished_at: Timestamp,
+    pub outcome: Option<Outcome>,
+    /// Why the attempt did not succeed. Empty if it did, or if it is not finished.
+    pub reason: Arc<str>,
+    /// The steps as last reported.
+    pub steps: Arc<[StepResult]>,
+    /// Known only at the end.
+    pub artifacts: Arc<[Artifact]>,
+    /// Size of the logged output in bytes. Known only at the end.
+    pub log_bytes: u64,
+    /// Known only at the end.
+    pub annotations: Arc<[Annotation]>,
+}
+
+/// A notice, warning or error that a job reports for a place in the sources.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Annotation {
+    pub level: AnnotationLevel,
+    pub message: String,
+    /// Empty if there is none.
+    pub title: String,
+    /// Path in the repository. Empty if there is none.
+    pub file: String,
+    /// Counted from 1. 0 if there is none.
+    pub line: u32,
+    /// Counted from 1. 0 if there is none.
+    pub column: u32,
+    /// The step that reported the annotation.
+    pub step: u16,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum AnnotationLevel {
+    Notice,
+    Warning,
+    Error,
+}
+
+impl AnnotationLevel {
+    /// The name used in workflow commands and in the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Notice => "notice",
+            Self::Warning => "warning",
+            Self::Error => "error",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StepResult {
+    /// Set once the process has exited by itself.
+    pub exit_code: Option<i32>,
+    /// The signal that ended the process, if one did.
+    pub signal: Option<i32>,
+    /// The computed name. Empty if the name in the specification applies.
+    pub name: String,
+    /// None until the step is over.
+    pub outcome: Option<Outcome>,
+    /// The node's clock. 0 until the step has started.
+    pub started_at: Timestamp,
+    /// The node's clock. 0 until the step has ended.
+    pub finished_at: Timestamp,
+}
+
+/// A file that a job keeps from its workspace.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Artifact {
+    /// The name given to `upload-artifact`. Empty for files that `x-troupe.artifacts` lists.
+    pub name: String,
+    /// Relative to the workspace.
+    pub path: String,
+    /// In bytes.
+    pub size: u64,
+    /// SHA-256 of the file's bytes.
+    pub digest: [u8; 32],
+}
+
+/// An attempt that a node holds, or is expected to hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HeldAttempt {
+    pub job: JobId,
+    /// Attempt number.
+    pub number: u16,
+    pub fence: Fence,
+}

@@ -1,0 +1,94 @@
+//! Caches that jobs keep for later jobs, and the nodes that store them.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{NodeId, RepoId, SinceFormat, Timestamp, TrustLevel};
+
+/// Identifies a cache: repository, scope, key and version.
+pub type CacheId = (RepoId, Arc<str>, Arc<str>, [u8; 32]);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CacheEntry {
+    /// The full ref that the cache belongs to. Runs of this ref find it first.
+    pub scope: String,
+    /// The key as written in the workflow.
+    pub key: String,
+    /// Depends on the cached paths and the format of the bytes. Caches with the same key but another version
+    /// do not match.
+    pub version: [u8; 32],
+    /// In bytes.
+    pub size: u64,
+    /// SHA-256 of the cached bytes.
+    pub digest: [u8; 32],
+    /// The node that made the cache.
+    pub node: NodeId,
+    pub created_at: Timestamp,
+    pub used_at: Timestamp,
+    /// The level of the run that saved it. None before release 0.3.
+    pub trust: SinceFormat<3, Option<TrustLevel>>,
+}
+
+impl CacheEntry {
+    /// The version of the entries that are segments of the build cache.
+    pub const SEGMENT: [u8; 32] = *b"troupe build cache segment no. 1";
+
+    /// Whether a cache of this level replaces this one, which it could not restore.
+    #[must_use]
+    pub fn yields_to(&self, level: Option<TrustLevel>) -> bool {
+        self.trust.is_some() && *self.trust < level
+    }
+
+    #[must_use]
+    pub fn id(&self, repo: RepoId) -> CacheId {
+        (repo, self.scope.as_str().into(), self.key.as_str().into(), self.version)
+    }
+}
+
+/// What a job may do with caches: the values of `cache-mode`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CacheMode {
+    None,
+    Read,
+    WriteOnly,
+    Write,
+}
+
+impl CacheMode {
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::None, Self::Read, Self::WriteOnly, Self::Write].into_iter().find(|mode| mode.as_str() == name)
+    }
+
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Read => "read",
+            Self::WriteOnly => "write-only",
+            Self::Write => "write",
+        }
+    }
+
+    #[must_use]
+    pub fn restores(self) -> bool {
+        matches!(self, Self::Read | Self::Write)
+    }
+
+    #[must_use]
+    pub fn saves(self) -> bool {
+        matches!(self, Self::WriteOnly | Self::Write)
+    }
+
+    /// What both modes allow.
+    #[must_use]
+    pub fn intersect(self, other: Self) -> Self {
+        match (self.restores() && other.restores(), self.saves() && other.saves()) {
+            (false, false) => Self::None,
+            (true, false) => Self::Read,
+            (false, true) => Self::WriteOnly,
+            (true, true) => Self::Write,
+        }
+    }
+}

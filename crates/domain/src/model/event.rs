@@ -1,0 +1,303 @@
+//! What happened in a repository, in one form for all forges.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Release, SinceFormat, VerifiedFacts};
+
+/// The normalised event of a delivery.
+#[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
+#[derive(Debug, Clone, Eq, Hash, Serialize, Deserialize)]
+pub struct Event {
+    pub kind: EventKind,
+    /// Full ref, as in `refs/heads/main`.
+    pub git_ref: String,
+    /// The commit to build: 40 or 64 lower-case hexadecimal digits. Empty for a dispatch by branch name,
+    /// which is resolved at expansion.
+    pub commit: String,
+    /// The commit before the event. Empty if there was none.
+    pub before: String,
+    /// The user as the forge identifies them. Never the commit's author field.
+    pub sender: String,
+    /// First line of the head commit's message, at most 200 characters. Must never be used as shell text.
+    pub title: String,
+    /// A JSON object in the form of GitHub's `github.event`, at most [`crate::limits::MAX_PAYLOAD_BYTES`].
+    /// Empty if there is none.
+    pub payload: String,
+    /// If true, the commits are from someone who may not push here. Only `trust.rs` draws conclusions from it.
+    pub from_fork: bool,
+    /// For a pull request, the full ref of its target branch. Otherwise empty.
+    pub base_ref: String,
+    /// For `workflow_run`, the run that this event follows.
+    pub cause: Option<crate::RunId>,
+    /// All that the forge sent: a JSON object as a zlib stream, at most [`crate::limits::MAX_WHOLE_BYTES`].
+    /// If set, `payload` is empty.
+    pub whole: SinceFormat<2, Arc<[u8]>>,
+    /// What the jobs of a pull request build in place of `commit`, which stays its head. Found at expansion.
+    pub merge: SinceFormat<3, Option<Arc<Merge>>>,
+    /// Found at expansion. See [`Event::trust`].
+    pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
+}
+
+/// A pull request, merged into its base.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Merge {
+    /// Such as `refs/pull/7/merge`. The base's own ref once the pull request is merged there.
+    pub git_ref: String,
+    pub commit: String,
+    /// The commit as git stores it, so that each node can make it again from its parents. Empty if it is on the base.
+    pub object: String,
+}
+
+// Written by hand, because the event of each new run is compared with another one. An empty string has no
+// real address. glibc compares two of them with a masked load from there, whose suppressed fault costs about
+// a hundred cycles. That was half of the time for reading runs from a snapshot.
+impl PartialEq for Event {
+    fn eq(&self, other: &Self) -> bool {
+        let same =
+            |mine: &str, others: &str| mine.len() == others.len() && (mine.is_empty() || mine == others);
+        let Event {
+            kind,
+            git_ref,
+            commit,
+            before,
+            sender,
+            title,
+            payload,
+            from_fork,
+            base_ref,
+            cause,
+            whole,
+            merge,
+            verified,
+        } = other;
+        self.kind == *kind
+            && same(&self.git_ref, git_ref)
+            && same(&self.commit, commit)
+            && same(&self.before, before)
+            && same(&self.sender, sender)
+            && same(&self.title, title)
+            && same(&self.payload, payload)
+            && self.from_fork == *from_fork
+            && same(&self.base_ref, base_ref)
+            && self.cause == *cause
+            && self.whole == *whole
+            && self.merge == *merge
+            && self.verified == *verified
+    }
+}
+
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident: $name:literal,)*) => {
+        /// Kinds of event. Append-only.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        pub enum EventKind {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl EventKind {
+            /// In the order of their bytes.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            /// The name used in workflow files, in the API and in `GITHUB_EVENT_NAME`.
+            #[must_use]
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// Commits pushed to a branch, or a tag pushed.
+    Push: "push",
+    /// Someone started a workflow through the API or the CLI.
+    WorkflowDispatch: "workflow_dispatch",
+    /// An ad hoc job, without a repository.
+    AdHoc: "ad_hoc",
+    /// Something happened to a pull request.
+    PullRequest: "pull_request",
+    /// A scheduled time of a workflow has come.
+    Schedule: "schedule",
+    /// Another system sent an event through the API, with its own type and data.
+    RepositoryDispatch: "repository_dispatch",
+    /// A run of another workflow was created or finished.
+    WorkflowRun: "workflow_run",
+    /// As `PullRequest`, but for workflows that may have secrets, because they never use the commits of the
+    /// pull request by themselves.
+    PullRequestTarget: "pull_request_target",
+    PullRequestReview: "pull_request_review",
+    /// A comment on a changed line of a pull request.
+    PullRequestReviewComment: "pull_request_review_comment",
+    Issues: "issues",
+    /// A comment on an issue or on a whole pull request.
+    IssueComment: "issue_comment",
+    Release: "release",
+    /// A branch or tag was created.
+    Create: "create",
+    /// A branch or tag was deleted.
+    Delete: "delete",
+    /// Pull requests that are to be merged together need their checks.
+    MergeGroup: "merge_group",
+    Label: "label",
+    Milestone: "milestone",
+    /// Someone starred the repository.
+    Watch: "watch",
+    Fork: "fork",
+    /// A page of the wiki was changed.
+    Gollum: "gollum",
+    /// A private repository became public.
+    Public: "public",
+    PageBuild: "page_build",
+    /// The status of a commit.
+    Status: "status",
+    CheckRun: "check_run",
+    CheckSuite: "check_suite",
+    Deployment: "deployment",
+    DeploymentStatus: "deployment_status",
+    Discussion: "discussion",
+    DiscussionComment: "discussion_comment",
+    BranchProtectionRule: "branch_protection_rule",
+    RegistryPackage: "registry_package",
+    Project: "project",
+    ProjectCard: "project_card",
+    ProjectColumn: "project_column",
+}
+
+/// What the runs of an event build. Their workflow files come from the same commit, except for forks.
+#[derive(PartialEq, Eq)]
+enum BuildTarget {
+    /// The last commit of the default branch.
+    DefaultBranch,
+    /// The head of a pull request, or its merge.
+    PullRequest,
+    /// The branch, tag or commit that the event names.
+    Named,
+}
+
+impl Event {
+    /// Keeps only the form of the payload that nodes of `release` use.
+    #[must_use]
+    pub fn for_release(mut self, release: Release) -> Self {
+        if release < Release::SECOND {
+            self.whole = SinceFormat::default();
+        } else if !self.whole.is_empty() {
+            self.payload.clear();
+        }
+        self
+    }
+
+    /// An event of this kind, with all other fields empty.
+    #[must_use]
+    pub fn new(kind: EventKind) -> Self {
+        Self {
+            kind,
+            git_ref: String::new(),
+            commit: String::new(),
+            before: String::new(),
+            sender: String::new(),
+            title: String::new(),
+            payload: String::new(),
+            from_fork: false,
+            base_ref: String::new(),
+            cause: None,
+            whole: SinceFormat::default(),
+            merge: SinceFormat::default(),
+            verified: SinceFormat::default(),
+        }
+    }
+
+    /// The ref and the commit that jobs build.
+    #[must_use]
+    pub fn ref_and_commit(&self) -> (&str, &str) {
+        match &*self.merge {
+            Some(merge) => (&merge.git_ref, &merge.commit),
+            None => (&self.git_ref, &self.commit),
+        }
+    }
+}
+
+impl EventKind {
+    /// The kind with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
+    }
+
+    /// The release that introduced this kind.
+    #[must_use]
+    pub fn since(self) -> Release {
+        if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Release::SECOND }
+    }
+
+    /// Whether its runs use the workflow files and the last commit of the default branch, so that nothing in
+    /// the event can choose what runs.
+    #[must_use]
+    pub fn builds_default_branch(self) -> bool {
+        self.build_target() == BuildTarget::DefaultBranch
+    }
+
+    /// Whether its runs build the commits of a pull request.
+    #[must_use]
+    pub fn builds_pull_request(self) -> bool {
+        self.build_target() == BuildTarget::PullRequest
+    }
+
+    fn build_target(self) -> BuildTarget {
+        match self {
+            Self::PullRequest | Self::PullRequestReview | Self::PullRequestReviewComment => {
+                BuildTarget::PullRequest
+            }
+            Self::Push
+            | Self::WorkflowDispatch
+            | Self::AdHoc
+            | Self::Release
+            | Self::Create
+            | Self::MergeGroup
+            | Self::Deployment
+            | Self::DeploymentStatus => BuildTarget::Named,
+            Self::Schedule
+            | Self::RepositoryDispatch
+            | Self::WorkflowRun
+            | Self::PullRequestTarget
+            | Self::Issues
+            | Self::IssueComment
+            | Self::Delete
+            | Self::Label
+            | Self::Milestone
+            | Self::Watch
+            | Self::Fork
+            | Self::Gollum
+            | Self::Public
+            | Self::PageBuild
+            | Self::Status
+            | Self::CheckRun
+            | Self::CheckSuite
+            | Self::Discussion
+            | Self::DiscussionComment
+            | Self::BranchProtectionRule
+            | Self::RegistryPackage
+            | Self::Project
+            | Self::ProjectCard
+            | Self::ProjectColumn => BuildTarget::DefaultBranch,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_has_a_name_of_its_own_and_keeps_its_number() {
+        for (number, kind) in EventKind::ALL.iter().enumerate() {
+            assert_eq!((*kind as usize, EventKind::from_name(kind.as_str())), (number, Some(*kind)));
+        }
+        assert_eq!((EventKind::WorkflowRun as u8, EventKind::ProjectColumn as u8), (6, 34));
+        assert_eq!(EventKind::WorkflowRun.since(), Release::FIRST);
+        assert_eq!(EventKind::PullRequestTarget.since(), Release::SECOND);
+    }
+}

@@ -1,0 +1,148 @@
+//! The record of a job.
+
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::split_record::split_record;
+use crate::queue::NO_REQUIREMENTS;
+use crate::{
+    AttemptId, Concurrency, Condition, Fence, JobForm, JobId, Labels, NodeId, Outcome, Requirements,
+    Resources, Retry, SinceFormat, Sizing, Timestamp,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum JobState {
+    /// The number of jobs that must finish or open first.
+    Waiting(u16),
+    /// Ready to be placed.
+    Queued,
+    /// Paused, or waiting for an approval, a retry, its matrix or its concurrency group.
+    Held,
+    /// Given to a node that has not reported a start yet.
+    Placed,
+    Running,
+    Finished(Outcome),
+    /// All needed jobs are finished. The leader now decides what this job becomes.
+    Deciding,
+    /// A group with unfinished members.
+    Open,
+}
+
+impl Default for JobState {
+    fn default() -> Self {
+        Self::Waiting(0)
+    }
+}
+
+impl JobState {
+    /// The name used in the API, errors and metrics. The set of names is part of the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting(_) => "waiting",
+            Self::Queued => "queued",
+            Self::Held => "held",
+            Self::Placed => "placed",
+            Self::Running => "running",
+            Self::Finished(_) => "finished",
+            Self::Deciding => "deciding",
+            Self::Open => "open",
+        }
+    }
+}
+
+split_record! {
+    /// One job. The fields of its [`JobDefinition`] can be read as if they were its own.
+    Job,
+    /// The job as it was requested. Never changes, and many jobs share one.
+    JobDefinition,
+
+    /// Unique within the run.
+    shared key: Arc<str>,
+    /// The display name.
+    shared name: Arc<str>,
+    /// Index of the group that contains the job.
+    shared group: Option<u16>,
+    shared form: JobForm,
+    /// If true, a failure fails neither the run nor the jobs that need this one.
+    shared may_fail: bool,
+    shared concurrency: Option<Arc<Concurrency>>,
+    own state: JobState,
+    /// Jobs with a higher priority go first.
+    shared priority: i8,
+    /// When the job starts, given how the needed jobs ended.
+    shared condition: Condition,
+    /// If true, the job runs even if its run is cancelled.
+    shared lasting: bool,
+    /// Someone cancelled the job. A running attempt is told again until it reports its end.
+    own cancel_requested: bool,
+    /// Number of attempts, including the current one.
+    own attempts: u16,
+    shared retry: Retry,
+    /// Prefer the node that has the fewest jobs of this run.
+    shared spread: bool,
+    /// Name of the environment that the job is for.
+    shared environment: Option<Arc<str>>,
+    /// Attempts that ended because their node was lost.
+    own losses: u16,
+    /// Attempts that failed for another reason and were retried.
+    own failures: u16,
+    /// Node of the current or last attempt. Meaningless before the first attempt.
+    own node: NodeId,
+    /// Fence of the current or last attempt, or index of the entry that took the attempt back. 0 before the
+    /// first attempt.
+    own fence: Fence,
+    /// Labels that a node must have.
+    shared labels: Labels,
+    shared resources: Resources,
+    /// When the job last became `Queued`.
+    own queued_at: Timestamp,
+    /// When the job was last placed. 0 if never.
+    own placed_at: Timestamp,
+    /// When the job's container last started. 0 if never.
+    own started_at: Timestamp,
+    /// 0 until the job is finished.
+    own finished_at: Timestamp,
+    /// Indices of the needed jobs within the run.
+    shared needs: Arc<[u16]>,
+    shared requirements: SinceFormat<2, Option<Arc<Requirements>>>,
+    /// See [`crate::NewJob::image`].
+    shared image: SinceFormat<2, Option<Arc<str>>>,
+    shared sizing: SinceFormat<3, Sizing>,
+}
+
+impl JobDefinition {
+    #[must_use]
+    pub fn requirements(&self) -> &Requirements {
+        self.requirements.as_deref().unwrap_or(&NO_REQUIREMENTS)
+    }
+}
+
+impl Job {
+    /// The id of the current or last attempt.
+    #[must_use]
+    pub fn attempt_id(&self, job: JobId) -> AttemptId {
+        AttemptId { job, number: self.attempts }
+    }
+
+    /// The outcome as other jobs see it: the failure of a job that may fail counts as a success. None while
+    /// the job is open.
+    #[must_use]
+    pub fn result(&self) -> Option<Outcome> {
+        self.outcome()
+            .map(|outcome| if self.may_fail && outcome.is_failure() { Outcome::Succeeded } else { outcome })
+    }
+
+    /// None while the job is open.
+    #[must_use]
+    pub fn outcome(&self) -> Option<Outcome> {
+        match self.state {
+            JobState::Finished(outcome) => Some(outcome),
+            _ => None,
+        }
+    }
+}

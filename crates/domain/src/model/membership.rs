@@ -1,0 +1,50 @@
+//! Records of join tokens, admitted nodes and removed nodes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LogIndex, NodeId, NodeName, Timestamp};
+
+/// A token that lets one node join, once. Only its holder knows the secret.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct JoinToken {
+    /// What the token is for, as its creator described it.
+    pub name: String,
+    /// SHA-256 of the secret (256 random bits, so a plain hash is enough).
+    pub hash: [u8; 32],
+    pub created_at: Timestamp,
+    pub expires_at: Timestamp,
+    /// None until a node has joined with the token.
+    pub used: Option<JoinUse>,
+}
+
+/// The one use of a join token.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct JoinUse {
+    pub node: NodeId,
+    /// SHA-256 of the node's certificate request. The same request again counts as the same use, so that an
+    /// interrupted join can be repeated. Only the holder of the request's key can do this.
+    pub request: [u8; 32],
+    pub at: Timestamp,
+}
+
+/// A node that was admitted with a join token.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Admission {
+    pub name: NodeName,
+    /// Address of the cluster port when the node joined. Once the node has registered, the registered address
+    /// counts.
+    pub cluster_addr: String,
+    /// SHA-256 of the certificate request that may be signed for the node.
+    pub request: [u8; 32],
+    pub at: Timestamp,
+}
+
+/// A node that was removed. Its id is never used again.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RemovedNode {
+    /// The node's former name. Another node may have it by now.
+    pub name: NodeName,
+    pub at: Timestamp,
+    /// Index of the entry that removed the node.
+    pub index: LogIndex,
+}

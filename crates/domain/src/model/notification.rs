@@ -1,0 +1,102 @@
+//! Rules that tell people of failed and recovered workflows, and the messages that wait to be sent.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{DeliveryId, EventKind, LogIndex, Outcome, RepoId, RepoName, RunId, Sealed, Timestamp};
+
+/// Who is told about which runs.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NotificationRule {
+    /// Empty for all repositories.
+    pub repos: Vec<RepoName>,
+    /// Patterns with `*`, `**` and a leading `!`. Empty for all branches and tags.
+    pub branches: Vec<String>,
+    /// If true, runs of pull requests count, too. `branches` then applies to their target branch.
+    pub pull_requests: bool,
+    pub on_failure: bool,
+    pub on_recovery: bool,
+    pub target: NotificationTarget,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum NotificationTarget {
+    Webhook {
+        /// Scheme, host and port of the URL, for display.
+        server: String,
+        /// Sealed, because the URL of a chat's webhook is its password.
+        url: Sealed,
+        secret: Sealed,
+    },
+    Mail {
+        to: Vec<String>,
+    },
+}
+
+/// A rule with its delivery statistics.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RuleRecord {
+    pub rule: NotificationRule,
+    /// When the receiver last accepted a message.
+    pub last_sent_at: Option<Timestamp>,
+    /// Stays after later successes, until the rule is replaced.
+    pub last_error: Option<(Timestamp, Arc<str>)>,
+    /// Number of messages that were given up.
+    pub dropped: u64,
+}
+
+/// Orders the messages of each rule by age.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NotificationId {
+    pub rule: Arc<str>,
+    /// Index of the entry that finished the run.
+    pub index: LogIndex,
+    pub run: RunId,
+}
+
+/// The content of a message. It does not refer to the run's record, which retention may remove first.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Notification {
+    /// When the run finished.
+    pub at: Timestamp,
+    /// `Succeeded` for a recovery. All others are failures.
+    pub outcome: Outcome,
+    /// A run of a later event had already finished.
+    pub outdated: bool,
+    pub repo: RepoName,
+    pub number: u64,
+    pub workflow: String,
+    pub path: String,
+    pub title: String,
+    pub event: EventKind,
+    pub git_ref: String,
+    pub commit: String,
+    pub sender: String,
+    /// Why the workflow could not run.
+    pub error: Option<String>,
+    /// Index and name of the first jobs that failed.
+    pub failed_jobs: Vec<(u16, String)>,
+}
+
+/// Comparable runs: a success after a failure in the same series is a recovery.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RunSeries {
+    pub repo: RepoId,
+    pub path: String,
+    pub git_ref: String,
+    /// Empty unless the runs are scheduled. A nightly run often does more than a push or an hourly run, so
+    /// their success says nothing about it.
+    pub cron: String,
+}
+
+/// The latest run of a [`RunSeries`] that succeeded or failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct LatestResult {
+    pub failed: bool,
+    pub delivery: Option<DeliveryId>,
+    /// Index of the entry that accepted the delivery.
+    pub accepted: LogIndex,
+    /// The run's number. Orders the reruns of one delivery.
+    pub number: u64,
+}

@@ -1,0 +1,57 @@
+//! The record of a repository.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Fence, ForgeAccess, Labels, RepoName, Sealed, SinceFormat, Timestamp, TrustSettings};
+
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Repo {
+    /// Unique within the cluster.
+    pub name: RepoName,
+    pub clone_url: String,
+    /// HMAC key of the repository's webhooks.
+    pub webhook_secret: Sealed,
+    /// Credentials for the forge and the git server.
+    pub access: ForgeAccess,
+    /// If true, runs of pull requests from forks wait for an approval.
+    pub approve_forks: bool,
+    /// Added to the labels of each job.
+    pub labels: Labels,
+    /// The number of the next run.
+    pub next_number: u64,
+    pub created_at: Timestamp,
+    /// Index of the last entry that registered or changed the repository.
+    pub version: Fence,
+    /// If true, each job gets a Docker engine of its own, and can become root on its node.
+    pub docker: SinceFormat<2, bool>,
+    /// If true, the repositories that `trust` lists may use its actions and workflows, also if it is private.
+    pub shares_actions: SinceFormat<2, bool>,
+    /// If true, badges can be read without a token.
+    pub public_badges: SinceFormat<2, bool>,
+    pub checks: SinceFormat<3, CheckSettings>,
+    pub trust: SinceFormat<3, TrustSettings>,
+}
+
+/// What pull requests build, and which commit statuses the forge gets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CheckSettings {
+    /// If true, a pull request is built as merged into its base. Otherwise its head is built.
+    pub builds_merge: bool,
+    /// If true, the statuses of a merge queue are named like those of pull requests.
+    pub shares_status_names: bool,
+    /// If true, each job has a status beside that of its run.
+    pub has_job_statuses: bool,
+}
+
+impl std::fmt::Debug for Repo {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Repo").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The last commit status of a repository, which its forge refused.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RefusedStatus {
+    pub at: Timestamp,
+    pub why: String,
+}

@@ -1,0 +1,90 @@
+//! The resources and labels that jobs need and nodes have.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// The resources that a job takes, or that a node has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Resources {
+    /// Thousandths of a CPU.
+    pub cpu_millis: u32,
+    pub memory_mib: u32,
+}
+
+impl Resources {
+    /// The minimum reservation for a job that names no resources.
+    pub const DEFAULT: Self = Self { cpu_millis: 1000, memory_mib: 1024 };
+}
+
+/// How a job's resources are determined. By default the job names them and gets exactly those.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Sizing {
+    /// The job names no resources, so the queue's policy may.
+    pub is_unsized: bool,
+    /// It may also use the CPUs that others leave idle.
+    pub has_idle_cpus: bool,
+    /// It takes [`Capacity::fair_memory_mib`] of its node.
+    pub has_fair_memory: bool,
+}
+
+/// What a node offers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Capacity {
+    pub resources: Resources,
+    /// Maximum number of attempts at the same time.
+    pub slots: u16,
+}
+
+impl Capacity {
+    /// The memory of a job without a size: an equal part for each such job that the node can run at once.
+    #[must_use]
+    pub fn fair_memory_mib(&self) -> u32 {
+        let jobs = (self.resources.cpu_millis / Resources::DEFAULT.cpu_millis).min(self.slots.into());
+        (self.resources.memory_mib / jobs.max(1)).max(Resources::DEFAULT.memory_mib)
+    }
+}
+
+/// A set of labels, as in `runs-on`. Shared, because many jobs have the same set.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Labels(Arc<BTreeSet<String>>);
+
+impl Labels {
+    /// Shares the other set's memory if both are equal.
+    pub(crate) fn share(&mut self, other: &Labels) {
+        crate::sharing::share(&mut self.0, &other.0);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_shared_with(&self, other: &Labels) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Whether `self` has every label of `wanted`.
+    #[must_use]
+    pub fn covers(&self, wanted: &Labels) -> bool {
+        Arc::ptr_eq(&self.0, &wanted.0) || wanted.0.is_subset(&self.0)
+    }
+
+    /// The labels of `wanted` that `self` does not have.
+    pub fn missing<'a>(&'a self, wanted: &'a Labels) -> impl Iterator<Item = &'a str> {
+        wanted.0.difference(&self.0).map(String::as_str)
+    }
+
+    /// In alphabetical order.
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<S: Into<String>> FromIterator<S> for Labels {
+    fn from_iter<I: IntoIterator<Item = S>>(labels: I) -> Self {
+        Self(Arc::new(labels.into_iter().map(Into::into).collect()))
+    }
+}

@@ -1,0 +1,85 @@
+//! Decides whether and when a job is tried again after an unsuccessful attempt.
+
+use std::time::Duration;
+
+use common::Backoff;
+use serde::{Deserialize, Serialize};
+
+use crate::{Outcome, limits};
+
+/// A job's settings for retries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Retry {
+    /// Maximum number of attempts, 1 to [`limits::MAX_ATTEMPTS`]. An attempt that was withdrawn before it
+    /// began does not count.
+    pub attempts: u16,
+    /// Seconds to wait after a failure, 0 to [`limits::MAX_BACKOFF_SECONDS`]. Doubles with each further
+    /// failure.
+    pub backoff_seconds: u32,
+    /// Retry if the node was lost. This happens at once, and on another node if there is one.
+    pub lost: bool,
+    /// Retry after a failure.
+    pub failed: bool,
+    /// Retry after a timeout.
+    pub timed_out: bool,
+}
+
+impl Default for Retry {
+    fn default() -> Self {
+        Self::only_on_loss(limits::MAX_ATTEMPTS)
+    }
+}
+
+impl Retry {
+    /// Retries only lost attempts, up to this many attempts in total.
+    #[must_use]
+    pub fn only_on_loss(attempts: u16) -> Self {
+        Self { attempts, backoff_seconds: 0, lost: true, failed: false, timed_out: false }
+    }
+
+    /// Whether a job is tried again. The last attempt ended with `outcome`, and `counted` attempts have been
+    /// unsuccessful so far.
+    pub(crate) fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {
+        let covered = match outcome {
+            Outcome::Lost => self.lost,
+            Outcome::Failed => self.failed,
+            Outcome::TimedOut => self.timed_out,
+            Outcome::Succeeded | Outcome::Cancelled | Outcome::Skipped => false,
+        };
+        covered && counted < self.attempts
+    }
+
+    /// The wait after this many failures (from 1), in milliseconds.
+    pub(crate) fn backoff_millis(&self, failures: u16) -> u64 {
+        let [first, limit] = [self.backoff_seconds, limits::MAX_BACKOFF_SECONDS]
+            .map(|seconds| Duration::from_secs(seconds.into()));
+        Backoff::new(first, limit).delay(failures.saturating_sub(1).into()).as_millis() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_waits_twice_as_long_each_time_and_never_longer_than_the_limit() {
+        let retry = Retry { backoff_seconds: 30, failed: true, ..Retry::only_on_loss(3) };
+        let waits: Vec<_> = (1..=9).map(|failures| retry.backoff_millis(failures) / 1000).collect();
+        assert_eq!(waits, [30, 60, 120, 240, 480, 960, 1920, 3600, 3600]);
+        assert_eq!(Retry::default().backoff_millis(3), 0);
+    }
+
+    #[test]
+    fn only_requested_outcomes_are_retried_up_to_the_limit() {
+        let retry = Retry { timed_out: true, ..Retry::only_on_loss(2) };
+        for (outcome, counted, again) in [
+            (Outcome::TimedOut, 1, true),
+            (Outcome::TimedOut, 2, false),
+            (Outcome::Lost, 1, true),
+            (Outcome::Failed, 1, false),
+            (Outcome::Cancelled, 1, false),
+        ] {
+            assert_eq!(retry.should_retry(outcome, counted), again, "{outcome:?} after {counted}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Secrets as the state stores them: encrypted by the node that receives them, and decrypted by the node that
+//! uses them.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::EventKind;
+
+/// Encrypted bytes. Must never be shown or logged.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Sealed(pub Arc<[u8]>);
+
+impl Sealed {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl std::fmt::Debug for Sealed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Sealed({} bytes)", self.0.len())
+    }
+}
+
+/// Credentials for a repository's forge and git server.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ForgeAccess {
+    pub clone: CloneCredential,
+    /// Where to send commit statuses. None sends no statuses.
+    pub status: Option<StatusApi>,
+}
+
+/// The credentials for cloning a repository.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum CloneCredential {
+    /// No credentials.
+    #[default]
+    Nobody,
+    /// A token, over HTTP.
+    Token(Sealed),
+    /// A private key, over SSH.
+    Key(Sealed),
+}
+
+/// Where and how to send commit statuses.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StatusApi {
+    /// The forge's name as in delivery keys, for example `github`.
+    pub forge: String,
+    /// Base URL of the forge's API.
+    pub api_url: String,
+    /// Needs the right to set statuses.
+    pub token: Sealed,
+}
+
+/// The runs that get a secret. A run must match each list that is not empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SecretLimits {
+    /// Patterns of branches and full refs.
+    pub refs: Vec<String>,
+    pub events: Vec<EventKind>,
+    /// Paths or file names.
+    pub workflows: Vec<String>,
+}

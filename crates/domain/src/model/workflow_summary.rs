@@ -1,0 +1,66 @@
+//! What people need to know to choose a workflow and start it by hand.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::MAX_SUMMARY_BYTES;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WorkflowSummary {
+    pub path: String,
+    /// The path, if the file has no name.
+    pub name: String,
+    /// The keys of `on`. Empty if the file is invalid.
+    pub events: Vec<String>,
+    /// The inputs of `workflow_dispatch`.
+    pub inputs: Vec<DispatchInput>,
+    /// If true, its inputs were left out because of the size limit.
+    pub inputs_omitted: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DispatchInput {
+    pub name: String,
+    pub description: String,
+    /// The `type` in the file: `string`, `boolean`, `number`, `choice` or `environment`.
+    pub kind: String,
+    pub required: bool,
+    pub default: Option<String>,
+    /// For `choice`.
+    pub options: Vec<String>,
+}
+
+impl WorkflowSummary {
+    /// Whether people can start the workflow.
+    #[must_use]
+    pub fn has_dispatch(&self) -> bool {
+        self.events.iter().any(|event| event == "workflow_dispatch")
+    }
+
+    /// Keeps what fits into [`MAX_SUMMARY_BYTES`]: first the workflows, then their inputs. A workflow keeps all
+    /// its inputs or none, because a form with a cut default would send a wrong value.
+    #[must_use]
+    pub fn within_limits(mut all: Vec<Self>) -> Arc<[Self]> {
+        let mut room = MAX_SUMMARY_BYTES;
+        let mut take = |bytes: usize| room.checked_sub(bytes).map(|left| room = left).is_some();
+        all.retain(|one| take(size([&one.path, &one.name].into_iter().chain(&one.events))));
+        for one in &mut all {
+            if !take(size(one.inputs.iter().flat_map(DispatchInput::texts))) {
+                (one.inputs, one.inputs_omitted) = (Vec::new(), true);
+            }
+        }
+        all.into()
+    }
+}
+
+impl DispatchInput {
+    fn texts(&self) -> impl Iterator<Item = &String> {
+        [&self.name, &self.description, &self.kind].into_iter().chain(&self.default).chain(&self.options)
+    }
+}
+
+/// Includes the stored lengths, so that empty texts count, too.
+fn size<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
+    texts.map(|text| text.len() + 4).sum()
+}

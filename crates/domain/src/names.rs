@@ -1,0 +1,31 @@
+//! Patterns for the names of repositories: a name, or the beginning of names followed by `*`.
+
+use crate::limits;
+
+/// Matches every name.
+pub const ANY: &str = "*";
+const MAX_BYTES: usize = 255;
+
+#[must_use]
+pub fn matches(pattern: &str, name: &str) -> bool {
+    common::pattern::Dialect::Prefix.matches(pattern, name)
+}
+
+/// Says what is wrong with a list of patterns.
+pub(crate) fn check_patterns(patterns: &[String]) -> Result<(), String> {
+    limits::check_list(patterns)?;
+    let is_wrong = |pattern: &&String| {
+        let start = pattern.strip_suffix('*').unwrap_or(pattern);
+        let is_odd = |c: char| c.is_whitespace() || c.is_control() || "*?,:!".contains(c);
+        !(1..=MAX_BYTES).contains(&pattern.len())
+            || start.contains(is_odd)
+            || pattern.ends_with('/')
+            || pattern.ends_with(".git")
+    };
+    match patterns.iter().find(is_wrong) {
+        Some(wrong) => {
+            Err(format!("expected one name in each entry, such as acme/web or acme/*, found {wrong:.80?}"))
+        }
+        None => Ok(()),
+    }
+}

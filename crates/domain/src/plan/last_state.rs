@@ -1,0 +1,35 @@
+//! The parts of the last state that the planner compares with the next one. Keeping the whole state would keep
+//! the old versions of all changed jobs and attempts in memory, and the planner would have to free them.
+
+use std::sync::Arc;
+
+use crate::queue::Amount;
+use crate::table::Tree;
+use crate::{
+    CacheEntry, CacheId, ClusterState, Node, NodeContents, NodeId, NodeProperties, Policy, QueueKey, Table,
+};
+
+#[derive(Default)]
+pub(super) struct LastState {
+    pub(super) policy: Arc<Policy>,
+    pub(super) queue: Table<QueueKey, ()>,
+    pub(super) nodes: Table<NodeId, Node>,
+    pub(super) used: Tree<NodeId, Amount>,
+    pub(super) traits: Table<NodeId, Arc<NodeProperties>>,
+    pub(super) contents: Table<NodeId, Arc<NodeContents>>,
+    pub(super) caches: Table<CacheId, CacheEntry>,
+}
+
+impl LastState {
+    pub(super) fn from_state(state: &ClusterState) -> Self {
+        Self {
+            policy: state.stored_policy.get(&()).cloned().unwrap_or_default(),
+            queue: state.queue.clone(),
+            nodes: state.nodes.clone(),
+            used: state.tally.nodes.clone(),
+            traits: state.traits.clone(),
+            contents: state.contents.clone(),
+            caches: state.caches.clone(),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The planner's index of which nodes have which images, sources and caches.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::last_state::LastState;
+use super::node_set::NodeSet;
+use super::nodes::NodeIndex;
+use crate::queue::Sign;
+use crate::{ClusterState, NodeId, RepoId};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Content {
+    Image(Arc<str>),
+    Sources(RepoId),
+    /// Counts for the nodes that saved them.
+    Caches(RepoId),
+}
+
+#[derive(Default)]
+pub(super) struct LocalityIndex(BTreeMap<Content, Holders>);
+
+#[derive(Default)]
+struct Holders {
+    /// Has no zeros.
+    counts: BTreeMap<NodeId, i32>,
+    /// The same nodes, once a plan has needed them.
+    set: Option<NodeSet>,
+}
+
+impl LocalityIndex {
+    pub(super) fn update(&mut self, old: &LastState, new: &ClusterState) {
+        // Add before removing, so that unchanged entries keep their cached set.
+        new.contents.changes_since(&old.contents, |node, was, is| {
+            for (contents, sign) in [(is, Sign::Plus), (was, Sign::Minus)] {
+                let Some(contents) = contents else { continue };
+                let images = contents.images.iter().cloned().map(Content::Image);
+                let sources = contents.sources.iter().copied().map(Content::Sources);
+                images.chain(sources).for_each(|content| self.count(sign, content, *node));
+            }
+        });
+        new.caches.changes_since(&old.caches, |(repo, ..), was, is| {
+            for (cache, sign) in [(is, Sign::Plus), (was, Sign::Minus)] {
+                let Some(cache) = cache else { continue };
+                self.count(sign, Content::Caches(*repo), cache.node);
+            }
+        });
+    }
+
+    fn count(&mut self, sign: Sign, content: Content, node: NodeId) {
+        let holders = self.0.entry(content.clone()).or_default();
+        let before = holders.counts.len();
+        let count = holders.counts.entry(node).or_default();
+        *count += sign as i32;
+        if *count == 0 {
+            holders.counts.remove(&node);
+        }
+        if holders.counts.is_empty() {
+            self.0.remove(&content);
+        } else if holders.counts.len() != before {
+            holders.set = None;
+        }
+    }
+
+    pub(super) fn forget_positions(&mut self) {
+        self.0.values_mut().for_each(|holders| holders.set = None);
+    }
+
+    pub(super) fn holders(&mut self, content: &Content, nodes: &NodeIndex) -> Option<&NodeSet> {
+        let Holders { counts, set } = self.0.get_mut(content)?;
+        Some(set.get_or_insert_with(|| counts.keys().filter_map(|id| nodes.position(*id)).collect()))
+    }
+}

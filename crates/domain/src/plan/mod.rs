@@ -1,0 +1,85 @@
+//! Decides which queued job goes to which node (docs/adr/0028-the-queue.md).
+
+mod choosing;
+mod last_state;
+mod lines;
+mod locality;
+mod node_set;
+mod nodes;
+mod preemption;
+mod round;
+mod shapes;
+mod turns;
+
+use std::collections::BTreeSet;
+
+use last_state::LastState;
+use lines::QueueIndex;
+use locality::LocalityIndex;
+use nodes::NodeIndex;
+use shapes::Shapes;
+
+use crate::{ClusterState, Command, NodeId, Place, Placement, Reserve, Timestamp};
+
+#[must_use]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Plan {
+    pub reservations: Vec<Reserve>,
+    /// In the order of their turns. At most [`crate::limits::MAX_BATCH`].
+    pub placements: Vec<Placement>,
+}
+
+impl Plan {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.reservations.is_empty() && self.placements.is_empty()
+    }
+
+    /// The commands to propose, in this order. None is refused if the state has not changed since the plan.
+    pub fn commands(self) -> impl Iterator<Item = Command> {
+        let place = (!self.placements.is_empty()).then_some(Place { placements: self.placements }.into());
+        self.reservations.into_iter().map(Command::from).chain(place)
+    }
+}
+
+/// An index of the queue and the nodes. It only saves time: a new planner makes the same plans as an old one.
+#[derive(Default)]
+pub struct Planner {
+    last_state: LastState,
+    lines: QueueIndex,
+    shapes: Shapes,
+    nodes: NodeIndex,
+    locality: LocalityIndex,
+}
+
+impl Planner {
+    /// Brings the index up to date. The cost depends on what differs from the last state.
+    fn update(&mut self, state: &ClusterState) {
+        self.lines.update(&self.last_state, state, &mut self.shapes);
+        if self.nodes.update(&self.last_state, state) {
+            self.locality.forget_positions();
+        }
+        self.locality.update(&self.last_state, state);
+        self.last_state = LastState::from_state(state);
+    }
+
+    /// Plans what can start now. `candidates` are the nodes whose leases hold and that offer to start jobs.
+    /// The plan need not be applied. After it was, plan again until the plan is empty.
+    pub fn plan(&mut self, state: &ClusterState, candidates: &BTreeSet<NodeId>, now: Timestamp) -> Plan {
+        self.update(state);
+        if state.queue.is_empty() {
+            return Plan::default();
+        }
+        self.nodes.offer(candidates);
+        round::plan(self, state, now.max(state.now))
+    }
+
+    /// The earliest and the latest time at which a queued job is due.
+    #[must_use]
+    pub fn due_times(&self) -> Option<(Timestamp, Timestamp)> {
+        self.lines
+            .iter()
+            .map(|(_, line)| (line.first.due, line.last().due))
+            .reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    }
+}

@@ -1,0 +1,131 @@
+//! Jobs that ask the same of a node have the same shape. Nodes are matched with shapes, never with single jobs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::node_set::NodeSet;
+use super::nodes::NodeIndex;
+use crate::queue::Amount;
+use crate::{JobDefinition, Labels, Requirements};
+
+/// This many shapes without jobs are kept, because a short queue sees the same ones again and again.
+const MAX_UNUSED_SHAPES: usize = 256;
+
+pub(super) type ShapeId = usize;
+type Key = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
+
+#[derive(Default)]
+pub(super) struct Shapes {
+    ids: BTreeMap<Key, ShapeId>,
+    all: Vec<Shape>,
+    vacant: Vec<ShapeId>,
+    /// The last answer. Jobs next to each other often share their definition.
+    last: Option<(Arc<JobDefinition>, ShapeId)>,
+}
+
+pub(super) struct Shape {
+    /// One of its jobs.
+    pub(super) example: Arc<JobDefinition>,
+    pub(super) amount: Amount,
+    /// The nodes that could take such a job if they were idle.
+    pub(super) suitable: NodeSet,
+    /// Those of them that have room for it now.
+    pub(super) fitting: NodeSet,
+    /// The nodes that match each preference.
+    pub(super) preferred: Vec<NodeSet>,
+    host_cursor: Option<usize>,
+    room_cursor: Option<usize>,
+}
+
+impl Shapes {
+    pub(super) fn id_of(&mut self, job: &Arc<JobDefinition>) -> ShapeId {
+        if let Some((_, id)) = self.last.as_ref().filter(|(last, _)| Arc::ptr_eq(last, job)) {
+            return *id;
+        }
+        let key = (
+            job.resources.cpu_millis,
+            job.resources.memory_mib,
+            job.sizing.has_fair_memory,
+            job.labels.clone(),
+            job.requirements.0.clone(),
+        );
+        let id = *self.ids.entry(key).or_insert_with(|| match self.vacant.pop() {
+            Some(id) => {
+                self.all[id] = Shape::new(job);
+                id
+            }
+            None => {
+                self.all.push(Shape::new(job));
+                self.all.len() - 1
+            }
+        });
+        self.last = Some((Arc::clone(job), id));
+        id
+    }
+
+    /// Forgets the shapes that are not in use, if there are many.
+    pub(super) fn trim(&mut self, in_use: impl ExactSizeIterator<Item = ShapeId>) {
+        if self.ids.len() <= 2 * in_use.len() + MAX_UNUSED_SHAPES {
+            return;
+        }
+        let mut is_used = vec![false; self.all.len()];
+        in_use.for_each(|id| is_used[id] = true);
+        self.vacant.extend(self.ids.extract_if(.., |_, id| !is_used[*id]).map(|(_, id)| id));
+        self.last = None;
+    }
+
+    /// Its sets of nodes may be out of date.
+    pub(super) fn get(&self, id: ShapeId) -> &Shape {
+        &self.all[id]
+    }
+
+    /// Brings a shape up to date, except for the nodes that have room for it.
+    pub(super) fn with_current_hosts(&mut self, id: ShapeId, nodes: &NodeIndex) -> &mut Shape {
+        let shape = &mut self.all[id];
+        match nodes.host_changes.read(&mut shape.host_cursor) {
+            Some(changed) => changed.iter().for_each(|at| shape.examine_host(*at, nodes)),
+            None => {
+                (shape.suitable, shape.fitting, shape.room_cursor) = Default::default();
+                (0..nodes.len()).for_each(|at| shape.examine_host(at, nodes));
+            }
+        }
+        shape
+    }
+
+    /// Examines the nodes that have changed since the last call for this shape.
+    pub(super) fn current(&mut self, id: ShapeId, nodes: &NodeIndex) -> &Shape {
+        let shape = self.with_current_hosts(id, nodes);
+        match nodes.room_changes.read(&mut shape.room_cursor) {
+            Some(changed) => changed.iter().for_each(|at| shape.examine_room(*at, nodes)),
+            None => (0..nodes.len()).for_each(|at| shape.examine_room(at, nodes)),
+        }
+        shape
+    }
+}
+
+impl Shape {
+    fn new(job: &Arc<JobDefinition>) -> Self {
+        Self {
+            example: Arc::clone(job),
+            amount: Amount::required_by(job),
+            suitable: NodeSet::default(),
+            fitting: NodeSet::default(),
+            preferred: vec![NodeSet::default(); job.requirements().prefer.len()],
+            host_cursor: None,
+            room_cursor: None,
+        }
+    }
+
+    fn examine_host(&mut self, at: usize, nodes: &NodeIndex) {
+        let host = nodes.host(at);
+        self.suitable.set(at, host.mismatch(&self.example, &self.amount).is_none());
+        for (set, expression) in self.preferred.iter_mut().zip(&self.example.requirements().prefer) {
+            set.set(at, host.matches(expression));
+        }
+    }
+
+    #[inline]
+    fn examine_room(&mut self, at: usize, nodes: &NodeIndex) {
+        self.fitting.set(at, self.suitable.contains(at) && nodes.free(at).covers(&self.amount));
+    }
+}

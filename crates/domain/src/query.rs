@@ -1,0 +1,105 @@
+//! Queries on the state that other crates need.
+
+use crate::{
+    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
+    Resources, RunId, Token, TokenId,
+};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct JobCounts {
+    /// Includes undecided jobs, and groups with unfinished members.
+    pub waiting: u64,
+    pub queued: u64,
+    pub held: u64,
+    pub placed: u64,
+    pub running: u64,
+}
+
+impl ClusterState {
+    /// The attempts that a node is expected to hold, and whether each must stop.
+    pub fn holdings(&self, node: NodeId) -> impl Iterator<Item = (HeldAttempt, bool)> {
+        self.held_jobs(node).map(|(job, record)| {
+            (
+                HeldAttempt { job, number: record.attempts, fence: record.fence },
+                record.cancel_requested || self.preempted.contains(&job),
+            )
+        })
+    }
+
+    /// The jobs of a run, in order.
+    pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
+        let jobs = self.runs.get(&run).map_or(0, |run| run.jobs);
+        (0..jobs).filter_map(move |index| {
+            let id = JobId { run, index };
+            Some((id, self.jobs.get(&id)?))
+        })
+    }
+
+    /// The attempts of a job, first to last.
+    pub fn attempts_of(&self, job: JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
+        self.attempts.range(AttemptId { job, number: 0 }..=AttemptId { job, number: u16::MAX })
+    }
+
+    /// The members of a group of a run.
+    pub fn members(&self, run: RunId, group: u16) -> impl Iterator<Item = (JobId, &Job)> {
+        self.jobs_of(run).filter(move |(_, job)| job.group == Some(group))
+    }
+
+    /// A job, and then the groups around it from the inside out.
+    pub(crate) fn with_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
+        std::iter::successors(Some(id), |id| self.jobs.get(id)?.group.map(|index| JobId { index, ..*id }))
+    }
+
+    /// The jobs that are placed or running on a node.
+    pub fn held_jobs(&self, node: NodeId) -> impl Iterator<Item = (JobId, &Job)> {
+        let first = JobId { run: RunId(0), index: 0 };
+        let last = JobId { run: RunId(u128::MAX), index: u16::MAX };
+        self.held
+            .range((node, first)..=(node, last))
+            .filter_map(|((_, job), ())| Some((*job, self.jobs.get(job)?)))
+    }
+
+    /// The resources and slots that the jobs of a node take.
+    #[must_use]
+    pub fn used(&self, node: NodeId) -> (Resources, u16) {
+        let (used, least) = (self.tally.used(node), Resources::DEFAULT.memory_mib);
+        let fair = self.nodes.get(&node).map_or(least, |node| node.capacity.fair_memory_mib());
+        let memory_mib = used.memory_mib + used.fair_parts * i64::from(fair - least);
+        (Resources { cpu_millis: used.cpu_millis as u32, memory_mib: memory_mib as u32 }, used.slots as u16)
+    }
+
+    #[must_use]
+    pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
+        let id = *self.repo_names.get(name)?;
+        Some((id, self.repos.get(&id)?))
+    }
+
+    /// Finds a token by the hash of its secret, even if the token has expired.
+    #[must_use]
+    pub fn find_token(&self, hash: &[u8; 32]) -> Option<(TokenId, &Token)> {
+        self.tokens.iter().find(|(_, token)| token.hash == *hash).map(|(id, token)| (*id, token))
+    }
+
+    /// The token behind a sender of the form `token:ID`.
+    #[must_use]
+    pub fn token_of_sender(&self, sender: &str) -> Option<&Token> {
+        self.tokens.get(&sender.strip_prefix("token:")?.parse().ok()?)
+    }
+
+    /// Counts open jobs by state. Cost: O(jobs).
+    #[must_use]
+    pub fn job_counts(&self) -> JobCounts {
+        let mut counts = JobCounts::default();
+        for (_, job) in self.jobs.iter() {
+            match job.state {
+                JobState::Waiting(_) | JobState::Deciding | JobState::Open => counts.waiting += 1,
+                JobState::Queued => counts.queued += 1,
+                JobState::Held => counts.held += 1,
+                JobState::Placed => counts.placed += 1,
+                JobState::Running => counts.running += 1,
+                JobState::Finished(_) => {}
+            }
+        }
+        counts
+    }
+}

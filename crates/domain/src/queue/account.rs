@@ -1,0 +1,61 @@
+//! The history of a fair share: a decaying average of what it has used.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{JobDefinition, Timestamp};
+
+/// Fractional bits of averages. They are fixed-point numbers, because every node must compute the same bits.
+const FRACTION_BITS: u32 = 24;
+
+/// The decay factor per millisecond, with 48 fractional bits. The half-life is
+/// four hours, which is long compared with most jobs.
+const DECAY: u128 = (1 << 48) - 13_548_860;
+
+/// The history of a share.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ShareHistory {
+    /// The decaying average of [`Count::size`] at the time `at`.
+    pub(super) average: u64,
+    pub(super) at: Timestamp,
+    /// When a job of this share last went ahead of all shares.
+    pub out_of_turn_at: Timestamp,
+}
+
+/// What a job takes of its share, in thousandths of a CPU. Small jobs count as one CPU, because they take a slot.
+pub(crate) fn size_of_job(job: &JobDefinition) -> u64 {
+    job.resources.cpu_millis.max(1000).into()
+}
+
+pub(super) fn to_fixed_point(size: u64) -> u64 {
+    size.saturating_mul(1 << FRACTION_BITS)
+}
+
+impl ShareHistory {
+    /// The average at a later time, if the share has had this size since.
+    pub(super) fn average_at(&self, now: Timestamp, size: u64) -> u64 {
+        let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
+        while millis > 0 {
+            if millis & 1 == 1 {
+                left = (left * factor) >> 48;
+            }
+            (factor, millis) = ((factor * factor) >> 48, millis >> 1);
+        }
+        ((u128::from(self.average) * left + u128::from(to_fixed_point(size)) * ((1 << 48) - left)) >> 48)
+            as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_average_moves_halfway_in_four_hours() {
+        let account = ShareHistory { average: to_fixed_point(8000), ..ShareHistory::default() };
+        let after = |hours: u64, size| {
+            (account.average_at(Timestamp(hours * 3_600_000), size) + to_fixed_point(1) / 2) >> FRACTION_BITS
+        };
+        assert_eq!([after(0, 0), after(4, 0), after(8, 0), after(4, 10_000)], [8000, 4000, 2000, 9000]);
+        assert_eq!(after(1_000_000, 5), 5);
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps the state's [`Tally`] up to date.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Sign, Tenant, size_of_job};
+use crate::{ClusterState, Job, RepoId, Scope, Tally};
+
+impl ClusterState {
+    /// Derives [`ClusterState::tally`] from the tables. Must be called after they were loaded. Cost: O(runs).
+    pub fn recount(&mut self) {
+        let mut open = BTreeMap::<_, u32>::new();
+        for (_, run) in self.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
+            *open.entry(run.repo).or_default() += u32::from(run.open_jobs);
+        }
+        self.rebuild_tally(open);
+    }
+
+    /// Counts again after the policy has changed, or what it says about a repository. Cost: O(active jobs).
+    pub(crate) fn recount_scopes(&mut self) {
+        let open = self.tally.scopes.iter().filter_map(|(scope, count)| match scope {
+            Scope::Repo(repo) if count.open > 0 => Some((*repo, count.open)),
+            _ => None,
+        });
+        self.rebuild_tally(open.collect());
+    }
+
+    fn rebuild_tally(&mut self, open: BTreeMap<Option<RepoId>, u32>) {
+        self.tally = Tally::default();
+        for (repo, jobs) in open {
+            self.count_open(Sign::Plus, repo, jobs);
+        }
+        for ((_, id), ()) in self.held.clone().iter() {
+            let Some(job) = self.jobs.get(id).cloned() else { continue };
+            self.count_active(Sign::Plus, &self.tenant(self.repo_of(id.run)), &job);
+            if !self.copying.contains(id) {
+                self.tally.count_resources(Sign::Plus, *id, &job);
+            }
+        }
+    }
+
+    pub(crate) fn count_open(&mut self, sign: Sign, repo: Option<RepoId>, jobs: u32) {
+        if self.tally.tenants.get(&repo).is_none() {
+            self.tally.tenants.insert(repo, self.tenant(repo));
+        }
+        let Tally { tenants, scopes, .. } = &mut self.tally;
+        for (scope, _) in tenants.get(&repo).iter().flat_map(|tenant| &tenant.scopes) {
+            scopes.upsert(scope, |count| {
+                count.open = count.open.saturating_add_signed(sign as i32 * jobs as i32)
+            });
+        }
+    }
+
+    pub(crate) fn count_active(&mut self, sign: Sign, tenant: &Tenant, job: &Job) {
+        let labels: Vec<_> = self.label_limits(&job.labels).collect();
+        for (scope, _) in tenant.scopes.iter().chain(&labels) {
+            self.tally.scopes.upsert(scope, |count| {
+                count.active = count.active.saturating_add_signed(sign as i32);
+                count.size = count.size.saturating_add_signed(sign as i64 * size_of_job(job) as i64);
+            });
+        }
+    }
+
+    /// Whether counters of this repository exist. They depend on its name.
+    pub(crate) fn is_counted(&self, repo: RepoId) -> bool {
+        self.tally.tenants.get(&Some(repo)).is_some()
+    }
+
+    pub(crate) fn tenant(&self, repo: Option<RepoId>) -> Arc<Tenant> {
+        if let Some(known) = self.tally.tenants.get(&repo) {
+            return Arc::clone(known);
+        }
+        let group = repo.and_then(|repo| self.policy().group_of(&self.repos.get(&repo)?.name));
+        let group = group.map(|(name, _)| Scope::Group(name.clone()));
+        let share = group.clone().unwrap_or(Scope::Repo(repo));
+        let scopes = [Some(Scope::Repo(repo)), group, Some(Scope::Cluster)].into_iter().flatten();
+        let scopes = scopes.map(|scope| (scope.clone(), self.allowance(&scope).limits)).collect();
+        Arc::new(Tenant { weight: self.allowance(&share).weight.unwrap_or(1), share, scopes })
+    }
+}

@@ -1,0 +1,158 @@
+//! Explains why queued jobs wait. Works on every node.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use super::{Amount, Mismatch, NodeProfile, ScopeUsage, Shortage, Turn, WaitReason};
+use crate::{
+    ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp, Unavailability,
+    UnavailableNodes,
+};
+
+/// Looks at all nodes once, for any number of jobs.
+pub struct WaitExplainer<'a> {
+    state: &'a ClusterState,
+    now: Timestamp,
+    absences: UnavailableNodes,
+    nodes: OnceLock<Vec<NodeCapacity>>,
+}
+
+struct NodeCapacity {
+    id: NodeId,
+    host: NodeProfile,
+    free: Amount,
+    absence: Option<Unavailability>,
+    /// The job that has reserved room here, and what it leaves to others.
+    reserved: Option<(JobId, Amount)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Explanation {
+    /// None if nothing keeps the job from starting.
+    pub reason: Option<WaitReason>,
+    pub share: ScopeUsage,
+    /// 1 for the first queued job of the share.
+    pub position: u64,
+    /// See [`Turn::due`].
+    pub due: Timestamp,
+    /// The nodes that have room for the job now.
+    pub fitting: Vec<NodeId>,
+    /// All other nodes, grouped by their [`Mismatch`]: its code, its sentence, and the nodes. Those that are
+    /// closest to taking the job come first.
+    pub rejected: Vec<(&'static str, String, Vec<NodeId>)>,
+}
+
+impl NodeCapacity {
+    fn mismatch<'a>(&'a self, id: JobId, job: &'a Job, wanted: &'a Amount) -> Option<Mismatch<'a>> {
+        let is_reserved = self.reserved.as_ref().is_some_and(|(by, left)| *by != id && !left.covers(wanted));
+        (self.host.mismatch(job, wanted))
+            .or_else(|| self.free.shortage(wanted).map(Mismatch::Full))
+            .or(is_reserved.then_some(Mismatch::Reserved))
+            .or(self.absence.map(Mismatch::Unavailable))
+    }
+}
+
+impl<'a> WaitExplainer<'a> {
+    /// Uses only the state, so each node that is not lost counts as available.
+    #[must_use]
+    pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
+        Self::with_absences(state, now, UnavailableNodes::new())
+    }
+
+    #[must_use]
+    pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: UnavailableNodes) -> Self {
+        Self { state, now: now.max(state.now), absences, nodes: OnceLock::new() }
+    }
+
+    /// None if the job is not queued, or if nothing keeps it from starting. Cost: O(nodes).
+    #[must_use]
+    pub fn why(&self, id: JobId, job: &Job) -> Option<WaitReason> {
+        if job.state == JobState::Queued { self.reason(id, job, self.state.repo_of(id.run)) } else { None }
+    }
+
+    /// None if the job is not queued. Cost: O(nodes + jobs that are due earlier).
+    #[must_use]
+    pub fn explain(&self, id: JobId) -> Option<Explanation> {
+        Some(self.explanation(self.state.turn_of(id)?, self.state.jobs.get(&id)?, self.state.repo_of(id.run)))
+    }
+
+    /// Explains what would happen to a job if it were queued now. None stands for an ad hoc job.
+    #[must_use]
+    pub fn explain_new(&self, repo: Option<RepoId>, job: &NewJob) -> Explanation {
+        let due = self.now.plus_millis(self.state.policy().wait_bound_millis(job.priority));
+        let turn = Turn { due, is_new: true, job: JobId { run: RunId(u128::MAX), index: u16::MAX } };
+        self.explanation(turn, &self.state.new_job_record(job, repo), repo)
+    }
+
+    fn explanation(&self, turn: Turn, job: &Job, repo: Option<RepoId>) -> Explanation {
+        let (state, wanted) = (self.state, Amount::required_by(job));
+        let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        for room in self.capacities() {
+            nodes.entry(room.mismatch(turn.job, job, &wanted)).or_default().push(room.id);
+        }
+        let share = state.share_of(repo);
+        let earlier = state.turns().take_while(|other| *other < turn);
+        let ahead = earlier.filter(|other| state.tenant(state.repo_of(other.job.run)).share == share).count();
+        Explanation {
+            reason: self.reason(turn.job, job, repo),
+            share: state.scope_usage(share, self.now),
+            position: ahead as u64 + 1,
+            due: turn.due,
+            fitting: nodes.remove(&None).unwrap_or_default(),
+            rejected: nodes
+                .into_iter()
+                .rev()
+                .filter_map(|(why, ids)| Some((why?.code(), why?.to_string(), ids)))
+                .collect(),
+        }
+    }
+
+    fn reason(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
+        let wanted = Amount::required_by(job);
+        let closest = (self.capacities().iter())
+            .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
+        let Some(closest) = closest else { return self.limit(id, job, repo) };
+        let limit_or_reservation = || {
+            let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
+            self.limit(id, job, repo).or(node.map(|node| WaitReason::Reserved { node: node.name.clone() }))
+        };
+        Some(match closest {
+            Mismatch::Lost => WaitReason::NoNode,
+            Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {
+                WaitReason::MissingLabels { wanted: job.labels.clone() }
+            }
+            Mismatch::Label(_) => WaitReason::NoLabels { wanted: job.labels.clone() },
+            Mismatch::Expression(expression) => WaitReason::NoMatch { expression: expression.to_string() },
+            Mismatch::Taint(taint) => WaitReason::Tainted { taint: taint.to_owned() },
+            Mismatch::TooSmall(Shortage::Cpu | Shortage::Memory) => {
+                WaitReason::TooLarge { wanted: job.resources }
+            }
+            Mismatch::TooSmall(other) => WaitReason::Lacking { what: other.to_string() },
+            Mismatch::Draining => WaitReason::Draining,
+            Mismatch::Full(_) | Mismatch::Reserved => limit_or_reservation().unwrap_or(WaitReason::Full),
+            Mismatch::Unavailable(_) => limit_or_reservation().unwrap_or(WaitReason::Unavailable),
+        })
+    }
+
+    fn limit(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
+        let state = self.state;
+        let limit = state.reached_limit_with_reservations(id, &state.tenant(repo), &job.labels, self.now)?;
+        Some(WaitReason::Limit { scope: state.describe_scope(&limit.scope), limit })
+    }
+
+    fn capacities(&self) -> &[NodeCapacity] {
+        let state = self.state;
+        self.nodes.get_or_init(|| {
+            let reserved: BTreeMap<_, _> = state.reservations.iter().map(|(job, node)| (node, job)).collect();
+            let rooms = state.nodes.iter().map(|(id, node)| {
+                let host = NodeProfile::from_state(state, *id, node);
+                let free = host.total.minus(state.tally.used(*id));
+                let left =
+                    |job: &&JobId| Some((**job, free.minus(&Amount::required_by(state.jobs.get(job)?))));
+                let absence = self.absences.get(id).copied();
+                NodeCapacity { id: *id, reserved: reserved.get(id).and_then(left), host, free, absence }
+            });
+            rooms.collect()
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Matches a job against a node, and says why the node cannot take it.
+
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+use super::{Amount, Expression, Shortage};
+use crate::{
+    ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties, Resources,
+    Unavailability,
+};
+
+/// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mismatch<'a> {
+    Lost,
+    Label(&'a str),
+    Expression(&'a Expression),
+    Taint(&'a str),
+    /// Even when it is idle.
+    TooSmall(Shortage<'a>),
+    Draining,
+    Full(Shortage<'a>),
+    Reserved,
+    Unavailable(Unavailability),
+}
+
+impl Mismatch<'_> {
+    /// The name used in the API. The set of names is part of the API.
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Label(_) => "label",
+            Self::Expression(_) => "expression",
+            Self::Taint(_) => "taint",
+            Self::TooSmall(_) => "too_small",
+            Self::Draining => "draining",
+            Self::Full(_) => "full",
+            Self::Reserved => "reserved",
+            Self::Unavailable(_) => "unavailable",
+        }
+    }
+}
+
+impl fmt::Display for Mismatch<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lost => f.write_str("it is lost"),
+            Self::Label(label) => write!(f, "it has no label {label:?}"),
+            Self::Expression(expression) => write!(f, "it does not match `{expression}`"),
+            Self::Taint(taint) => write!(f, "the job does not tolerate its taint {taint:?}"),
+            Self::TooSmall(shortage) => write!(f, "it does not have enough {shortage}, even when idle"),
+            Self::Draining => f.write_str("it drains"),
+            Self::Full(shortage) => write!(f, "it is full: not enough free {shortage}"),
+            Self::Reserved => f.write_str("its free room is reserved for another job"),
+            Self::Unavailable(why) => why.fmt(f),
+        }
+    }
+}
+
+/// Everything about a node that decides whether it suits a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NodeProfile {
+    name: NodeName,
+    labels: Labels,
+    lost: bool,
+    drains: bool,
+    pub(crate) traits: Arc<NodeProperties>,
+    pub(crate) total: Amount,
+}
+
+impl ClusterState {
+    /// The defaults until the node has announced its traits.
+    #[must_use]
+    pub fn node_properties(&self, node: NodeId) -> &Arc<NodeProperties> {
+        static DEFAULT: LazyLock<Arc<NodeProperties>> = LazyLock::new(Arc::default);
+        self.traits.get(&node).unwrap_or(&DEFAULT)
+    }
+
+    /// Why a placed job does not suit its node, if the node has these traits rather than those in the state.
+    #[must_use]
+    pub fn property_mismatch(&self, id: JobId, traits: &Arc<NodeProperties>) -> Option<String> {
+        let job = self.jobs.get(&id)?;
+        let host = NodeProfile {
+            lost: false,
+            drains: false,
+            ..NodeProfile::new(self.nodes.get(&job.node)?, Arc::clone(traits))
+        };
+        let wanted = Amount { disk_mib: job.requirements().disk_mib.into(), ..Amount::default() };
+        host.mismatch(job, &wanted).map(|why| why.to_string())
+    }
+}
+
+impl NodeProfile {
+    pub(crate) fn from_state(state: &ClusterState, id: NodeId, node: &Node) -> Self {
+        Self::new(node, Arc::clone(state.node_properties(id)))
+    }
+
+    fn new(node: &Node, traits: Arc<NodeProperties>) -> Self {
+        let total = Amount {
+            slots: node.capacity.slots.into(),
+            cpu_millis: node.capacity.resources.cpu_millis.into(),
+            memory_mib: node.capacity.resources.memory_mib.into(),
+            disk_mib: traits.disk_mib.into(),
+            devices: traits.devices.iter().map(|(kind, ids)| (kind.clone(), ids.len() as i64)).collect(),
+            fair_parts: 0,
+            fair_extra_mib: (node.capacity.fair_memory_mib() - Resources::DEFAULT.memory_mib).into(),
+        };
+        let (name, labels) = (node.name.clone(), node.labels.clone());
+        Self { name, labels, lost: node.lost, drains: node.drains(), traits, total }
+    }
+
+    /// Why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
+    pub(crate) fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
+        let more = job.requirements();
+        let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
+        let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);
+        (self.lost.then_some(Mismatch::Lost))
+            .or_else(|| self.labels.missing(&job.labels).next().map(Mismatch::Label))
+            .or_else(|| more.require.as_ref().filter(|it| !self.matches(it)).map(Mismatch::Expression))
+            .or_else(|| taint().map(Mismatch::Taint))
+            .or_else(|| shortage().map(Mismatch::TooSmall))
+            .or(self.drains.then_some(Mismatch::Draining))
+            // The first release calls a node without slots full.
+            .or((self.total.slots < wanted.slots).then_some(Mismatch::Full(Shortage::Slots)))
+    }
+
+    pub(crate) fn matches(&self, expression: &Expression) -> bool {
+        expression.is_true(&|name, test| self.has_value(name, test))
+    }
+
+    /// Whether a value of an attribute passes a test. A label `name=value` counts as a value, and a label `name`
+    /// as the value `true`.
+    fn has_value(&self, name: &str, test: &dyn Fn(&str) -> bool) -> bool {
+        match name {
+            "name" => test(self.name.as_str()),
+            "pool" => test(&self.traits.pool),
+            "cpus" => test(&(self.total.cpu_millis / 1000).to_string()),
+            "memory_mib" => test(&self.total.memory_mib.to_string()),
+            "disk_mib" => test(&self.total.disk_mib.to_string()),
+            _ => {
+                let mut labels =
+                    self.labels.iter().map(|label| label.split_once('=').unwrap_or((label, "true")));
+                self.traits.attributes.get(name).is_some_and(|value| test(value))
+                    || labels.any(|(key, value)| key.eq_ignore_ascii_case(name) && test(value))
+            }
+        }
+    }
+}

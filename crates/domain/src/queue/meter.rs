@@ -1,0 +1,29 @@
+//! Events whose rate the policy limits.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Scope, Timestamp};
+
+/// Events whose rate is limited. The state numbers the recent ones and keeps their times. The limit therefore
+/// holds for every window, which a token bucket would not guarantee.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Meter {
+    Starts(Scope),
+    Preemptions,
+}
+
+impl Meter {
+    pub(super) fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
+        let window = match self {
+            Self::Starts(_) => 60_000,
+            Self::Preemptions => 3_600_000,
+        };
+        now.millis_since(at) < window
+    }
+
+    pub(super) fn events(&self) -> RangeInclusive<(Self, u64)> {
+        (self.clone(), 0)..=(self.clone(), u64::MAX)
+    }
+}

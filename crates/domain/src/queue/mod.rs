@@ -1,0 +1,41 @@
+//! The rules of the queue: order, shares, limits, and which nodes suit a job. `apply` enforces them, the planner
+//! follows them, and explanations quote them.
+
+mod account;
+mod amount;
+mod counting;
+mod explain;
+mod expression;
+mod host;
+mod limiting;
+mod machines;
+mod meter;
+mod order;
+mod policy;
+mod properties;
+mod reason;
+mod requirements;
+mod shares;
+mod tally;
+
+pub use account::ShareHistory;
+pub(crate) use account::size_of_job;
+pub use amount::{Amount, Shortage};
+pub use explain::{Explanation, WaitExplainer};
+pub use expression::{Expression, ExpressionError};
+pub use host::Mismatch;
+pub(crate) use host::NodeProfile;
+pub(crate) use limiting::PlannedUsage;
+pub use limiting::{LimitKind, ReachedLimit};
+pub use machines::{Machine, Machines, MissingLabels};
+pub use meter::Meter;
+pub use order::Turn;
+pub use policy::{Allowance, Limits, Policy, RepoGroup, Scope, Strategy};
+pub use properties::{DEFAULT_POOL, NodeContents, NodeProperties};
+pub use reason::WaitReason;
+pub(crate) use requirements::NO_REQUIREMENTS;
+pub use requirements::{Requirements, check_identifier};
+pub use shares::ScopeUsage;
+pub(crate) use shares::Usage;
+pub use tally::{JobCount, Tally};
+pub(crate) use tally::{Sign, Tenant};

@@ -1,0 +1,200 @@
+//! The settings of the queue. They are replicated, so that every node enforces the same limits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::requirements::{check_count, check_identifier};
+use super::{Machines, MissingLabels};
+use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
+use crate::{RepoId, RepoName, SinceFormat};
+
+const MAX_AGING_SECONDS: u32 = 24 * 3600;
+const MAX_WEIGHT: u32 = 10_000;
+/// The state has a record for each event that counts towards a rate.
+const MAX_RATE: u32 = 100_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Policy {
+    /// One point of priority is worth as much as waiting for this long.
+    pub aging_seconds: u32,
+    /// 0 turns preemption off.
+    pub preemptions_per_hour: u32,
+    pub cluster: Limits,
+    /// Fills in what `repos` and `ad_hoc` leave out.
+    pub defaults: Allowance,
+    /// All ad hoc jobs together count as one repository.
+    pub ad_hoc: Allowance,
+    /// A repository in a group can have limits of its own, but no weight.
+    pub repos: BTreeMap<RepoName, Allowance>,
+    pub groups: BTreeMap<Arc<str>, RepoGroup>,
+    /// For the jobs that ask for a label. Cannot limit open jobs, because labels may be decided late.
+    pub labels: BTreeMap<Arc<str>, Limits>,
+    pub pools: BTreeMap<String, Strategy>,
+    pub machines: SinceFormat<3, Machines>,
+    pub missing_labels: SinceFormat<3, MissingLabels>,
+}
+
+/// None means no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Limits {
+    /// Jobs that are placed or running.
+    pub jobs_at_once: Option<u32>,
+    /// Placements within any 60 seconds.
+    pub starts_per_minute: Option<u32>,
+    /// Jobs that are not finished.
+    pub open_jobs: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Allowance {
+    /// The size of the fair share. The default is 1.
+    pub weight: Option<u32>,
+    pub limits: Limits,
+}
+
+/// Repositories that have one share and common limits.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RepoGroup {
+    /// Names, or beginnings of names followed by `*`. The most exact match of all groups wins.
+    pub repos: Vec<String>,
+    pub allowance: Allowance,
+}
+
+/// Which nodes of a pool get jobs first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Strategy {
+    /// The emptiest.
+    #[default]
+    Spread,
+    /// The fullest, so that others stay idle.
+    Pack,
+}
+
+/// The jobs that a limit or a share applies to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Scope {
+    Cluster,
+    Group(Arc<str>),
+    /// None stands for the ad hoc jobs.
+    Repo(Option<RepoId>),
+    Label(Arc<str>),
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        let (cluster, defaults, ad_hoc, repos, groups, labels, pools) = Default::default();
+        Self {
+            aging_seconds: 60,
+            preemptions_per_hour: 0,
+            cluster,
+            defaults,
+            ad_hoc,
+            repos,
+            groups,
+            labels,
+            pools,
+            machines: SinceFormat::default(),
+            missing_labels: SinceFormat::default(),
+        }
+    }
+}
+
+impl Policy {
+    /// Says what is wrong, and where.
+    pub fn check(&self) -> Result<(), String> {
+        check_range("aging_seconds", Some(self.aging_seconds), 1, MAX_AGING_SECONDS)?;
+        check_range("preemptions_per_hour", Some(self.preemptions_per_hour), 0, MAX_RATE)?;
+        let patterns: usize = self.groups.values().map(|group| group.repos.len().max(1)).sum();
+        let items = self.repos.len() + patterns + self.labels.len() + self.pools.len();
+        check_count("repositories, labels and pools", items, MAX_POLICY_ITEMS)?;
+        self.cluster.check("cluster")?;
+        self.defaults.check("defaults")?;
+        self.ad_hoc.check("ad_hoc")?;
+        for (name, allowance) in &self.repos {
+            allowance.check(&format!("repos.\"{name}\""))?;
+            if let Some((group, _)) = allowance.weight.and_then(|_| self.group_of(name)) {
+                return Err(format!(
+                    "{name} cannot have its own weight: it shares that of the group {group}"
+                ));
+            }
+        }
+        for (label, limits) in &self.labels {
+            check_count("bytes in a label", label.len(), MAX_NAME_BYTES)?;
+            limits.check(&format!("labels.{label:?}"))?;
+            if limits.open_jobs.is_some() {
+                return Err(format!("labels.{label:?} cannot have open_jobs: limit a repository or a group"));
+            }
+        }
+        self.pools.keys().try_for_each(|pool| check_identifier("pool", pool))?;
+        self.machines.check()?;
+        self.missing_labels.check()?;
+        self.check_groups()
+    }
+
+    fn check_groups(&self) -> Result<(), String> {
+        let mut owners = BTreeMap::new();
+        for (name, group) in &self.groups {
+            check_identifier("group", name)?;
+            group.allowance.check(&format!("groups.{name}"))?;
+            if group.repos.is_empty() {
+                return Err(format!("groups.{name}.repos is empty"));
+            }
+            for pattern in &group.repos {
+                let example = pattern.strip_suffix('*').map_or(pattern.clone(), |start| format!("{start}x"));
+                if example.parse::<RepoName>().is_err() {
+                    return Err(format!(
+                        "groups.{name}.repos has {pattern:?}, expected a name such as acme/web or acme/*"
+                    ));
+                }
+                if let Some(other) = owners.insert(pattern, name).filter(|other| *other != name) {
+                    return Err(format!("{pattern:?} is in two groups, {other} and {name}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn group_of(&self, repo: &RepoName) -> Option<(&Arc<str>, &RepoGroup)> {
+        let exactness = |pattern: &String| {
+            let exactness = pattern.strip_suffix('*').map_or(usize::MAX, str::len);
+            crate::names::matches(pattern, repo.as_str()).then_some(exactness)
+        };
+        let matches = self
+            .groups
+            .iter()
+            .filter_map(|group| Some((group.1.repos.iter().filter_map(exactness).max()?, group)));
+        matches.max_by_key(|(exactness, _)| *exactness).map(|(_, group)| group)
+    }
+}
+
+impl Limits {
+    fn check(&self, at: &str) -> Result<(), String> {
+        check_range(&format!("{at}.starts_per_minute"), self.starts_per_minute, 1, MAX_RATE)
+    }
+}
+
+impl Allowance {
+    fn check(&self, at: &str) -> Result<(), String> {
+        check_range(&format!("{at}.weight"), self.weight, 1, MAX_WEIGHT)?;
+        self.limits.check(at)
+    }
+
+    pub(super) fn or(self, other: Self) -> Self {
+        let limits = Limits {
+            jobs_at_once: self.limits.jobs_at_once.or(other.limits.jobs_at_once),
+            starts_per_minute: self.limits.starts_per_minute.or(other.limits.starts_per_minute),
+            open_jobs: self.limits.open_jobs.or(other.limits.open_jobs),
+        };
+        Self { weight: self.weight.or(other.weight), limits }
+    }
+}
+
+pub(super) fn check_range(key: &str, value: Option<u32>, least: u32, max: u32) -> Result<(), String> {
+    match value.filter(|value| !(least..=max).contains(value)) {
+        Some(value) => Err(format!("{key} is {value}, expected {least} to {max}")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,87 @@
+//! Why a queued job waits, in one sentence.
+
+use std::fmt;
+
+use super::ReachedLimit;
+use crate::{Labels, NodeName, Resources};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WaitReason {
+    /// No node can receive jobs now.
+    NoNode,
+    /// No live node has all the labels.
+    NoLabels { wanted: Labels },
+    /// Not even a lost node has all the labels, so this job of a workflow will fail.
+    MissingLabels { wanted: Labels },
+    /// The required expression is false for all live nodes with the labels.
+    NoMatch { expression: String },
+    /// All matching nodes have a taint that the job does not tolerate, such as this one.
+    Tainted { taint: String },
+    /// No matching node has enough CPUs and memory, even when idle.
+    TooLarge { wanted: Resources },
+    /// No matching node has enough of something else, even when idle.
+    Lacking { what: String },
+    /// All suitable nodes are draining.
+    Draining,
+    /// `scope` is the limit's scope in words.
+    Limit { limit: ReachedLimit, scope: String },
+    /// The job starts when jobs on this node have ended, or earlier on another one.
+    Reserved { node: NodeName },
+    /// All suitable nodes are full.
+    Full,
+    /// The leader gives no jobs to the nodes that have room.
+    Unavailable,
+}
+
+impl WaitReason {
+    /// The name used in the API. The set of names is part of the API.
+    #[must_use]
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::NoNode => "no_node",
+            Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
+            Self::NoMatch { .. } => "expression",
+            Self::Tainted { .. } => "taint",
+            Self::TooLarge { .. } | Self::Lacking { .. } => "too_large",
+            Self::Draining => "draining",
+            Self::Limit { .. } => "limit",
+            Self::Reserved { .. } => "reserved",
+            Self::Full => "full",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+impl fmt::Display for WaitReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoNode => f.write_str("no node can be given jobs now"),
+            Self::NoLabels { wanted } => {
+                let labels = wanted.iter().collect::<Vec<_>>().join(", ");
+                write!(f, "no live node has the labels {labels} (node.labels in its configuration)")
+            }
+            Self::MissingLabels { wanted } => write!(
+                f,
+                "{}. The job fails after 24 hours in the queue; to skip or fail such jobs at once, list the \
+                 label under [missing_labels] in `troupe queue policy`",
+                Self::NoLabels { wanted: wanted.clone() }
+            ),
+            Self::NoMatch { expression } => write!(f, "no live node with the labels matches `{expression}`"),
+            Self::Tainted { taint } => {
+                write!(f, "all matching nodes have a taint that it does not tolerate, such as {taint:?}")
+            }
+            Self::TooLarge { wanted } => {
+                let (cpu, memory) = (wanted.cpu_millis, wanted.memory_mib);
+                write!(f, "no live node with the labels has {cpu} thousandths of a cpu and {memory} MiB")
+            }
+            Self::Lacking { what } => write!(f, "no matching node has enough {what}"),
+            Self::Draining => f.write_str("all nodes that could take it drain"),
+            Self::Limit { limit, scope } => write!(f, "the limit of {limit} for {scope} is reached"),
+            Self::Reserved { node } => {
+                write!(f, "it has reserved room on {node}, and waits for jobs there to end")
+            }
+            Self::Full => f.write_str("all nodes that could take it are full"),
+            Self::Unavailable => f.write_str("all nodes that have room for it are unavailable"),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! What a job asks of a node besides labels, CPUs and memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Expression;
+use crate::SinceFormat;
+use crate::limits::{MAX_DEVICES, MAX_IDENTIFIER_BYTES, MAX_NODE_PROPERTIES, MAX_PREFERENCES};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Requirements {
+    /// Must be true of the node.
+    pub require: Option<Expression>,
+    /// Should be true of the node. Each counts more than all later ones.
+    pub prefer: Vec<Expression>,
+    /// The taints that the node may have.
+    pub tolerate: BTreeSet<String>,
+    pub disk_mib: u32,
+    /// How many devices of each kind.
+    pub devices: BTreeMap<Arc<str>, u16>,
+    /// If true, the first attempt may be stopped to make room for a job with a higher priority.
+    pub preemptible: bool,
+}
+
+pub(crate) static NO_REQUIREMENTS: Requirements = Requirements {
+    require: None,
+    prefer: Vec::new(),
+    tolerate: BTreeSet::new(),
+    disk_mib: 0,
+    devices: BTreeMap::new(),
+    preemptible: false,
+};
+
+impl Requirements {
+    /// The form that jobs store. It takes no space if nothing is required.
+    #[must_use]
+    pub fn stored(self) -> SinceFormat<2, Option<Arc<Self>>> {
+        (self != NO_REQUIREMENTS).then(|| Arc::new(self)).into()
+    }
+
+    /// Says what is wrong.
+    pub fn check(&self) -> Result<(), String> {
+        check_count("preferences", self.prefer.len(), MAX_PREFERENCES)?;
+        check_count("tolerated taints", self.tolerate.len(), MAX_NODE_PROPERTIES)?;
+        check_count("kinds of devices", self.devices.len(), MAX_NODE_PROPERTIES)?;
+        self.tolerate.iter().try_for_each(|taint| check_identifier("taint", taint))?;
+        self.devices.iter().try_for_each(|(kind, count)| check_devices(kind, usize::from(*count)))
+    }
+}
+
+/// Checks the name of an attribute, taint, pool, group or kind of device.
+pub fn check_identifier(what: &str, word: &str) -> Result<(), String> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/".contains(c);
+    if (1..=MAX_IDENTIFIER_BYTES).contains(&word.len()) && word.chars().all(is_allowed) {
+        return Ok(());
+    }
+    let shown: String = word.chars().take(MAX_IDENTIFIER_BYTES + 1).collect();
+    Err(format!(
+        "invalid {what} {shown:?}: expected 1 to {MAX_IDENTIFIER_BYTES} characters of a-z 0-9 . _ - /"
+    ))
+}
+
+pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), String> {
+    if count <= limit { Ok(()) } else { Err(format!("{count} {what}, the limit is {limit}")) }
+}
+
+pub(super) fn check_devices(kind: &str, count: usize) -> Result<(), String> {
+    check_identifier("kind of device", kind)?;
+    match count {
+        1..=MAX_DEVICES => Ok(()),
+        _ => Err(format!("{count} {kind} devices, expected 1 to {MAX_DEVICES}")),
+    }
+}

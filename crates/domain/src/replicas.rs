@@ -1,0 +1,121 @@
+//! Decides whether a blob has enough copies, and which nodes get the next ones.
+
+use std::hash::Hasher;
+use std::ops::Bound;
+
+use siphasher::sip::SipHasher13;
+
+use crate::{ClusterState, CopyLocation, Digest, Node, NodeId};
+
+/// A label that begins with this names the node's zone.
+const ZONE: &str = "zone=";
+/// Nodes examined to find the second node of a log. This keeps a placement cheap in a large cluster.
+const MAX_FOLLOWER_CANDIDATES: usize = 16;
+
+impl Node {
+    fn zone(&self) -> Option<&str> {
+        self.labels.iter().find_map(|label| label.strip_prefix(ZONE))
+    }
+
+    fn shares_zone(&self, other: &Self) -> bool {
+        self.zone().is_some_and(|zone| other.zone() == Some(zone))
+    }
+}
+
+/// How many copies each blob needs with the nodes of one state.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicaPolicy<'a> {
+    state: &'a ClusterState,
+    /// Copies needed on nodes that are not lost.
+    live: usize,
+    /// Copies needed on nodes that do not drain either.
+    staying: usize,
+}
+
+impl<'a> ReplicaPolicy<'a> {
+    /// Asks for `wanted` copies, or for fewer if there are fewer nodes.
+    #[must_use]
+    pub fn new(state: &'a ClusterState, wanted: u8) -> Self {
+        let live = || state.nodes.iter().filter(|(_, node)| !node.lost);
+        let staying = live().filter(|(_, node)| !node.drain).take(wanted.into()).count();
+        Self { state, live: live().take(wanted.into()).count(), staying }
+    }
+
+    #[must_use]
+    pub fn are_enough(&self, places: &[CopyLocation]) -> bool {
+        let staying = self.holders(places).filter(|node| !node.drain).count();
+        places.contains(&CopyLocation::Bucket) || self.survives_node_loss(places) && staying >= self.staying
+    }
+
+    /// Like [`ReplicaPolicy::are_enough`], but copies on nodes that drain count, too.
+    #[must_use]
+    pub fn survives_node_loss(&self, places: &[CopyLocation]) -> bool {
+        places.contains(&CopyLocation::Bucket) || self.holders(places).count() >= self.live.max(1)
+    }
+
+    /// The nodes that could take one more copy, best first: those that do not drain, then those in a zone
+    /// without a copy. The digest orders the rest, which spreads copies evenly.
+    #[must_use]
+    pub fn candidates(&self, digest: &Digest, places: &[CopyLocation]) -> Vec<NodeId> {
+        let any_helps = !self.survives_node_loss(places);
+        let nodes = self.state.nodes.iter().filter(|(_, node)| !node.lost && (any_helps || !node.drain));
+        let mut free: Vec<_> = nodes.filter(|(id, _)| !places.contains(&CopyLocation::Node(**id))).collect();
+        free.sort_by_cached_key(|(id, node)| self.rank(digest, **id, node, places));
+        free.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// The node whose copy is needed least, if the others are enough.
+    #[must_use]
+    pub fn surplus(&self, digest: &Digest, places: &[CopyLocation]) -> Option<NodeId> {
+        let holders = places.iter().filter_map(|place| self.state.live_node(*place));
+        let spare = holders.filter_map(|(id, node)| {
+            let others: Vec<_> =
+                places.iter().copied().filter(|place| *place != CopyLocation::Node(id)).collect();
+            self.are_enough(&others).then(|| (self.rank(digest, id, node, &others), id))
+        });
+        spare.max().map(|(_, id)| id)
+    }
+
+    fn rank(&self, digest: &Digest, id: NodeId, node: &Node, others: &[CopyLocation]) -> (bool, bool, u64) {
+        let mut hasher = SipHasher13::new();
+        hasher.write(digest);
+        hasher.write(&id.0.to_le_bytes());
+        let crowded = self.holders(others).any(|other| !other.drain && node.shares_zone(other));
+        (node.drain, crowded, hasher.finish())
+    }
+
+    fn holders(&self, places: &[CopyLocation]) -> impl Iterator<Item = &'a Node> {
+        places.iter().filter_map(|place| self.state.live_node(*place)).map(|(_, node)| node)
+    }
+}
+
+impl ClusterState {
+    /// Whether a place is the bucket, or a member that is not lost.
+    #[must_use]
+    pub fn is_live(&self, place: CopyLocation) -> bool {
+        place == CopyLocation::Bucket || self.live_node(place).is_some()
+    }
+
+    fn live_node(&self, place: CopyLocation) -> Option<(NodeId, &Node)> {
+        let CopyLocation::Node(id) = place else { return None };
+        self.nodes.get(&id).filter(|node| !node.lost).map(|node| (id, node))
+    }
+
+    /// The node that copies the growing logs of `first`: the next one by id, if possible one that does not
+    /// drain and is in another zone.
+    pub(crate) fn log_follower(&self, first: NodeId) -> Option<NodeId> {
+        let own = self.nodes.get(&first)?;
+        let before = std::iter::once_with(|| self.nodes.range(..first)).flatten();
+        let ring = self.nodes.range((Bound::Excluded(first), Bound::Unbounded)).chain(before);
+        let near = ring.filter(|(_, node)| !node.lost).take(MAX_FOLLOWER_CANDIDATES);
+        let mut best = None;
+        for (id, node) in near {
+            let flaws = (node.drains(), own.shares_zone(node));
+            if flaws == (false, false) {
+                return Some(*id);
+            }
+            best = best.filter(|(fewest, _)| *fewest <= flaws).or(Some((flaws, *id)));
+        }
+        best.map(|(_, id)| id)
+    }
+}

@@ -1,0 +1,71 @@
+//! Replies to commands. Variants are append-only: golden bytes in raft-store check their encoding.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{DeliveryId, Fence, JobId, NodeId, RepoId, RunId};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// The change was made, now or before.
+    Done,
+    Delivery {
+        id: DeliveryId,
+        /// True if the delivery was accepted before.
+        duplicate: bool,
+    },
+    Run {
+        id: RunId,
+        number: u64,
+        /// True if the run was submitted before.
+        duplicate: bool,
+    },
+    Repo {
+        id: RepoId,
+        /// True if the repository was registered before.
+        existed: bool,
+    },
+    /// The result of [`crate::Place`].
+    Placed {
+        /// Number of jobs that were placed.
+        placed: u32,
+        /// Placements that were refused, and why.
+        refused: Vec<(JobId, Refusal)>,
+    },
+    /// Nothing was changed.
+    Refused(Refusal),
+}
+
+/// Why a command changed nothing. The set is closed: each variant maps to one HTTP status and one CLI exit
+/// code.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    #[error("no {what} with id {id}")]
+    NotFound { what: String, id: String },
+    #[error("stale fence {given}: the present one is {present}")]
+    StaleFence { given: Fence, present: Fence },
+    #[error("{what} is {state}, which does not allow {wanted}")]
+    WrongState { what: String, state: String, wanted: String },
+    #[error("node {node} cannot take it: {why}")]
+    NodeUnfit { node: NodeId, why: String },
+    #[error("the key {key:?} was used for another request within the last 24 hours")]
+    KeyConflict { key: String },
+    #[error("the queue is full: {open} open jobs, the limit is {limit}")]
+    QueueFull { open: u32, limit: u32 },
+    #[error("{field} is not acceptable: {why}")]
+    Invalid { field: String, why: String },
+    #[error("the {what} {name:?} belongs to {owner}")]
+    NameTaken { what: String, name: String, owner: String },
+    #[error("{what} was done already")]
+    AlreadyDone { what: String },
+    /// The proposed runs contain numbers that other runs have taken since.
+    #[error("the next run's number is {present} by now, not {given}")]
+    NumbersTaken {
+        /// The first number, as the proposer expected it.
+        given: u64,
+        /// The next free number.
+        present: u64,
+    },
+    /// A limit of the queue's policy. `scope` is its scope in words.
+    #[error("too many open jobs for {scope}: {open} open and {more} new, the limit is {limit}")]
+    TooManyOpen { scope: String, open: u32, more: u32, limit: u32 },
+}

@@ -1,0 +1,102 @@
+//! Settings that concern the whole cluster (docs/adr/0030).
+//!
+//! Each node announces the values of its configuration. The cluster adopts a value when all voters have it,
+//! and keeps it until they all have another one.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::NodeId;
+
+/// Append-only.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Value {
+    Number(u64),
+    Flag(bool),
+    Text(String),
+    List(Vec<String>),
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Flag(flag) => write!(f, "{flag}"),
+            Self::Text(text) => write!(f, "{text:?}"),
+            Self::List(list) => write!(f, "{list:?}"),
+        }
+    }
+}
+
+/// Values by the name of their setting, such as `queue.retention_hours`.
+pub type Values = BTreeMap<Arc<str>, Value>;
+
+/// A type that settings have.
+pub trait SettingType: Sized {
+    fn into_value(self) -> Value;
+    fn from_value(value: &Value) -> Option<Self>;
+}
+
+macro_rules! kinds {
+    ($($variant:ident($kind:ty),)*) => {$(
+        impl SettingType for $kind {
+            fn into_value(self) -> Value {
+                Value::$variant(self)
+            }
+
+            fn from_value(value: &Value) -> Option<Self> {
+                if let Value::$variant(inner) = value { Some(Self::clone(inner)) } else { None }
+            }
+        }
+    )*};
+}
+kinds! { Number(u64), Flag(bool), Text(String), List(Vec<String>), }
+
+/// The name and the type of a setting.
+#[derive(Debug)]
+pub struct Setting<T> {
+    pub name: &'static str,
+    kind: PhantomData<T>,
+}
+
+impl<T: SettingType> Setting<T> {
+    #[must_use]
+    pub const fn new(name: &'static str) -> Self {
+        Self { name, kind: PhantomData }
+    }
+
+    /// An entry of [`Values`].
+    pub fn with(&self, value: T) -> (Arc<str>, Value) {
+        (self.name.into(), value.into_value())
+    }
+}
+
+pub const ALLOWED_ACTIONS: Setting<Vec<String>> = Setting::new("actions.allowed");
+pub const COMMITS_ONLY: Setting<bool> = Setting::new("actions.commits_only");
+pub const PREFER_JAVASCRIPT: Setting<bool> = Setting::new("actions.prefer_javascript");
+pub const ARTIFACT_MIB: Setting<u64> = Setting::new("artifacts.artifact_mib");
+pub const ARTIFACT_FILES: Setting<u64> = Setting::new("artifacts.files");
+pub const ARTIFACTS_REPOSITORY_MIB: Setting<u64> = Setting::new("artifacts.repository_mib");
+pub const CACHES_REPOSITORY_MIB: Setting<u64> = Setting::new("caches.repository_mib");
+pub const DEAD_AFTER_MS: Setting<u64> = Setting::new("cluster.dead_after_ms");
+pub const MAX_VOTERS: Setting<u64> = Setting::new("cluster.max_voters");
+pub const PUBLIC_URL: Setting<String> = Setting::new("http.public_url");
+pub const MAX_OPEN_JOBS: Setting<u64> = Setting::new("queue.max_open_jobs");
+pub const RETENTION_HOURS: Setting<u64> = Setting::new("queue.retention_hours");
+pub const BUCKET: Setting<String> = Setting::new("storage.bucket");
+pub const COPY_TIMEOUT_MS: Setting<u64> = Setting::new("storage.copy_timeout_ms");
+pub const REPLICAS: Setting<u64> = Setting::new("storage.replicas");
+
+/// A setting for which members have announced different values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Difference<'a> {
+    pub name: &'a str,
+    /// None if the voters have never agreed.
+    pub agreed: Option<&'a Value>,
+    /// Each announced value with the nodes that have it.
+    pub values: BTreeMap<&'a Value, Vec<NodeId>>,
+}

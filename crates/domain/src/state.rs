@@ -1,0 +1,257 @@
+//! The replicated state, on which all nodes agree. Only `apply` changes it.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use siphasher::sip::SipHasher13;
+
+use crate::{ClusterId, JobId, Release, Table, Tally, Timestamp};
+
+/// A job's key in the stored queue. Ordered by priority, then jobs that were tried before, then age, then id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct QueueKey {
+    /// 127 - priority, so that a higher priority comes first.
+    pub rank: u8,
+    /// 0 for jobs that were queued again after an attempt, 1 for all others.
+    pub back: u8,
+    pub since: Timestamp,
+    pub job: JobId,
+}
+
+/// Names and values that a job hands to later jobs.
+pub type Outputs = Arc<[(String, String)]>;
+
+/// The kind and the id of each device that a job has.
+pub type Devices = Arc<[(Arc<str>, Arc<str>)]>;
+
+/// Calls a macro with all tables of the state, each as `/// documentation`, `name: Record(Key => Value),`.
+///
+/// Add new tables only at the end. Their order determines the encoding of snapshots and the hash of the
+/// state. `Record` is the name of the table's records in snapshots.
+#[macro_export]
+macro_rules! tables {
+    ($call:ident) => {
+        $call! {
+            /// Nodes that have registered and were not removed.
+            nodes: Node($crate::NodeId => $crate::Node),
+            /// Repositories.
+            repos: Repo($crate::RepoId => $crate::Repo),
+            /// Repositories by name.
+            repo_names: RepoName($crate::RepoName => $crate::RepoId),
+            /// API tokens.
+            tokens: Token($crate::TokenId => $crate::Token),
+            /// Accepted deliveries.
+            deliveries: Delivery($crate::DeliveryId => $crate::Delivery),
+            /// Deliveries that are not expanded, in order of acceptance.
+            pending_deliveries: PendingDelivery($crate::DeliveryId => ()),
+            /// Runs.
+            runs: Run($crate::RunId => $crate::Run),
+            /// Jobs, without their specifications.
+            jobs: Job($crate::JobId => $crate::Job),
+            /// Encoded specifications of the jobs.
+            specs: Spec($crate::JobId => $crate::SpecBytes),
+            /// Attempts.
+            attempts: Attempt($crate::AttemptId => $crate::Attempt),
+            /// Jobs in state `Queued`. `ClusterState::turns` has them in the order in which they start.
+            queue: Queued($crate::QueueKey => ()),
+            /// Jobs in state `Placed` or `Running`, by node.
+            held: Held(($crate::NodeId, $crate::JobId) => ()),
+            /// Delivery and idempotency keys. Forgotten after [`crate::limits::KEY_WINDOW_MILLIS`].
+            keys: Key(::std::sync::Arc<str> => $crate::KeyRecord),
+            /// The same keys by age, so that old ones can be forgotten.
+            key_ages: KeyAge(($crate::Timestamp, ::std::sync::Arc<str>) => ()),
+            /// Commit statuses to send, at most one for each run. A newer one replaces an older one.
+            outbox: Notice($crate::RunId => $crate::PendingStatus),
+            /// Tokens with which nodes may join. Remembered for a day after they expire.
+            join_tokens: JoinToken($crate::TokenId => $crate::JoinToken),
+            /// Nodes that joined with a token and were not removed.
+            admitted: Admission($crate::NodeId => $crate::Admission),
+            /// Nodes that were removed for good.
+            removed: Removed($crate::NodeId => $crate::RemovedNode),
+            /// Runs that someone paused.
+            paused_runs: Pause($crate::RunId => $crate::Pause),
+            /// Attempts that are paused with their run, and since when by their nodes' clocks.
+            paused_attempts: Standstill($crate::AttemptId => $crate::Timestamp),
+            /// JSON objects of contexts. They tell apart jobs with the same specification.
+            contexts: Contexts($crate::JobId => ::std::sync::Arc<str>),
+            /// Outputs of finished jobs.
+            outputs: Output($crate::JobId => $crate::Outputs),
+            /// Why jobs were skipped or cancelled, or failed without an attempt.
+            reasons: Reason($crate::JobId => ::std::sync::Arc<str>),
+            /// Jobs in state `Deciding`.
+            undecided: Undecided($crate::JobId => ()),
+            /// Original specifications and contexts of jobs that were undecided. A rerun decides these jobs
+            /// again.
+            once_undecided: OnceUndecided($crate::JobId => ($crate::SpecBytes, ::std::sync::Arc<str>)),
+            /// Runs that wait for an approval.
+            unapproved: Unapproved($crate::RunId => ()),
+            /// Who approved a run. Kept as long as the run.
+            approved: Approved($crate::RunId => ::std::sync::Arc<str>),
+            /// Concurrency groups. One run or job of each group runs at a time.
+            groups: Group($crate::GroupId => $crate::ConcurrencyGroup),
+            /// Triggers of a repository's workflows that do not come from its forge.
+            triggers: Trigger($crate::RepoId => $crate::Triggers),
+            /// Secrets of repositories, by name.
+            secrets: Secret(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Sealed),
+            /// Caches.
+            caches: Cache($crate::CacheId => $crate::CacheEntry),
+            /// Variables of repositories, by name.
+            variables: Variable(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            /// Environments of repositories, by name in lower case.
+            environments: Environment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Environment),
+            /// Reviews of jobs for these environments. Kept as long as their runs. An open review belongs to
+            /// a held job.
+            reviews: Review($crate::JobId => $crate::Review),
+            /// Held jobs, and when they may go on: after a failure, or after the wait timer of their environment.
+            backoffs: Backoff($crate::JobId => $crate::Timestamp),
+            /// The keys for secrets that each node says it has. The node seals with the first one.
+            secret_keys: SecretKeys($crate::NodeId => ::std::sync::Arc<[$crate::KeyId]>),
+            /// The number of the last run of each workflow, by path. The empty path has the number after
+            /// which all other workflows begin.
+            workflow_runs: WorkflowRuns(($crate::RepoId, ::std::sync::Arc<str>) => u64),
+            /// Secrets of environments, by the environment's name in lower case and the secret's name.
+            environment_secrets: EnvironmentSecret(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::Sealed),
+            /// The API tokens with which people asked for runs.
+            askers: RunAsker($crate::RunId => $crate::TokenId),
+            /// Warnings that did not keep a run from running.
+            warnings: RunWarnings($crate::RunId => ::std::sync::Arc<[::std::sync::Arc<str>]>),
+            /// The actions of other repositories that a run uses.
+            actions: RunActions($crate::RunId => ::std::sync::Arc<[$crate::PinnedAction]>),
+            /// The blobs that are in use, and where their copies are.
+            copies: BlobCopies($crate::Digest => $crate::Copies),
+            /// Logs that their own node has not sealed yet, each with the follower: the node that copies it live.
+            open_logs: OpenLog($crate::AttemptId => ::std::option::Option<$crate::NodeId>),
+            /// Sealed logs. One that is also open was sealed from a copy, and may lack its last lines.
+            logs: Log($crate::AttemptId => $crate::SealedLog),
+            /// Artifacts. Step summaries and artifacts of the first release are files of their attempts.
+            artifacts: Upload($crate::ArtifactKey => $crate::ArtifactEntry),
+            /// The stored bytes of these artifacts, by repository. Ad hoc jobs count together.
+            artifact_bytes: ArtifactBytes(::std::option::Option<$crate::RepoId> => u64),
+            /// Placed or running jobs that take no slot, because they only wait for copies of their output.
+            copying: Copying($crate::JobId => ()),
+            /// Browsers that are signed in, and sign-in links, by the hash of the cookie or code.
+            sessions: Session($crate::Digest => $crate::Session),
+            /// Jobs that a partial rerun took over, each with its original. Retention may have removed that one.
+            reused: Reused($crate::JobId => $crate::JobId),
+            /// Reruns, each with the run that it continues.
+            first_runs: FirstRun($crate::RunId => $crate::FirstRun),
+            /// The number of additional runs that share the artifact with this id. Its bytes count once.
+            artifact_shares: ArtifactShares($crate::LogIndex => u32),
+            /// Notification rules, by name.
+            rules: Rule(::std::sync::Arc<str> => $crate::RuleRecord),
+            /// Messages that wait to be sent.
+            notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>),
+            /// The last result of each workflow on each ref. Used to detect recoveries.
+            latest_results: LatestResult($crate::RunSeries => $crate::LatestResult),
+            /// The queue's policy, once someone has set one.
+            stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>),
+            /// The history of each fair share.
+            accounts: Account($crate::Scope => $crate::ShareHistory),
+            /// The times of recent events whose rate is limited, by their numbers.
+            metered: Metered(($crate::Meter, u64) => $crate::Timestamp),
+            /// Pools, attributes, taints, disks and devices of nodes.
+            traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeProperties>),
+            /// The images and sources that nodes have.
+            contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::NodeContents>),
+            /// The devices of placed and running jobs.
+            devices: Devices($crate::JobId => $crate::Devices),
+            /// Queued jobs for which room is kept on a node.
+            reservations: Reservation($crate::JobId => $crate::NodeId),
+            /// Placed and running jobs that must stop, each with the job that it makes room for.
+            preempted: Preempted($crate::JobId => $crate::JobId),
+            /// The values that nodes have in their configurations for settings of the whole cluster.
+            announced_settings: AnnouncedSettings($crate::NodeId => ::std::sync::Arc<$crate::settings::Values>),
+            /// The last value of each such setting that all voters had.
+            settings: Setting(::std::sync::Arc<str> => $crate::settings::Value),
+            /// Repositories whose forge refused their last commit status.
+            refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus),
+            /// When a node last sent a whole backup.
+            last_backup: LastBackup(() => $crate::Timestamp),
+            /// Jobs whose commit status must be sent, each with the index of the entry that changed it.
+            job_outbox: JobNotice($crate::JobId => $crate::Fence),
+            /// Variables of environments, by the environment's name in lower case and the variable's name.
+            environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            /// Unfinished jobs whose wait timer has started.
+            wait_timers: WaitTimer($crate::JobId => ()),
+            /// The limits of secrets, by the environment's name in lower case, or an empty one, and the secret's name.
+            secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits),
+        }
+    };
+}
+
+macro_rules! cluster_state {
+    ($($(#[$doc:meta])* $table:ident: $record:ident($key:ty => $value:ty),)*) => {
+        /// Everything that is replicated. Cloning is O(1).
+        #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+        #[serde(remote = "Self")]
+        pub struct ClusterState {
+            /// Set by the first command.
+            pub cluster: Option<ClusterId>,
+            /// Replicated time: the greatest time applied so far.
+            pub now: Timestamp,
+            /// The number of the last ad hoc run.
+            pub ad_hoc_number: u64,
+            /// Number of unfinished jobs.
+            pub open_jobs: u32,
+            /// The release that all nodes have agreed on. Never decreases.
+            pub release: Release,
+            /// Derived from the tables.
+            #[serde(skip)]
+            pub tally: Tally,
+            $($(#[$doc])* pub $table: Table<$key, $value>,)*
+        }
+
+        impl ClusterState {
+            /// The content hashes of all tables, in order.
+            fn table_hashes(&self) -> impl Iterator<Item = u64> {
+                [$(self.$table.content_hash()),*].into_iter()
+            }
+        }
+    };
+}
+tables!(cluster_state);
+
+impl Serialize for ClusterState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ClusterState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut state = Self::deserialize(deserializer)?;
+        state.recount();
+        Ok(state)
+    }
+}
+
+/// The number of tables that always count in the state hash. Later tables count only once they contain
+/// something.
+const FIRST_TABLES: usize = 15;
+
+impl ClusterState {
+    /// The hash of the whole state. Equal on all nodes at the same log index. Cheap, because each table keeps
+    /// its own hash.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        let mut hasher = SipHasher13::new();
+        if let Some(cluster) = self.cluster {
+            hasher.write_u128(cluster.0);
+        }
+        hasher.write_u64(self.now.0);
+        self.table_hashes().take(FIRST_TABLES).for_each(|part| hasher.write_u64(part));
+        hasher.write_u64(self.ad_hoc_number);
+        hasher.write_u64(u64::from(self.open_jobs));
+        for (number, part) in
+            self.table_hashes().skip(FIRST_TABLES).enumerate().filter(|(_, part)| *part != 0)
+        {
+            hasher.write_u64(number as u64);
+            hasher.write_u64(part);
+        }
+        if self.release != Release::default() {
+            self.release.hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+}

@@ -1,0 +1,142 @@
+//! A persistent ordered map that keeps a hash of its contents. The hash is the sum of the hashes of all
+//! records. Equal tables therefore have equal hashes, whatever their history, and comparing them is cheap.
+
+mod hashing;
+mod tree;
+
+use std::hash::Hash;
+use std::ops::{Bound, RangeBounds};
+
+use serde::ser::SerializeSeq;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use hashing::record_hash;
+pub(crate) use tree::Tree;
+
+/// A map of records. Cloning is O(1), and clones share nodes.
+#[derive(Debug, Clone)]
+pub struct Table<K: Ord, V> {
+    map: Tree<K, V>,
+    hash: u64,
+}
+
+impl<K: Ord + Clone + Hash, V: Clone + Hash> Default for Table<K, V> {
+    fn default() -> Self {
+        Self { map: Tree::default(), hash: 0 }
+    }
+}
+
+impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
+    pub fn get(&self, key: &K) -> Option<&V> {
+        self.map.get(key)
+    }
+
+    /// The key as stored in the table.
+    pub fn get_key(&self, key: &K) -> Option<&K> {
+        self.map.get_entry(key).map(|(key, _)| key)
+    }
+
+    pub fn contains(&self, key: &K) -> bool {
+        self.map.get(key).is_some()
+    }
+
+    /// Returns the old record, if there was one.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.hash = self.hash.wrapping_add(record_hash(&key, &value));
+        let old = self.map.insert(key.clone(), value);
+        if let Some(old) = &old {
+            self.hash = self.hash.wrapping_sub(record_hash(&key, old));
+        }
+        old
+    }
+
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        let old = self.map.remove(key)?;
+        self.hash = self.hash.wrapping_sub(record_hash(key, &old));
+        Some(old)
+    }
+
+    /// Changes a record in place. Returns None if there is no such record.
+    pub fn update<R>(&mut self, key: &K, change: impl FnOnce(&mut V) -> R) -> Option<R> {
+        let value = self.map.get_mut(key)?;
+        let before = record_hash(key, value);
+        let result = change(value);
+        self.hash = self.hash.wrapping_sub(before).wrapping_add(record_hash(key, value));
+        Some(result)
+    }
+
+    /// Records in key order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
+        self.map.iter()
+    }
+
+    /// Records within a range of keys, in order.
+    pub fn range<R: RangeBounds<K>>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &V)> {
+        self.map.range(range)
+    }
+
+    /// Some records in order, beginning with this key or the next greater one. Empty only if there is none.
+    pub(crate) fn leaf_from(&self, key: &K) -> &[(K, V)] {
+        self.map.leaf_from(Bound::Included(key))
+    }
+
+    /// The record with this key, or else with the greatest key below it.
+    pub fn before(&self, key: &K) -> Option<(&K, &V)> {
+        self.map.before(key)
+    }
+
+    /// The record with the lowest key.
+    pub fn first(&self) -> Option<(&K, &V)> {
+        self.map.first()
+    }
+
+    /// Calls `found` with each key whose record differs from that in `old`, and with the old and the new record.
+    /// If this table was cloned from `old`, the cost depends only on what has changed since.
+    pub(crate) fn changes_since(&self, old: &Self, found: impl FnMut(&K, Option<&V>, Option<&V>))
+    where
+        V: PartialEq,
+    {
+        self.map.changes_since(&old.map, found);
+    }
+
+    pub fn len(&self) -> usize {
+        self.map.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The hash of all records. Does not depend on the order in which they were added.
+    pub fn content_hash(&self) -> u64 {
+        self.hash
+    }
+}
+
+impl<K: Ord + Clone + Hash, V: Clone + Hash> FromIterator<(K, V)> for Table<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(records: I) -> Self {
+        let mut table = Self::default();
+        for (key, value) in records {
+            table.insert(key, value);
+        }
+        table
+    }
+}
+
+impl<K: Serialize + Ord + Clone, V: Serialize + Clone> Serialize for Table<K, V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut records = serializer.serialize_seq(Some(self.map.len()))?;
+        self.map.iter().try_for_each(|record| records.serialize_element(&record))?;
+        records.end()
+    }
+}
+
+impl<'de, K, V> Deserialize<'de> for Table<K, V>
+where
+    K: Deserialize<'de> + Ord + Clone + Hash,
+    V: Deserialize<'de> + Clone + Hash,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::<(K, V)>::deserialize(deserializer).map(|records| records.into_iter().collect())
+    }
+}

@@ -1,0 +1,115 @@
+//! The sorted entries of one node, in one allocation with their reference count. A search in a large tree spends
+//! its time on cache misses, and a separate vector would add one on each level.
+
+use std::ops::Deref;
+
+use arrayvec::ArrayVec;
+// Without weak references, testing whether a node is shared is a plain load.
+use triomphe::{Arc, UniqueArc};
+
+/// Maximum number of entries in a node.
+pub(super) const WIDTH: usize = 32;
+
+/// Cloning is O(1). Clones share the entries until one of them changes.
+#[derive(Debug, Clone)]
+pub(super) struct Slots<K, V>(Arc<ArrayVec<(K, V), WIDTH>>);
+
+impl<K, V> Default for Slots<K, V> {
+    fn default() -> Self {
+        std::iter::empty().collect()
+    }
+}
+
+impl<K, V> FromIterator<(K, V)> for Slots<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        // Filled in place, because moving the array copies all of it.
+        let mut slots = UniqueArc::new(ArrayVec::new());
+        slots.extend(entries);
+        Self(slots.shareable())
+    }
+}
+
+impl<K, V> Deref for Slots<K, V> {
+    type Target = [(K, V)];
+
+    fn deref(&self) -> &[(K, V)] {
+        &self.0
+    }
+}
+
+impl<K: Ord, V> Slots<K, V> {
+    pub(super) fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The position of a key, or else the position where it must be inserted.
+    #[inline]
+    pub(super) fn find(&self, key: &K) -> Result<usize, usize> {
+        let at = count_while(self, |other| other < key);
+        if self.get(at).is_some_and(|(other, _)| other == key) { Ok(at) } else { Err(at) }
+    }
+
+    /// The number of entries below a key, and with `or_equal` also the entry that has it.
+    pub(super) fn count_below(&self, key: &K, or_equal: bool) -> usize {
+        match self.find(key) {
+            Ok(at) => at + usize::from(or_equal),
+            Err(at) => at,
+        }
+    }
+
+    /// In a branch, the only child that can contain a key. The first child also takes keys below all bounds.
+    #[inline]
+    pub(super) fn child(&self, key: &K) -> usize {
+        count_while(&self[1..], |first| first <= key)
+    }
+}
+
+impl<K: Clone, V: Clone> Slots<K, V> {
+    /// Copies the entries if clones share them.
+    #[inline]
+    pub(super) fn make_mut(&mut self) -> &mut ArrayVec<(K, V), WIDTH> {
+        if !self.0.is_unique() {
+            self.copy();
+        }
+        Arc::get_mut(&mut self.0).expect("nothing shares a new copy")
+    }
+
+    #[inline(never)]
+    fn copy(&mut self) {
+        *self = self.iter().cloned().collect();
+    }
+
+    /// Inserts an entry. If the node is full, splits it and returns the right part.
+    ///
+    /// It is split where the new entry goes, if that is near the end. Keys that arrive in order therefore leave
+    /// full nodes behind. Splitting in the middle would leave each of these nodes half empty for good.
+    pub(super) fn put(&mut self, at: usize, entry: (K, V)) -> Option<Self> {
+        if at == WIDTH {
+            return Some([entry].into_iter().collect());
+        }
+        let entries = self.make_mut();
+        if !entries.is_full() {
+            entries.insert(at, entry);
+            return None;
+        }
+        let cut = if at >= WIDTH / 4 * 3 { at } else { WIDTH / 2 };
+        let mut right: Self = entries.drain(cut..).collect();
+        match at.checked_sub(cut) {
+            Some(at) => right.make_mut().insert(at, entry),
+            None => entries.insert(at, entry),
+        }
+        Some(right)
+    }
+}
+
+/// The number of entries at the front whose keys pass a test. In a large tree, nearly each probe misses the
+/// cache. A binary search waits for five misses in a row. Here the processor can wait for several at once.
+#[inline]
+fn count_while<K, V>(entries: &[(K, V)], test: impl Fn(&K) -> bool) -> usize {
+    // Most new keys are greater than all others.
+    if entries.last().is_none_or(|(last, _)| test(last)) {
+        return entries.len();
+    }
+    let skipped = 4 * entries.chunks_exact(4).take_while(|four| test(&four[3].0)).count();
+    skipped + entries[skipped..].iter().take_while(|(key, _)| test(key)).count()
+}

@@ -1,0 +1,235 @@
+//! Builds the context `needs`: the results and outputs of the jobs that a job needs. Reads only the
+//! replicated state, and evaluates in a second step, which needs no state.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{ClusterState, Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables};
+use serde::{Deserialize, Serialize};
+use workflow::contexts::RunFacts;
+use workflow::expression::{Object, Value};
+use workflow::graph;
+
+use super::run_facts;
+
+/// Maximum total size of the outputs of the called workflows that one job needs.
+const MAX_OUTPUT_BYTES: usize = 16 << 20;
+
+/// The jobs that a job needs, before any expression is evaluated.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Needs(Vec<NeededJob>);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct NeededJob {
+    name: String,
+    result: Option<graph::Outcome>,
+    outputs: Outputs,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+enum Outputs {
+    Steps(Variables),
+    /// Expressions over the contexts and the jobs of a called workflow.
+    Call {
+        expressions: Variables,
+        contexts: String,
+        jobs: Vec<NeededJob>,
+    },
+    /// The outputs of the members. The one that finished last comes first, and wins.
+    Matrix(Vec<Outputs>),
+}
+
+/// Names and values of a repository's variables.
+#[must_use]
+pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, String)> {
+    let of = repo.into_iter().flat_map(|repo| state.variables_of(repo));
+    of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// The variables that a job sees: those of its environment override those of its repository.
+#[must_use]
+pub fn job_variables(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
+    let repo = state.runs.get(&id.run).and_then(|run| run.repo);
+    let environment = repo.zip(state.jobs.get(&id).and_then(|job| job.environment.as_deref()));
+    let own = environment.into_iter().flat_map(|(repo, name)| state.variables_of_environment(repo, name));
+    let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    variables(state, repo).into_iter().chain(own).collect::<BTreeMap<_, _>>().into_iter().collect()
+}
+
+/// The context `needs` of a job.
+///
+/// # Errors
+/// As [`Needs::evaluate`], or the job's run is not in the state.
+pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
+    let run = state.runs.get(&id.run).ok_or_else(|| format!("job {id} is not in the state"))?;
+    let repo = run.repo.and_then(|repo| state.repos.get(&repo));
+    let known = run_facts(repo, id.run, run, state.first_runs.get(&id.run));
+    Needs::from_state(state, id)
+        .evaluate(&run.event, &RunFacts { variables: variables(state, run.repo), ..known })
+}
+
+impl Needs {
+    /// A member of a matrix has the needs of the matrix.
+    #[must_use]
+    pub fn from_state(state: &ClusterState, id: JobId) -> Self {
+        let at = job_with_needs(state, id);
+        let indexes = state.jobs.get(&at).into_iter().flat_map(|job| job.needs.iter());
+        let ids = indexes.map(|index| JobId { index: *index, ..at });
+        Self(ids.filter_map(|id| Some(needed_job(state, id, state.jobs.get(&id)?))).collect())
+    }
+
+    /// The context `needs`.
+    ///
+    /// # Errors
+    /// The outputs of called workflows are too large.
+    pub fn evaluate(&self, event: &Event, facts: &RunFacts) -> Result<Value, String> {
+        Evaluation { event, facts, run_contexts: OnceCell::new(), computed_bytes: 0 }.jobs(&self.0)
+    }
+}
+
+/// Names and results of all jobs that a job needs, directly or indirectly.
+#[must_use]
+pub fn ancestor_results(state: &ClusterState, id: JobId) -> Vec<(String, graph::Outcome)> {
+    let mut seen = BTreeSet::new();
+    let mut open = vec![job_with_needs(state, id)];
+    while let Some(next) = open.pop() {
+        let needs = state.jobs.get(&next).map(|job| job.needs.clone());
+        for need in needs.iter().flat_map(|needs| needs.iter()) {
+            let need = JobId { index: *need, ..id };
+            if seen.insert(need) {
+                open.push(need);
+            }
+        }
+    }
+    let of = |id: JobId| {
+        let job = state.jobs.get(&id)?;
+        Some((local_name(job).to_owned(), result(job)?))
+    };
+    seen.into_iter().filter_map(of).collect()
+}
+
+/// The job whose `needs` apply: for a member of a matrix, the matrix itself.
+fn job_with_needs(state: &ClusterState, id: JobId) -> JobId {
+    let group = state.jobs.get(&id).and_then(|job| job.group).map(|index| JobId { index, ..id });
+    match group {
+        Some(group) if !group_spec(state, group).is_some_and(|spec| spec.is_call) => {
+            job_with_needs(state, group)
+        }
+        _ => id,
+    }
+}
+
+fn group_spec(state: &ClusterState, id: JobId) -> Option<GroupSpec> {
+    matches!(state.jobs.get(&id)?.form, JobForm::Group { .. }).then_some(())?;
+    let spec = codec::job_spec(state, id);
+    spec.inspect_err(|error| tracing::warn!(job = %id, %error, "cannot read the specification of a job"))
+        .ok()?
+}
+
+/// The job's id in its own workflow file.
+fn local_name(job: &Job) -> &str {
+    job.key.rsplit('/').next().unwrap_or(&job.key)
+}
+
+fn result(job: &Job) -> Option<graph::Outcome> {
+    Some(match job.result()? {
+        Outcome::Succeeded => graph::Outcome::Success,
+        Outcome::Failed | Outcome::TimedOut | Outcome::Lost => graph::Outcome::Failure,
+        Outcome::Cancelled => graph::Outcome::Cancelled,
+        Outcome::Skipped => graph::Outcome::Skipped,
+    })
+}
+
+fn needed_job(state: &ClusterState, id: JobId, job: &Job) -> NeededJob {
+    NeededJob { name: local_name(job).to_owned(), result: result(job), outputs: outputs(state, id) }
+}
+
+fn outputs(state: &ClusterState, id: JobId) -> Outputs {
+    match group_spec(state, id) {
+        None => Outputs::Steps(state.outputs.get(&id).map(|outputs| outputs.to_vec()).unwrap_or_default()),
+        Some(spec) if spec.is_call => Outputs::Call {
+            expressions: spec.outputs,
+            contexts: state.contexts.get(&id).map(ToString::to_string).unwrap_or_default(),
+            jobs: state.members(id.run, id.index).map(|(id, job)| needed_job(state, id, job)).collect(),
+        },
+        Some(_) => {
+            let mut members: Vec<_> = state.members(id.run, id.index).collect();
+            members.sort_by_key(|(_, job)| std::cmp::Reverse(job.finished_at));
+            // A called workflow that did not succeed has no outputs.
+            members.retain(|(_, job)| {
+                !matches!(job.form, JobForm::Group { .. }) || job.result() == Some(Outcome::Succeeded)
+            });
+            Outputs::Matrix(members.into_iter().map(|(member, _)| outputs(state, member)).collect())
+        }
+    }
+}
+
+struct Evaluation<'a> {
+    event: &'a Event,
+    facts: &'a RunFacts,
+    /// The contexts `vars` and `github`. Only called workflows need them, and the payload may be large.
+    run_contexts: OnceCell<[(&'static str, Value); 2]>,
+    /// The bytes of all outputs that were computed.
+    computed_bytes: usize,
+}
+
+impl Evaluation<'_> {
+    fn jobs(&mut self, jobs: &[NeededJob]) -> Result<Value, String> {
+        let mut all = Object::default();
+        for NeededJob { name, result, outputs } in jobs {
+            let result = Value::text(result.map_or("", graph::Outcome::as_str));
+            let outputs = Value::Object(self.outputs(outputs)?.into());
+            all.insert(name, Value::object([("result", result), ("outputs", outputs)]));
+        }
+        Ok(Value::Object(all.into()))
+    }
+
+    fn outputs(&mut self, outputs: &Outputs) -> Result<Object, String> {
+        let mut all = Object::default();
+        match outputs {
+            Outputs::Steps(outputs) => {
+                outputs.iter().for_each(|(name, value)| all.insert(name, Value::text(value)));
+            }
+            Outputs::Call { expressions, contexts, jobs } => {
+                let contexts = self.called_workflow_contexts(contexts, jobs)?;
+                for (name, text) in expressions {
+                    // An output that cannot be computed is empty, like one that was never set.
+                    let value = workflow::evaluate_output(text, &contexts).unwrap_or(Value::Null);
+                    self.computed_bytes += value.size();
+                    if self.computed_bytes > MAX_OUTPUT_BYTES {
+                        let limit = MAX_OUTPUT_BYTES >> 20;
+                        return Err(format!(
+                            "needs: the outputs of called workflows take more than {limit} MiB"
+                        ));
+                    }
+                    all.insert(name, value);
+                }
+            }
+            Outputs::Matrix(members) => {
+                for member in members {
+                    let outputs = self.outputs(member)?;
+                    // `insert` keeps the first value. Empty ones do not count.
+                    for (name, value) in outputs.iter().filter(|(_, value)| !value.as_text().is_empty()) {
+                        all.insert(name, value.clone());
+                    }
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The contexts for the outputs of a called workflow: its own inputs, the run, and its jobs.
+    fn called_workflow_contexts(&mut self, own: &str, jobs: &[NeededJob]) -> Result<Object, String> {
+        let mut contexts = workflow::contexts::read(own);
+        contexts.insert("jobs", self.jobs(jobs)?);
+        let run_contexts = self.run_contexts.get_or_init(|| {
+            let github = workflow::contexts::github(self.event, self.facts);
+            [("vars", self.facts.vars()), ("github", Value::Object(github.into()))]
+        });
+        run_contexts.iter().for_each(|(name, value)| contexts.insert(name, value.clone()));
+        Ok(contexts)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,96 @@
+//! Builds the commands that end a delivery.
+
+use std::sync::Arc;
+
+use domain::{ClusterState, Command, Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
+
+use super::failure::{self, ExpansionError, FailureAction};
+use super::runs::{CreatedRuns, ExpansionInputs, next_run_number};
+
+pub(super) async fn expansion_command(
+    delivery: DeliveryId,
+    fence: Fence,
+    read: &Result<ExpansionInputs, ExpansionError>,
+    state: &Arc<ClusterState>,
+    repo: RepoId,
+) -> Result<Command, ExpansionError> {
+    let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
+    let CreatedRuns { runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
+    Ok(Command::from(domain::ExpandDelivery {
+        delivery,
+        fence,
+        commit: event.commit.clone(),
+        git_ref: event.git_ref.clone(),
+        payload: event.payload.clone(),
+        runs,
+        reason,
+        triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
+        numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
+        merge: event.merge.clone(),
+        verified: event.verified.clone(),
+    }))
+}
+
+/// The command that ends a delivery which cannot be expanded. The error says why it waits instead, if it may
+/// be expanded later.
+pub(super) fn failure_command(
+    error: ExpansionError,
+    id: DeliveryId,
+    fence: Fence,
+    delivery: &Delivery,
+    now: Timestamp,
+) -> Result<Command, String> {
+    let (runs, reason) = match failure::next_action(error, delivery, now) {
+        FailureAction::Retry(why) => return Err(why),
+        FailureAction::Failed(run) => (vec![*run], String::new()),
+        FailureAction::NoRun(reason) => (Vec::new(), reason),
+    };
+    let Event { commit, git_ref, payload, .. } = (*delivery.event).clone();
+    Ok(Command::from(domain::ExpandDelivery {
+        delivery: id,
+        fence,
+        commit,
+        git_ref,
+        payload,
+        runs,
+        reason,
+        triggers: None,
+        numbers_from: None,
+        merge: None.into(),
+        verified: None.into(),
+    }))
+}
+
+/// Returns the same expansion with a single run instead of all its runs.
+pub(super) fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
+    let Command::ExpandDelivery(domain::ExpandDelivery {
+        delivery,
+        fence,
+        commit,
+        git_ref,
+        payload,
+        verified,
+        ..
+    }) = command
+    else {
+        return None;
+    };
+    let (delivery, fence) = (*delivery, *fence);
+    let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
+    let verified = verified.clone();
+    Some(move |run| {
+        Command::from(domain::ExpandDelivery {
+            delivery,
+            fence,
+            commit,
+            git_ref,
+            payload,
+            runs: vec![run],
+            reason: String::new(),
+            triggers: None,
+            numbers_from: None,
+            merge: None.into(),
+            verified,
+        })
+    })
+}

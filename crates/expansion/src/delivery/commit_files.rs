@@ -1,0 +1,137 @@
+//! Reads a repository's files at one commit, and the paths that an event changed, for the expansion.
+//! Blocking: use it only on threads that may block.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use domain::{ActionSource, Event, EventKind, RepoId};
+use git::{Mirrors, Source};
+use tokio::runtime::Handle;
+use workflow::model::PinResult;
+use workflow::{Remote, local_directory};
+
+use super::failure::ExpansionError;
+use super::pins::ActionPins;
+use crate::isolation::tasks::{Repository, WorkflowFiles};
+
+pub(super) struct CommitFiles {
+    mirrors: Mirrors,
+    /// Published actions.
+    pins: ActionPins,
+    repo: RepoId,
+    commit: String,
+    /// The workflow files, which were read before.
+    workflow_files: WorkflowFiles,
+    event: Event,
+    /// Other files that were read. They are cached because the runs may be created more than once.
+    file_cache: Mutex<HashMap<String, Option<Vec<u8>>>>,
+    changed: OnceLock<Option<Vec<String>>>,
+    /// The head of a pull request whose event names another commit.
+    head: Option<Source>,
+    runtime: Handle,
+}
+
+impl CommitFiles {
+    /// Must be called inside a Tokio runtime.
+    pub(super) fn new(
+        mirrors: Mirrors,
+        pins: ActionPins,
+        repo: RepoId,
+        commit: String,
+        known: WorkflowFiles,
+        event: Event,
+        head: Option<Source>,
+    ) -> Self {
+        let (read, changed) = (Mutex::default(), OnceLock::new());
+        Self {
+            mirrors,
+            pins,
+            repo,
+            commit,
+            workflow_files: known,
+            event,
+            file_cache: read,
+            changed,
+            head,
+            runtime: Handle::current(),
+        }
+    }
+
+    /// Why an action or a file could not be read now.
+    pub(super) fn transient_error(&self) -> Option<ExpansionError> {
+        self.pins.transient_error()
+    }
+
+    /// Whether any file that was read contains this word, in any case.
+    pub(super) fn any_file_contains(&self, word: &str) -> bool {
+        let has =
+            |bytes: &[u8]| bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()));
+        let read = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        self.workflow_files.iter().any(|(_, bytes)| has(bytes))
+            || read.values().flatten().any(|bytes| has(bytes))
+    }
+
+    fn list_changed_paths(&self, event: &Event) -> Option<Vec<String>> {
+        let found = self.runtime.block_on(async {
+            let head = match (event.kind, &self.head) {
+                (_, Some(head)) => self.mirrors.ensure(head).await?.commit,
+                (EventKind::PullRequest, None) => event.commit.clone(),
+                _ => {
+                    return self
+                        .mirrors
+                        .changed_paths(self.repo, &event.before, &event.commit)
+                        .await
+                        .map(Some);
+                }
+            };
+            let bases = super::merging::base_candidates(event);
+            let bases = Vec::from_iter(bases.iter().map(String::as_str));
+            self.mirrors.changed_paths_of_pull_request(self.repo, &bases, &head).await
+        });
+        found
+            .inspect_err(
+                |error| tracing::warn!(%error, "cannot list an event's changed paths: ignoring path filters"),
+            )
+            .ok()?
+    }
+}
+
+impl Repository for CommitFiles {
+    /// None if git cannot tell; path filters then match.
+    fn changed(&self) -> Option<Vec<String>> {
+        self.changed.get_or_init(|| self.list_changed_paths(&self.event)).clone()
+    }
+}
+
+impl workflow::model::Files for CommitFiles {
+    fn file(&self, uses: &str) -> Option<Vec<u8>> {
+        let path = local_directory(uses)?;
+        if let Some((_, bytes)) = self.workflow_files.iter().find(|(known, _)| *known == path) {
+            return Some(bytes.clone());
+        }
+        let known = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).get(&path).cloned();
+        if let Some(known) = known {
+            return known;
+        }
+        let read = self.runtime.block_on(self.mirrors.read_file(self.repo, &self.commit, &path));
+        let record_error = |error| {
+            let error = self.pins.record_error(error);
+            tracing::warn!(error, path, "cannot read a file of a repository");
+        };
+        let read = read.map_err(record_error).ok()?;
+        self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).insert(path, read.clone());
+        read
+    }
+
+    fn pin(&self, at: &Remote) -> PinResult {
+        self.pins.pin(at)
+    }
+
+    fn prefers_javascript(&self, _: &Remote) -> bool {
+        self.pins.prefer_javascript()
+    }
+
+    fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
+        self.pins.file(source, path)
+    }
+}

@@ -1,0 +1,118 @@
+//! Expands one delivery and proposes the result: its runs, its end, or a later retry.
+
+use std::sync::Arc;
+
+use domain::{ClusterState, Command, Delivery, DeliveryId, DeliveryState, Fence, Refusal, Reply, Timestamp};
+use raft_store::replica::{ProposeError, SharedReplica};
+use tracing::{Instrument, error_span};
+
+use super::commands::{expansion_command, failure_command, with_one_run};
+use super::failure::{self, ExpansionError, failed_run};
+use super::reader;
+use super::retry::retry_delay;
+use super::runs::ExpansionInputs;
+use super::sources::WorkflowSources;
+use crate::clock;
+
+/// How many times the runs of a delivery are created, if other deliveries take their run numbers first.
+const MAX_TRIES: usize = 5;
+
+pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: DeliveryId, fence: Fence) {
+    let state = replica.state();
+    let Some(delivery) = state.deliveries.get(&id).cloned() else { return };
+    if !matches!(delivery.state, DeliveryState::Expanding { fence: present, .. } if present == fence) {
+        return;
+    }
+    let repo = state.repos.get(&delivery.repo);
+    let name = repo.map(|repo| repo.name.to_string());
+    // The span has the level of errors, so that the ids are in the log whatever its level.
+    let span = error_span!(parent: None, "delivery", %id, repo = name.as_deref());
+    let expansion = async {
+        let read = reader::read(&state, sources, &delivery).await;
+        propose_runs(replica, state, id, fence, &delivery, &read, name.as_deref()).await;
+    };
+    expansion.instrument(span).await;
+}
+
+/// Creates and proposes the runs, and does so again if other deliveries have taken their numbers.
+async fn propose_runs(
+    replica: &SharedReplica,
+    mut state: Arc<ClusterState>,
+    id: DeliveryId,
+    fence: Fence,
+    delivery: &Delivery,
+    read: &Result<ExpansionInputs, ExpansionError>,
+    name: Option<&str>,
+) {
+    for _ in 0..MAX_TRIES {
+        let command = match expansion_command(id, fence, read, &state, delivery.repo)
+            .await
+            .or_else(|error| failure_command(error, id, fence, delivery, now(replica)))
+        {
+            Ok(command) => command,
+            Err(reason) => return defer(replica, delivery, id, fence, reason).await,
+        };
+        let runs = if let Command::ExpandDelivery(domain::ExpandDelivery { runs, .. }) = &command {
+            runs.len()
+        } else {
+            0
+        };
+        let build_fallback = with_one_run(&command);
+        match replica.propose(command).await {
+            // `AlreadyDone` means that another run has the same numeric id.
+            Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
+                if let Err(error) = replica.current().await {
+                    tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
+                }
+                state = replica.state();
+                continue;
+            }
+            Ok(Reply::Refused(refusal)) => {
+                tracing::warn!(delivery = %id, %refusal, "the expansion of a delivery was refused")
+            }
+            Ok(_) => {
+                tracing::info!(delivery = %id, repo = name, runs, "expanded a delivery");
+            }
+            // Trying again would not help, so create a failed run.
+            Err(error @ ProposeError::TooLarge { .. }) => {
+                let why = failure::too_large_reason(error);
+                if let Some(fallback) = build_fallback.map(|record| record(failed_run("workflows", &why)))
+                    && let Err(error) = replica.propose(fallback).await
+                {
+                    tracing::warn!(delivery = %id, %error, "cannot report that an expansion failed");
+                }
+            }
+            // The leader orders the expansion again.
+            Err(error) => tracing::debug!(delivery = %id, %error, "cannot report an expansion yet"),
+        }
+        return;
+    }
+    let reason = "other deliveries of the repository took the numbers of its runs".to_owned();
+    defer(replica, delivery, id, fence, reason).await;
+}
+
+/// The later of this node's clock and the cluster's time, because the result is compared with the cluster's
+/// time.
+fn now(replica: &SharedReplica) -> Timestamp {
+    clock::now().max(replica.state().now)
+}
+
+async fn defer(
+    replica: &SharedReplica,
+    record: &Delivery,
+    delivery: DeliveryId,
+    fence: Fence,
+    reason: String,
+) {
+    tracing::warn!(%delivery, reason, "a delivery cannot be expanded now");
+    let not_before = now(replica).plus_millis(retry_delay(record.tries).as_millis() as u64);
+    let command = Command::from(domain::DeferDelivery { delivery, fence, reason, not_before });
+    match replica.propose(command).await {
+        Ok(Reply::Refused(refusal)) => {
+            tracing::warn!(%delivery, %refusal, "the deferral of a delivery was refused")
+        }
+        Ok(_) => {}
+        // The leader orders the expansion again.
+        Err(error) => tracing::debug!(%delivery, %error, "cannot defer a delivery"),
+    }
+}

@@ -1,0 +1,249 @@
+//! Decides what happens to a delivery that cannot be expanded: it waits if the cause may go away, and
+//! otherwise ends with a reason. Pure.
+
+use domain::{Delivery, Event, EventKind, NewRun, Release, Timestamp};
+use git::Error;
+use workflow::contexts;
+
+use crate::isolation;
+use crate::run_factory::RunFactory;
+
+/// Failed tries after which a commit counts as missing. They take about two minutes, because a forge's git
+/// replicas may lag behind its webhooks.
+const MAX_TRIES_FOR_COMMIT: u16 = 8;
+/// Minimum wait in milliseconds before a commit counts as missing. Later pushes to the ref trigger extra
+/// tries, but the forge's replicas do not catch up faster.
+const MIN_COMMIT_WAIT_MILLIS: u64 = 100_000;
+/// Tries for a delivery that names a ref and no commit, and for one that crashes its expander.
+const MAX_TRIES: u16 = 3;
+/// How long to wait for a git server, in milliseconds (7 days).
+const MAX_WAIT_MILLIS: u64 = 7 * 24 * 3600 * 1000;
+/// How long a schedule waits for a git server (1 hour). Nobody watches it, so it must fail early to be noticed.
+const MAX_SCHEDULE_WAIT_MILLIS: u64 = 3600 * 1000;
+
+/// Why a delivery cannot be expanded. The texts are shown to users and contain no secrets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum ExpansionError {
+    /// Something outside Troupe failed, such as a git server.
+    Unavailable(String),
+    /// The repository has no such commit or ref.
+    Missing(String),
+    /// Reading the workflow files crashed on this node.
+    Crashed(String),
+    /// Trying again cannot help.
+    Permanent(String),
+}
+
+impl From<Error> for ExpansionError {
+    fn from(error: Error) -> Self {
+        let why = error.to_string();
+        match error {
+            Error::NoSuchCommit { .. } => Self::Missing(why),
+            Error::BadRef { .. }
+            | Error::BadPath { .. }
+            | Error::TooMuchOutput { .. }
+            | Error::TooLarge { .. } => Self::Permanent(why),
+            Error::Io { .. }
+            | Error::Failed { .. }
+            | Error::Refused { .. }
+            | Error::TimedOut { .. }
+            | Error::Submodule { .. }
+            | Error::LargeFiles { .. } => Self::Unavailable(why),
+        }
+    }
+}
+
+impl From<isolation::Error> for ExpansionError {
+    fn from(error: isolation::Error) -> Self {
+        match error {
+            isolation::Error::Start(_) => Self::Unavailable(error.to_string()),
+            isolation::Error::Crashed(_) => Self::Crashed(error.to_string()),
+            isolation::Error::TooLarge(_) => Self::Permanent(too_large_reason(error)),
+        }
+    }
+}
+
+/// The reason for runs that the cluster cannot store together.
+pub(super) fn too_large_reason(size: impl std::fmt::Display) -> String {
+    format!("its workflows create too much for one event: {size}")
+}
+
+/// What to do with the delivery.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum FailureAction {
+    /// Try again later, for this reason.
+    Retry(String),
+    /// Create this failed run, which says why.
+    Failed(Box<NewRun>),
+    /// Create no run. The delivery shows this reason.
+    NoRun(String),
+}
+
+/// Decides what to do after a failed try. [`Delivery::tries`] already counts this try.
+pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Timestamp) -> FailureAction {
+    use EventKind::{Create, MergeGroup, Push, Release};
+    let event = &delivery.event;
+    let waited = now.millis_since(delivery.accepted_at);
+    let is_missing = match event.commit.is_empty() {
+        true => delivery.tries >= MAX_TRIES,
+        false => delivery.tries >= MAX_TRIES_FOR_COMMIT && waited >= MIN_COMMIT_WAIT_MILLIS,
+    };
+    let why = match error {
+        ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why),
+        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => return FailureAction::Retry(why),
+        ExpansionError::Unavailable(why)
+            if event.kind == EventKind::Schedule && waited >= MAX_SCHEDULE_WAIT_MILLIS =>
+        {
+            format!("gave up after 1 hour: {why}")
+        }
+        ExpansionError::Unavailable(why) if waited < MAX_WAIT_MILLIS => {
+            return FailureAction::Retry(why);
+        }
+        // A deleted or force-pushed branch needs no failed run: its new commit, if any, has its own delivery.
+        ExpansionError::Missing(why) if matches!(event.kind, Push | Create | Release | MergeGroup) => {
+            let gone = &event.git_ref;
+            return FailureAction::NoRun(format!(
+                "{why}: {gone} was deleted or force-pushed before it was read"
+            ));
+        }
+        ExpansionError::Missing(why) if event.kind.builds_pull_request() && is_closed(event) => {
+            return FailureAction::NoRun(format!(
+                "{why}: the pull request is closed, and its branch is gone"
+            ));
+        }
+        ExpansionError::Missing(why) if event.has_foreign_head() => {
+            format!("{why}: the forge offers no ref from which git can fetch the commits of this fork")
+        }
+        ExpansionError::Missing(why) if event.kind.builds_pull_request() => {
+            return FailureAction::NoRun(format!(
+                "{why}: its branch was deleted or force-pushed before it was read"
+            ));
+        }
+        ExpansionError::Missing(why) if !is_run_expected(event.kind) => return FailureAction::NoRun(why),
+        ExpansionError::Unavailable(why) => format!("gave up after 7 days: {why}"),
+        ExpansionError::Crashed(why) => format!("gave up after {} tries: {why}", delivery.tries),
+        ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why,
+    };
+    let path = if delivery.only_path.is_empty() { "workflows" } else { &*delivery.only_path };
+    FailureAction::Failed(failed_run(path, &why).into())
+}
+
+/// Whether somebody expects a run. Nobody does for most events of a forge, such as comments.
+fn is_run_expected(kind: EventKind) -> bool {
+    use EventKind::{AdHoc, RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
+    matches!(kind, AdHoc | RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
+}
+
+/// Whether the event's pull request is closed, even if the event is a later one, such as a new label.
+pub(super) fn is_closed(event: &Event) -> bool {
+    let payload = contexts::payload(event);
+    contexts::text_at(&payload, &["action"]) == "closed"
+        || contexts::text_at(&payload, &["pull_request", "state"]) == "closed"
+}
+
+/// A failed run that says why no workflow could run.
+pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
+    let id = workflow::Mint::run_id(&mut RunFactory { release: Release::FIRST });
+    NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use domain::{DeliveryState, Event, RepoId};
+
+    use super::*;
+
+    fn delivery(event: Event, tries: u16) -> Delivery {
+        let state = DeliveryState::Pending { not_before: Timestamp(0), reason: Arc::from("") };
+        let (event, only_path) = (Arc::new(event), Arc::from(""));
+        Delivery {
+            repo: RepoId(1),
+            event,
+            only_path,
+            accepted_at: Timestamp(0),
+            tries,
+            state,
+            accepted: 0.into(),
+            by: None.into(),
+        }
+    }
+
+    fn missing(event: &Event, tries: u16) -> FailureAction {
+        let now = Timestamp(MIN_COMMIT_WAIT_MILLIS);
+        next_action(
+            ExpansionError::Missing("c was not found".to_owned()),
+            &delivery(event.clone(), tries),
+            now,
+        )
+    }
+
+    fn said(ending: FailureAction) -> String {
+        match ending {
+            FailureAction::Retry(why) => format!("waits: {why}"),
+            FailureAction::Failed(run) => format!("failed: {}", run.error.unwrap_or_default()),
+            FailureAction::NoRun(why) => format!("nothing: {why}"),
+        }
+    }
+
+    #[test]
+    fn missing_commit_is_retried_then_ends_with_the_reason() {
+        let push = Event {
+            commit: "c".to_owned(),
+            git_ref: "refs/heads/x".to_owned(),
+            ..Event::new(EventKind::Push)
+        };
+        assert_eq!(said(missing(&push, 7)), "waits: c was not found");
+        let gone = "nothing: c was not found: refs/heads/x was deleted or force-pushed before it was read";
+        assert_eq!(said(missing(&push, 8)), gone);
+        let asked = Event::new(EventKind::WorkflowDispatch);
+        assert_eq!(said(missing(&asked, 2)), "waits: c was not found");
+        assert_eq!(said(missing(&asked, 3)), "failed: workflows: c was not found");
+        let pull = Event { commit: "c".to_owned(), from_fork: true, ..Event::new(EventKind::PullRequest) };
+        assert!(
+            said(missing(&pull, 8))
+                .starts_with("failed: workflows: c was not found: the forge offers no ref")
+        );
+        let own = Event { from_fork: false, ..pull.clone() };
+        assert!(said(missing(&own, 8)).starts_with("nothing: c was not found: its branch was deleted"));
+        let closed = Event { payload: r#"{"action":"closed"}"#.to_owned(), ..pull };
+        assert!(
+            said(missing(&closed, 8)).starts_with("nothing: c was not found: the pull request is closed")
+        );
+    }
+
+    #[test]
+    fn server_failure_is_retried_for_days_and_a_permanent_error_is_not() {
+        let push = Event { commit: "c".to_owned(), ..Event::new(EventKind::Push) };
+        let outside = |now| {
+            next_action(
+                ExpansionError::Unavailable("down".to_owned()),
+                &delivery(push.clone(), 999),
+                Timestamp(now),
+            )
+        };
+        assert_eq!(said(outside(MAX_WAIT_MILLIS - 1)), "waits: down");
+        assert_eq!(said(outside(MAX_WAIT_MILLIS)), "failed: workflows: gave up after 7 days: down");
+        let night = delivery(Event::new(EventKind::Schedule), 9);
+        let night = next_action(
+            ExpansionError::Unavailable("down".to_owned()),
+            &night,
+            Timestamp(MAX_SCHEDULE_WAIT_MILLIS),
+        );
+        assert_eq!(said(night), "failed: workflows: gave up after 1 hour: down");
+        let broken = |tries| {
+            next_action(ExpansionError::Crashed("b".to_owned()), &delivery(push.clone(), tries), Timestamp(1))
+        };
+        assert_eq!(
+            (said(broken(2)), said(broken(3))),
+            ("waits: b".to_owned(), "failed: workflows: gave up after 3 tries: b".to_owned())
+        );
+        let never = next_action(
+            ExpansionError::Permanent("bad".to_owned()),
+            &delivery(push.clone(), 1),
+            Timestamp(1),
+        );
+        assert_eq!(said(never), "failed: workflows: bad");
+    }
+}

@@ -1,0 +1,29 @@
+//! Expands an accepted delivery into runs: reads the workflow files at its commit, expands them and proposes
+//! all runs in one entry.
+//!
+//! If something outside fails, such as a git server, the delivery is deferred with the reason. If it can
+//! never be expanded, it ends (see `failure`). An error in a workflow file becomes a failed run, which the
+//! workflow crate creates. The files are parsed only in a child process (see `isolation`).
+
+mod capacity;
+mod commands;
+mod commit_files;
+mod expand;
+mod failure;
+mod merging;
+mod out_of_order;
+mod payloads;
+mod pins;
+mod reader;
+mod retry;
+mod runs;
+mod skip;
+mod sources;
+mod subject;
+mod trust;
+mod workflow_run;
+
+pub use expand::expand;
+pub use pins::ActionPins;
+pub use retry::retry_delay;
+pub use sources::WorkflowSources;

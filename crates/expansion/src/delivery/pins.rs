@@ -1,0 +1,115 @@
+//! Finds the commits of published actions while runs are created, and reads their files. Blocking: use it only
+//! on threads that may block.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use domain::ActionSource;
+use egress::Refused;
+use git::{CloneUrl, Error, Mirrors};
+use tokio::runtime::Handle;
+use workflow::Remote;
+use workflow::model::PinResult;
+
+use super::failure::ExpansionError;
+use crate::published::ActionRules;
+
+pub struct ActionPins {
+    mirrors: Mirrors,
+    rules: Arc<ActionRules>,
+    /// Private repositories whose actions the runs may use.
+    shared: Vec<CloneUrl>,
+    /// By repository and ref. All runs of a delivery use the same commits.
+    cache: Mutex<HashMap<String, PinResult>>,
+    /// Why an action could not be looked up now. The runs must then be created again later.
+    transient_error: Mutex<Option<ExpansionError>>,
+    runtime: Handle,
+}
+
+impl ActionPins {
+    /// Must be called inside a Tokio runtime.
+    pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, shared: Vec<CloneUrl>) -> Self {
+        let (cache, transient_error) = (Mutex::default(), Mutex::default());
+        Self { mirrors, rules, shared, cache, transient_error, runtime: Handle::current() }
+    }
+
+    pub fn pin(&self, at: &Remote) -> PinResult {
+        let cache =
+            self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.repository_at_ref()).cloned();
+        if let Some(cache) = cache {
+            return cache;
+        }
+        let found = self.look_up(at);
+        self.cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(at.repository_at_ref(), found.clone());
+        found
+    }
+
+    pub fn prefer_javascript(&self) -> bool {
+        self.rules.prefer_javascript
+    }
+
+    fn look_up(&self, at: &Remote) -> PinResult {
+        // The runs are dropped anyway, and each lookup may take as long as the one that failed.
+        if self.transient_error().is_some() {
+            return PinResult::Unknown;
+        }
+        let repository = match self.rules.repository(at, &self.shared) {
+            Ok(repository) => repository,
+            Err(why) => return PinResult::Refused(why),
+        };
+        match self.runtime.block_on(self.mirrors.resolve_action(&repository, &at.git_ref)) {
+            Ok(commit) => PinResult::At(ActionSource {
+                repository: at.repository.clone(),
+                git_ref: at.git_ref.clone(),
+                clone_url: repository.url.redacted(),
+                commit,
+            }),
+            Err(error) => PinResult::Refused(self.record_error(error)),
+        }
+    }
+
+    pub fn file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
+        let repository = self.rules.pinned_repository(source, &self.shared).ok()?;
+        let read = self.mirrors.read_action_file(&repository, &source.commit, path);
+        self.runtime.block_on(read).map_err(|error| self.record_error(error)).ok()?
+    }
+
+    /// Returns the message for an error. A transient error is also recorded, so that the expansion is retried.
+    pub(super) fn record_error(&self, error: Error) -> String {
+        if let Error::Refused { url, source: Refused::Private { .. } | Refused::Never { .. } } = &error {
+            return format!(
+                "the server of {url} has an address of a private network; only those in `actions.source` and \
+                 `actions.sources` of the node's configuration may have one"
+            );
+        }
+        let mut why = error.to_string();
+        if matches!(error, Error::NoSuchCommit { .. }) {
+            why += "; if the repository is private, register it and name this one with `--share-with` (runs for forks cannot use it)";
+        }
+        if let transient_error @ (ExpansionError::Unavailable(_) | ExpansionError::Crashed(_)) =
+            ExpansionError::from(error)
+        {
+            self.transient_error
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .get_or_insert(transient_error);
+        }
+        why
+    }
+
+    /// Why a git server could not be reached, if that happened.
+    pub fn outage(&self) -> Option<String> {
+        match self.transient_error()? {
+            ExpansionError::Unavailable(why) | ExpansionError::Crashed(why) => Some(why),
+            ExpansionError::Missing(_) | ExpansionError::Permanent(_) => None,
+        }
+    }
+
+    /// Why the runs cannot be created now. The next try looks everything up again.
+    pub(super) fn transient_error(&self) -> Option<ExpansionError> {
+        self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

@@ -1,0 +1,252 @@
+//! Reads everything that the runs of a delivery are created from: its commit, workflow files and triggers.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use domain::{ClusterState, Delivery, Event, EventKind, Release, Repo, Triggers};
+use git::{CloneUrl, Error, Mirrors, Source};
+use workflow::NoFiles;
+use workflow::contexts::RunFacts;
+
+use super::commit_files::CommitFiles;
+use super::failure::{ExpansionError, failed_run};
+use super::pins::ActionPins;
+use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
+use super::sources::WorkflowSources;
+use super::subject::{self, EventCommit};
+use super::{merging, out_of_order, payloads, skip, trust, workflow_run};
+use crate::contexts::{self, needs};
+use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
+use crate::published;
+use storage::traced::spawn_blocking;
+
+pub(super) async fn read(
+    state: &ClusterState,
+    sources: &WorkflowSources,
+    delivery: &Delivery,
+) -> Result<ExpansionInputs, ExpansionError> {
+    // The deliveries of a removed repository are removed with it. This node just has not applied that yet.
+    let gone = || ExpansionError::Unavailable("its repository was removed".to_owned());
+    let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
+    let mirrors = &sources.mirrors;
+    let url = mirrors.clone_url(repo).map_err(ExpansionError::Unavailable)?;
+    DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() }.read().await
+}
+
+struct DeliveryReader<'a> {
+    state: &'a ClusterState,
+    sources: &'a WorkflowSources,
+    mirrors: &'a Mirrors,
+    delivery: &'a Delivery,
+    repo: &'a Repo,
+    url: CloneUrl,
+    /// Refs that were fetched after this time count as current.
+    since: Instant,
+}
+
+/// Where the workflow files of an event come from.
+struct WorkflowOrigin {
+    commit: String,
+    /// The head of a pull request whose event names another commit.
+    head: Option<Source>,
+    /// Why the pull request cannot be merged.
+    conflict: Option<String>,
+}
+
+impl DeliveryReader<'_> {
+    async fn read(&self) -> Result<ExpansionInputs, ExpansionError> {
+        let Self { state, sources, mirrors, delivery, repo, since, .. } = *self;
+        let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
+        let mut event = (*delivery.event).clone();
+        if self.builds_merge() {
+            event.merge = merging::find_merge_on_base(mirrors, &event, source).await?.map(Arc::new).into();
+        }
+        let EventCommit { git_ref, commit, is_own } =
+            subject::resolve(mirrors, &event, source, since).await?;
+        event.commit = commit;
+        if let Some(why) = self.why_outdated(&event).await? {
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers: None });
+        }
+        let warning = self.complete_ref_and_payload(&mut event, git_ref);
+        let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
+        let default_ref = mirrors.default_branch(delivery.repo).await?;
+        if state.release >= Release::THIRD {
+            let verified =
+                trust::verify(state, mirrors, repo, &event, source("", ""), default_ref.clone()).await?;
+            event.verified = Some(Arc::new(verified)).into();
+        }
+        let (files, reservation) = match sources.read_workflows(delivery.repo, &commit).await {
+            // Trying again would not help, so create a failed run that the person who pushed can see.
+            Err(Error::TooLarge { path, why }) => {
+                let workflows = Workflows::Unusable(failed_run(&path, &why).into());
+                return Ok(ExpansionInputs { event, workflows, triggers: None });
+            }
+            read => read?,
+        };
+        let triggers = match event.kind {
+            EventKind::Push if event.git_ref == default_ref => self.read_triggers(&event, &files).await?,
+            _ => None,
+        };
+        if let Some(why) = self.why_skipped(&event).await? {
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
+        }
+        let task = self.expand_task(event, files, &default_ref).await?;
+        let event = task.event.clone();
+        let shared = published::shared_repositories(state, mirrors, &repo.name, &event);
+        let pins = ActionPins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
+        let commit_files = CommitFiles::new(
+            mirrors.clone(),
+            pins,
+            delivery.repo,
+            commit,
+            Arc::clone(&task.files),
+            event.clone(),
+            head,
+        );
+        let (settings, searched) = (repo.trust.clone(), Arc::clone(&task.files));
+        let unknown_ids = spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await;
+        let warnings =
+            warning.map(|text| (None, text)).into_iter().chain(unknown_ids.unwrap_or_default()).collect();
+        let (commit_files, isolation) = (Arc::new(commit_files), sources.isolation.clone());
+        let files =
+            WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
+        Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers })
+    }
+
+    fn source(&self, git_ref: &str, commit: &str) -> Source {
+        Source {
+            repo: self.delivery.repo,
+            url: self.url.clone(),
+            git_ref: git_ref.to_owned(),
+            commit: commit.to_owned(),
+        }
+    }
+
+    fn builds_merge(&self) -> bool {
+        self.repo.checks.builds_merge && self.delivery.event.kind.builds_pull_request()
+    }
+
+    async fn current_commit(&self, git_ref: &str) -> Result<String, Error> {
+        Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
+    }
+
+    /// Why the event must not run, if a later push to its ref was delivered first.
+    async fn why_outdated(&self, event: &Event) -> Result<Option<String>, Error> {
+        let Event { git_ref, commit, .. } = event;
+        for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
+            if self.mirrors.contains(self.delivery.repo, later, commit).await {
+                // After a force push that removes commits, the branch does point to this commit.
+                let is_outdated = self.current_commit(git_ref).await? != *commit;
+                return Ok(is_outdated.then(|| {
+                    format!("the forge sent it late: {later}, pushed to {git_ref} after it, arrived first")
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Why the event must not run, if the message of its commit asks to skip it.
+    async fn why_skipped(&self, event: &Event) -> Result<Option<String>, Error> {
+        // The head of a merged pull request may be gone.
+        let is_merged = event.merge.as_ref().is_some_and(|merge| merge.object.is_empty());
+        if is_merged || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
+            return Ok(None);
+        }
+        let message = self.mirrors.message(self.delivery.repo, &event.commit).await?;
+        Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
+    }
+
+    /// Gives the event its full ref and, if it follows a run, its payload. Returns a warning if no ref is left.
+    fn complete_ref_and_payload(&self, event: &mut Event, git_ref: String) -> Option<String> {
+        let warning = (git_ref.is_empty() && !event.git_ref.is_empty()).then(|| {
+            format!(
+                "this run has no ref: the event names {}, which does not contain its commit",
+                event.git_ref
+            )
+        });
+        if !event.git_ref.starts_with("refs/") {
+            if event.kind == EventKind::WorkflowDispatch {
+                event.payload = payloads::with_ref(&event.payload, &git_ref);
+            }
+            event.git_ref = git_ref;
+        }
+        if let Some(cause) = event.cause {
+            event.payload = workflow_run::payload(self.state, cause, &event.payload);
+        }
+        warning
+    }
+
+    /// Finds the commit with the workflow files, and merges a pull request if its repository builds merges.
+    async fn resolve_origin(&self, event: &mut Event, is_own: bool) -> Result<WorkflowOrigin, Error> {
+        let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
+        // Strangers must not decide what runs here, so a pull request from a fork uses the workflows of its
+        // target branch.
+        let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
+        let mut conflict = None;
+        if self.builds_merge() && is_own && event.merge.is_none() {
+            match merging::try_merge(self.mirrors, event, source, self.since).await? {
+                Ok(merge) => event.merge = merge.map(Arc::new).into(),
+                Err(why) => conflict = Some(why),
+            }
+        }
+        let commit = match is_untrusted {
+            true => self.current_commit(&event.base_ref).await?,
+            false => event.ref_and_commit().1.to_owned(),
+        };
+        let head = subject::pull_request_source(event, source, is_own);
+        if !is_own {
+            event.commit.clone_from(&commit);
+        }
+        Ok(WorkflowOrigin { commit, head, conflict })
+    }
+
+    /// The triggers of the default branch, after a push to that branch. Reads the branch as it is now,
+    /// because pushes are not expanded in order.
+    async fn read_triggers(
+        &self,
+        event: &Event,
+        pushed: &WorkflowFiles,
+    ) -> Result<Option<Triggers>, ExpansionError> {
+        let head = match self.current_commit(&event.git_ref).await {
+            // The branch was deleted in the meantime.
+            Err(Error::NoSuchCommit { .. }) => return Ok(None),
+            found => found?,
+        };
+        let files = match head == event.commit {
+            true => Arc::clone(pushed),
+            false => match self.mirrors.read_workflows(self.delivery.repo, &head).await {
+                // The push that caused this gets a failed run that says so. The earlier triggers stay.
+                Err(Error::TooLarge { .. }) => return Ok(None),
+                read => read?.into(),
+            },
+        };
+        let task = ReadTriggers { files, git_ref: event.git_ref.clone() };
+        Ok(Some(self.sources.isolation.run(task, Arc::new(NoFiles)).await?))
+    }
+
+    /// Builds the task for the child process. Adds to the event what a forge would have sent with it.
+    async fn expand_task(
+        &self,
+        mut event: Event,
+        files: WorkflowFiles,
+        default_ref: &str,
+    ) -> Result<Expand, ExpansionError> {
+        use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
+        let Self { state, sources, delivery, repo, .. } = *self;
+        let requested =
+            files.iter().find(|(path, _)| workflow::matches_workflow_path(path, &delivery.only_path));
+        if let Some((_, bytes)) = requested.filter(|_| event.kind == WorkflowDispatch).cloned() {
+            event = sources.isolation.run(FillInputs { event, workflow: bytes }, Arc::new(NoFiles)).await?;
+        }
+        let facts = RunFacts {
+            variables: needs::variables(state, Some(delivery.repo)),
+            labels: contexts::cluster_labels(state),
+            ..contexts::repository_facts(delivery.repo, repo)
+        };
+        if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {
+            event.payload =
+                payloads::with_repository(&event.payload, &facts, default_ref).unwrap_or(event.payload);
+        }
+        Ok(Expand { files, event, only_path: Arc::clone(&delivery.only_path), facts, release: state.release })
+    }
+}

@@ -1,0 +1,114 @@
+//! Creates the runs of a delivery from its workflow files.
+
+use std::sync::Arc;
+
+use domain::{ClusterState, Event, NewRun, Release, RepoId, Triggers};
+
+use super::capacity::Reservation;
+use super::commit_files::CommitFiles;
+use super::failure::ExpansionError;
+use super::merging;
+use crate::isolation::Isolation;
+use crate::isolation::tasks::Expand;
+use storage::traced::spawn_blocking;
+
+/// Everything that the runs of a delivery are created from.
+pub(super) struct ExpansionInputs {
+    /// The event, completed with its commit and ref.
+    pub(super) event: Event,
+    pub(super) workflows: Workflows,
+    pub(super) triggers: Option<Triggers>,
+}
+
+pub(super) enum Workflows {
+    Files(Box<WorkflowSet>),
+    /// The files cannot be used. This failed run says why.
+    Unusable(Box<NewRun>),
+    /// No workflow runs, for this reason.
+    Skipped(String),
+}
+
+/// The runs of a delivery.
+pub(super) struct CreatedRuns {
+    pub(super) runs: Vec<NewRun>,
+    /// Why there are no runs. Empty if there are some.
+    pub(super) reason: String,
+    /// Whether the runs depend on their numbers. They must then be created again if other runs take the
+    /// numbers first.
+    pub(super) uses_run_numbers: bool,
+}
+
+/// Workflow files, and the data for their expansion.
+pub(super) struct WorkflowSet {
+    /// Lacks the run numbers, which are filled in for each try.
+    pub(super) task: Expand,
+    pub(super) commit_files: Arc<CommitFiles>,
+    pub(super) isolation: Isolation,
+    /// Why the pull request cannot be merged.
+    pub(super) conflict: Option<String>,
+    /// Warnings, each with the path of its workflow, or None if it applies to all runs.
+    pub(super) warnings: Vec<(Option<String>, String)>,
+    pub(super) _reservation: Reservation,
+}
+
+impl Workflows {
+    /// Creates the runs, with the run numbers that are next in this state.
+    pub(super) async fn create_runs(
+        &self,
+        state: &Arc<ClusterState>,
+        repo: RepoId,
+    ) -> Result<CreatedRuns, ExpansionError> {
+        let files = match self {
+            Self::Files(files) => files,
+            Self::Unusable(run) => {
+                return Ok(CreatedRuns {
+                    runs: vec![(**run).clone()],
+                    reason: String::new(),
+                    uses_run_numbers: false,
+                });
+            }
+            Self::Skipped(why) => {
+                return Ok(CreatedRuns { runs: Vec::new(), reason: why.clone(), uses_run_numbers: false });
+            }
+        };
+        let runs = files
+            .isolation
+            .run(files.numbered_task(state, repo), Arc::clone(&files.commit_files) as _)
+            .await?;
+        if let Some(error) = files.commit_files.transient_error() {
+            return Err(error);
+        }
+        let mut runs: Vec<_> = match &files.conflict {
+            Some(why) => runs.into_iter().map(|run| merging::conflict_run(run, why)).collect(),
+            None => runs,
+        };
+        for run in &mut runs {
+            let own =
+                files.warnings.iter().filter(|(path, _)| path.as_ref().is_none_or(|path| *path == run.path));
+            run.warnings.extend(own.map(|(_, warning)| warning.clone()));
+        }
+        let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
+        // Files that never name `run_number` but reach it in another way get the number that is next now.
+        let commit_files = Arc::clone(&files.commit_files);
+        let uses_run_numbers =
+            spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
+        Ok(CreatedRuns { runs, reason: reason.to_owned(), uses_run_numbers })
+    }
+}
+
+impl WorkflowSet {
+    /// The task with the run numbers that are next in this state.
+    fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
+        let mut task = Expand { release: state.release, ..self.task.clone() };
+        let counted = self.task.files.iter().filter(|_| state.release >= Release::SECOND);
+        task.facts.run_numbers =
+            counted.map(|(path, _)| (path.clone(), state.next_workflow_run_number(repo, path))).collect();
+        task.facts.run_number = next_run_number(state, repo);
+        task
+    }
+}
+
+/// The number that the next run of a repository gets.
+pub(super) fn next_run_number(state: &ClusterState, repo: RepoId) -> u64 {
+    state.repos.get(&repo).map_or(1, |repo| repo.next_number)
+}

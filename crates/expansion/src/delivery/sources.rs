@@ -1,0 +1,40 @@
+//! What the expansions of a node share.
+
+use std::sync::Arc;
+
+use domain::RepoId;
+use git::{Error, Mirrors};
+
+use super::capacity::{ExpansionCapacity, Reservation};
+use crate::isolation::Isolation;
+use crate::isolation::tasks::WorkflowFiles;
+use crate::published::ActionRules;
+
+/// Where workflow files are read from, and where they are parsed.
+#[derive(Debug, Clone)]
+pub struct WorkflowSources {
+    pub(super) mirrors: Mirrors,
+    /// Which actions of other repositories may be used.
+    pub(super) rules: Arc<ActionRules>,
+    pub(super) isolation: Isolation,
+    pub(super) capacity: Arc<ExpansionCapacity>,
+}
+
+impl WorkflowSources {
+    #[must_use]
+    pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, isolation: Isolation) -> Self {
+        Self { mirrors, rules, isolation, capacity: Arc::default() }
+    }
+
+    /// Waits for capacity, then reads the workflow files of a commit. Hold the reservation as long as the files.
+    pub(super) async fn read_workflows(
+        &self,
+        repo: RepoId,
+        commit: &str,
+    ) -> Result<(WorkflowFiles, Reservation), Error> {
+        let reservation = self.capacity.reserve(repo).await;
+        let files = self.mirrors.read_workflows(repo, commit).await?;
+        let bytes = files.iter().map(|(_, bytes)| bytes.len()).sum();
+        Ok((files.into(), reservation.reduced_to(bytes)))
+    }
+}

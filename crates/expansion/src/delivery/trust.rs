@@ -1,0 +1,85 @@
+//! Gathers the facts that decide an event's trust level, from the git server and the state.
+
+use domain::{ClusterState, Event, EventKind, Repo, TrustLevel, TrustSettings, VerifiedFacts};
+use git::{Error, Mirrors, Source};
+use workflow::contexts;
+use workflow::expression::Value;
+
+use super::payloads::commit_at;
+
+/// Where forges name the head of the pull request that an event is about.
+const HEADS: [&[&str]; 4] = [
+    &["pull_request", "head", "sha"],
+    &["merge_request", "last_commit", "id"],
+    &["pullrequest", "source", "commit", "hash"],
+    &["pullRequest", "fromRef", "latestCommit"],
+];
+
+/// The ref that `event` builds must contain its commit (see `subject`). `source` is its repository.
+pub(super) async fn verify(
+    state: &ClusterState,
+    mirrors: &Mirrors,
+    repo: &Repo,
+    event: &Event,
+    source: Source,
+    default_ref: String,
+) -> Result<VerifiedFacts, Error> {
+    let is_protected = repo.protects(event.ref_and_commit().0, &default_ref);
+    let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
+    let level = TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust()));
+    let pull_request_head = match cause {
+        _ if repo.access.status.is_none() => String::new(),
+        Some(cause) => cause.status_commit().to_owned(),
+        None => pull_request_head(mirrors, event, source).await?,
+    };
+    Ok(VerifiedFacts { level, is_protected, default_ref, pull_request_head })
+}
+
+/// Warnings for the workflow files that seem to use an id of the forge which nobody has registered, with their paths.
+/// Blocks while it searches the files.
+pub(super) fn unknown_id_warnings(
+    trust: &TrustSettings,
+    files: &[(String, Vec<u8>)],
+) -> Vec<(Option<String>, String)> {
+    let ids = [
+        (trust.forge_id, "repository_id", "is Troupe's own id", "--forge-id"),
+        (trust.forge_owner_id, "repository_owner_id", "is empty", "--forge-owner-id"),
+    ];
+    let mut warnings = Vec::new();
+    for (path, bytes) in files {
+        let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
+        for (_, name, value, option) in ids.iter().filter(|(id, ..)| id.is_none()) {
+            if text.contains(&format!("github.{name}")) || text.contains(&format!("github_{name}")) {
+                let warning = format!(
+                    "github.{name} {value}; set the forge's with troupe repo add NAME URL {option} ID"
+                );
+                warnings.push((Some(path.clone()), warning));
+            }
+        }
+    }
+    warnings
+}
+
+/// Empty unless the event builds the default branch and is about a pull request.
+async fn pull_request_head(mirrors: &Mirrors, event: &Event, source: Source) -> Result<String, Error> {
+    if !matches!(event.kind, EventKind::PullRequestTarget | EventKind::IssueComment) {
+        return Ok(String::new());
+    }
+    let payload = contexts::payload(event);
+    if let Some(head) = commit_at(&payload, &HEADS) {
+        return Ok(head);
+    }
+    // The comments of GitHub and Gitea name no commit.
+    let Some(number) = commented_pull_request(&payload) else { return Ok(String::new()) };
+    match mirrors.ensure(&Source { git_ref: format!("refs/pull/{number}/head"), ..source }).await {
+        Err(Error::NoSuchCommit { .. }) => Ok(String::new()),
+        found => Ok(found?.commit),
+    }
+}
+
+fn commented_pull_request(payload: &Value) -> Option<u64> {
+    let Value::Object(fields) = payload else { return None };
+    let Value::Object(issue) = fields.get("issue")? else { return None };
+    let is_pull_request = matches!(issue.get("pull_request"), Some(Value::Object(_)));
+    contexts::text_at(payload, &["issue", "number"]).parse().ok().filter(|_| is_pull_request)
+}

@@ -1,0 +1,169 @@
+//! The work that reads people's workflow files. Each task holds all its input, so it needs no state.
+
+use std::sync::Arc;
+
+use domain::{Action, DeferredAction, Event, NewRun, Release, Triggers, UndecidedSpec, Variables, Verdict};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use workflow::contexts::RunFacts;
+use workflow::graph::{Outcome, UpstreamJobs};
+use workflow::model::Files;
+use workflow::{DecisionInput, ExpansionInput, NoFiles};
+
+use crate::contexts::needs::Needs;
+use crate::run_factory::RunFactory;
+
+/// The workflow files of a commit: path and bytes.
+pub type WorkflowFiles = Arc<[(String, Vec<u8>)]>;
+
+/// What a task may look up while it runs. Blocking.
+pub trait Repository: Files {
+    /// The paths that the event changed. None if they are not known.
+    fn changed(&self) -> Option<Vec<String>>;
+}
+
+impl Repository for NoFiles {
+    fn changed(&self) -> Option<Vec<String>> {
+        None
+    }
+}
+
+pub trait Task: Into<AnyTask> + Send + 'static {
+    type Output: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Blocking.
+    fn perform(self, repository: &dyn Repository) -> Self::Output;
+}
+
+/// A task on its way to the child. Both ends are the same binary, so the encoding may change at any time.
+#[derive(Serialize, Deserialize)]
+pub enum AnyTask {
+    Expand(Box<Expand>),
+    ReadTriggers(Box<ReadTriggers>),
+    FillInputs(Box<FillInputs>),
+    Decide(Box<Decide>),
+    ReadAction(Box<ReadAction>),
+}
+
+macro_rules! any_task {
+    ($($name:ident),*) => {
+        $(impl From<$name> for AnyTask {
+            fn from(task: $name) -> Self {
+                Self::$name(Box::new(task))
+            }
+        })*
+    };
+}
+
+any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction);
+
+/// Creates the runs of an event.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Expand {
+    pub files: WorkflowFiles,
+    pub event: Event,
+    pub only_path: Arc<str>,
+    pub facts: RunFacts,
+    pub release: Release,
+}
+
+impl Task for Expand {
+    type Output = Vec<NewRun>;
+
+    fn perform(self, repository: &dyn Repository) -> Vec<NewRun> {
+        faults::exhaust_memory();
+        let Self { files, event, only_path, facts, release } = &self;
+        let occasion =
+            ExpansionInput { event, only_path, facts, files: repository, changed: &|| repository.changed() };
+        let runs = workflow::expand(files, &occasion, &mut RunFactory { release: *release });
+        // Before release 0.3, one large run would make the command for all of them too large.
+        let limit = domain::limits::spec_bytes(*release);
+        let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
+            bytes if bytes > limit => {
+                let why = format!(
+                    "{}: the run takes {bytes} bytes, the limit is {limit} until all nodes have release 0.3",
+                    run.path
+                );
+                NewRun::failed(run.id, run.path, why)
+            }
+            _ => run,
+        };
+        runs.into_iter().map(|run| small_enough(run).for_release(*release)).collect()
+    }
+}
+
+/// Finds what starts the workflows of a branch.
+#[derive(Serialize, Deserialize)]
+pub struct ReadTriggers {
+    pub files: WorkflowFiles,
+    pub git_ref: String,
+}
+
+impl Task for ReadTriggers {
+    type Output = Triggers;
+
+    fn perform(self, _: &dyn Repository) -> Triggers {
+        workflow::triggers(&self.files, &self.git_ref)
+    }
+}
+
+/// Adds the default inputs of a workflow to a dispatch.
+#[derive(Serialize, Deserialize)]
+pub struct FillInputs {
+    pub event: Event,
+    pub workflow: Vec<u8>,
+}
+
+impl Task for FillInputs {
+    type Output = Event;
+
+    fn perform(self, _: &dyn Repository) -> Event {
+        workflow::with_inputs(self.event, &self.workflow)
+    }
+}
+
+/// Decides a job that depends on how others ended. See [`DecisionInput`].
+#[derive(Serialize, Deserialize)]
+pub struct Decide {
+    pub undecided: UndecidedSpec,
+    pub key: String,
+    pub contexts: String,
+    pub event: Arc<Event>,
+    pub facts: RunFacts,
+    pub before: Vec<(String, Outcome)>,
+    pub cancelled: bool,
+    pub needs: Needs,
+    pub release: Release,
+}
+
+impl Task for Decide {
+    type Output = Verdict;
+
+    fn perform(self, _: &dyn Repository) -> Verdict {
+        faults::overflow_stack();
+        let Self { undecided, key, contexts, event, facts, before, cancelled, needs, release } = &self;
+        let needs = match needs.evaluate(event, facts) {
+            Ok(needs) => needs,
+            Err(reason) => return Verdict::Fail { reason },
+        };
+        let jobs = before.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
+        let before = &UpstreamJobs { jobs, cancelled: *cancelled };
+        let asked = DecisionInput { undecided, key, contexts, event, facts, before, needs: &needs };
+        workflow::decide(&asked, &RunFactory { release: *release }).for_release(*release)
+    }
+}
+
+/// Reads the action of a step that a running job has reached.
+#[derive(Serialize, Deserialize)]
+pub struct ReadAction {
+    pub late: DeferredAction,
+    pub inputs: Variables,
+}
+
+impl Task for ReadAction {
+    type Output = Result<Action, String>;
+
+    fn perform(self, repository: &dyn Repository) -> Self::Output {
+        workflow::compile_runtime_action(&self.late, &self.inputs, repository)
+    }
+}

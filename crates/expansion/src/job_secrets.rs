@@ -1,0 +1,241 @@
+//! Opens the secrets of repositories and selects those that a job gets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{
+    CloneCredential, ClusterState, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed,
+    SecretLimits,
+};
+
+use secrets::{OpenError, Purpose, Vault};
+
+/// Why a job lacks a secret. The message never contains the secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SecretError {
+    #[error("failed to open the secret {name} of {repo}: {source}")]
+    Sealed {
+        name: String,
+        /// The repository's name.
+        repo: String,
+        source: OpenError,
+    },
+    #[error("failed to get a token for the job: {0}")]
+    Token(String),
+}
+
+/// Decrypted secrets by name: the value of each, or why it could not be opened.
+pub type SecretValues = BTreeMap<String, Result<String, SecretError>>;
+
+#[derive(Debug, Clone, Default)]
+pub struct JobSecrets {
+    pub repository: SecretValues,
+    /// Secrets of the environment that the job is approved for.
+    pub environment: SecretValues,
+    /// Names of the secrets whose limits exclude the run.
+    pub excluded: BTreeSet<String>,
+}
+
+impl JobSecrets {
+    /// All secrets. Those of the environment replace those of the repository with the same name.
+    #[must_use]
+    pub fn all(&self) -> SecretValues {
+        let mut all = self.repository.clone();
+        all.extend(self.environment.clone());
+        all
+    }
+
+    /// The secrets for a job of this event, workflow file and environment. None if the repository is gone.
+    #[must_use]
+    pub fn open(
+        vault: &Vault,
+        state: &ClusterState,
+        repo: RepoId,
+        event: &Event,
+        path: &str,
+        environment: Option<&str>,
+    ) -> Self {
+        let mut found = Self::default();
+        let Some(record) = state.repos.get(&repo).filter(|_| event.may_use(Resource::Secrets)) else {
+            return found;
+        };
+        let environment = environment.map(str::to_lowercase);
+        let repository_secrets = state.secrets_of(repo).map(|secret| (None, secret));
+        let environment_secrets = environment.iter().flat_map(|name| {
+            state.secrets_of_environment(repo, name).map(move |secret| (Some(name.as_str()), secret))
+        });
+        for (environment, (name, sealed)) in repository_secrets.chain(environment_secrets) {
+            if state
+                .limits_of_secret(repo, environment, name)
+                .is_some_and(|limits| !admits(limits, event, path))
+            {
+                // A secret of the environment hides that of the repository even then.
+                found.repository.remove(name);
+                found.excluded.insert(name.to_owned());
+                continue;
+            }
+            found.excluded.remove(name);
+            let (purpose, opened) = match environment {
+                None => (Purpose::Jobs(name), &mut found.repository),
+                Some(environment) => (Purpose::Environment(environment, name), &mut found.environment),
+            };
+            let repo_name = record.name.as_str();
+            let unavailable =
+                |source| SecretError::Sealed { name: name.to_owned(), repo: repo_name.to_owned(), source };
+            opened.insert(name.to_owned(), vault.open(repo_name, purpose, &sealed.0).map_err(unavailable));
+        }
+        found
+    }
+}
+
+fn admits(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
+    event.matches_refs(refs)
+        && (events.is_empty() || events.contains(&event.kind))
+        && (workflows.is_empty()
+            || workflows.iter().any(|wanted| workflow::matches_workflow_path(path, wanted)))
+}
+
+#[must_use]
+pub fn open_for_job(
+    vault: &Vault,
+    state: &ClusterState,
+    repo: RepoId,
+    job: JobId,
+    event: &Event,
+) -> JobSecrets {
+    let path = state.runs.get(&job.run).map_or("", |run| &run.path);
+    JobSecrets::open(vault, state, repo, event, path, state.granted_environment(job))
+}
+
+/// A secret as it is stored: sealed.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredSecret<'a> {
+    /// None for a secret of a notification rule.
+    pub repo: Option<RepoId>,
+    /// The name that it was sealed for.
+    pub name: &'a str,
+    pub purpose: Purpose<'a>,
+    pub sealed: &'a Sealed,
+}
+
+/// All sealed values in the state: secrets of jobs and environments, of webhooks, for git servers, for
+/// forges and of notification rules.
+pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
+    let job_secrets = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
+        let name = state.repos.get(repo)?.name.as_str();
+        Some(StoredSecret { repo: Some(*repo), name, purpose: Purpose::Jobs(secret), sealed })
+    });
+    let environment_secrets =
+        state.environment_secrets.iter().filter_map(|((repo, environment, secret), sealed)| {
+            let name = state.repos.get(repo)?.name.as_str();
+            Some(StoredSecret {
+                repo: Some(*repo),
+                name,
+                purpose: Purpose::Environment(environment, secret),
+                sealed,
+            })
+        });
+    let notification_secrets =
+        state.rules.iter().filter_map(|(name, record)| rule_secrets(name, &record.rule.target)).flatten();
+    state
+        .repos
+        .iter()
+        .flat_map(|(id, repo)| repository_secrets(*id, repo))
+        .chain(job_secrets)
+        .chain(environment_secrets)
+        .chain(notification_secrets)
+}
+
+fn rule_secrets<'a>(rule: &'a str, target: &'a NotificationTarget) -> Option<[StoredSecret<'a>; 2]> {
+    let NotificationTarget::Webhook { url, secret, .. } = target else { return None };
+    let both = [(Purpose::RuleUrl(rule), url), (Purpose::RuleSecret(rule), secret)];
+    Some(both.map(|(purpose, sealed)| StoredSecret {
+        repo: None,
+        name: secrets::NOTIFICATION_RULES_SCOPE,
+        purpose,
+        sealed,
+    }))
+}
+
+fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = StoredSecret<'_>> {
+    let clone = match &repo.access.clone {
+        CloneCredential::Nobody => None,
+        CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => Some((Purpose::Fetching, sealed)),
+    };
+    let status = repo.access.status.as_ref().map(|status| (Purpose::Statuses, &status.token));
+    let all = [Some((Purpose::Webhooks, &repo.webhook_secret)), clone, status];
+    let name = repo.name.as_str();
+    all.into_iter().flatten().map(move |(purpose, sealed)| StoredSecret {
+        repo: Some(id),
+        name,
+        purpose,
+        sealed,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use domain::{Command, Entry, EventKind, Reply, Sealed, Timestamp};
+
+    use super::*;
+
+    type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+    fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> SecretValues {
+        JobSecrets::open(vault, state, repo, event, "ci.yml", None).repository
+    }
+
+    fn vault(key: &str) -> Result<Vault> {
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(file.path(), key.repeat(64))?;
+        Ok(Vault::read(file.path())?)
+    }
+
+    #[test]
+    fn jobs_get_their_repositorys_secrets_and_fork_jobs_get_none() -> Result {
+        let (vault, mut state) = (vault("a")?, ClusterState::default());
+        let mut index = 0;
+        let mut apply = |command| {
+            index += 1;
+            state.apply(index, &Entry::new(Timestamp(1), command)).0
+        };
+        for (id, name) in [(1, "app"), (2, "other")] {
+            let put = Command::from(domain::PutRepo {
+                approve_forks: true,
+                ..domain::PutRepo::new(
+                    RepoId(id),
+                    name.parse()?,
+                    "https://example.com/x".to_owned(),
+                    Sealed(vec![0].into()),
+                )
+            });
+            assert!(matches!(apply(put), Reply::Repo { .. }));
+        }
+        for (repo, repo_name, name, value) in
+            [(1, "app", "A", "1"), (1, "app", "B_2", "two\nlines"), (2, "other", "A", "not it")]
+        {
+            let value = Sealed(vault.seal(repo_name, Purpose::Jobs(name), value)?.into());
+            let put = Command::from(domain::PutSecret { repo: RepoId(repo), name: name.to_owned(), value });
+            assert_eq!(apply(put), Reply::Done);
+        }
+        let push = Event::new(EventKind::Push);
+        let given = secrets(&vault, &state, RepoId(1), &push);
+        let wanted = [("A", "1"), ("B_2", "two\nlines")].map(|(k, v)| (k.to_owned(), Ok(v.to_owned())));
+        assert_eq!(given, BTreeMap::from(wanted));
+        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
+        assert!(secrets(&vault, &state, RepoId(1), &fork).is_empty());
+        assert!(secrets(&vault, &state, RepoId(3), &push).is_empty());
+        // A secret sealed with another key is missing, with the reason. The others are present.
+        let other = self::vault("b")?;
+        let value = Sealed(other.seal("app", Purpose::Jobs("A"), "new")?.into());
+        let put = Command::from(domain::PutSecret { repo: RepoId(1), name: "A".to_owned(), value });
+        state.apply(index + 1, &Entry::new(Timestamp(1), put));
+        let given = secrets(&other, &state, RepoId(1), &push);
+        assert_eq!(given["A"], Ok("new".to_owned()));
+        let error = given["B_2"].clone().unwrap_err().to_string();
+        assert!(error.contains("the secret B_2 of app") && error.contains("secrets.key_file"), "{error}");
+        assert_eq!(stored_secrets(&state).count(), 5);
+        Ok(())
+    }
+}

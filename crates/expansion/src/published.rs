@@ -1,0 +1,163 @@
+//! Published actions: where their repositories are, and which ones may be used.
+
+use std::collections::BTreeMap;
+
+use domain::{ActionSource, ClusterState, Event, RepoName, is_same_source, settings};
+use egress::Trust;
+use git::{ActionRepository, CloneUrl, Mirrors, is_commit_id};
+use workflow::Remote;
+
+/// What the configuration says about actions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ActionRules {
+    /// URL of the server with actions named `OWNER/NAME`.
+    pub source: String,
+    /// URLs of other servers, by owner.
+    pub sources: BTreeMap<String, String>,
+    /// `OWNER/NAME` or `OWNER/*`. Empty allows all.
+    pub allowed: Vec<String>,
+    /// Whether an action must be named by its full commit id.
+    pub commits_only: bool,
+    /// Whether the cache and artifact actions run as their published JavaScript.
+    pub prefer_javascript: bool,
+}
+
+/// The private repositories whose actions a run of `user` may use: their URLs with credentials.
+pub fn shared_repositories(
+    state: &ClusterState,
+    mirrors: &Mirrors,
+    user: &RepoName,
+    event: &Event,
+) -> Vec<CloneUrl> {
+    let sharing = state.repos.iter().filter(|(_, repo)| repo.shares_actions_with(user, event));
+    sharing.filter_map(|(_, repo)| mirrors.clone_url(repo).ok()).collect()
+}
+
+impl ActionRules {
+    /// Replaces this node's values by those of the cluster.
+    #[must_use]
+    pub fn in_force(&self, state: &ClusterState) -> Self {
+        Self {
+            allowed: state.agreed_setting(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
+            commits_only: state.agreed_setting(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),
+            prefer_javascript: state
+                .agreed_setting(&settings::PREFER_JAVASCRIPT)
+                .unwrap_or(self.prefer_javascript),
+            ..self.clone()
+        }
+    }
+
+    /// The repository of an action, or why it may not be used.
+    pub fn repository(&self, of: &Remote, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
+        let name = &of.repository;
+        if !self.allowed.is_empty() && !self.allowed.iter().any(|pattern| matches(pattern, name)) {
+            let allowed = self.allowed.join(", ");
+            return Err(format!("`actions.allowed` has only {allowed}"));
+        }
+        if self.commits_only && !is_commit_id(&of.git_ref.to_ascii_lowercase()) {
+            return Err(format!(
+                "`actions.commits_only` asks for a full commit id in place of {:?}",
+                of.git_ref
+            ));
+        }
+        self.repository_at(&self.url(name), shared)
+    }
+
+    /// The repository of an action that a run uses.
+    pub fn pinned_repository(
+        &self,
+        source: &ActionSource,
+        shared: &[CloneUrl],
+    ) -> Result<ActionRepository, String> {
+        self.repository_at(&source.clone_url, shared)
+    }
+
+    fn url(&self, name: &str) -> String {
+        if name.contains("://") {
+            return name.to_owned();
+        }
+        let owner = name.split('/').next().unwrap_or_default();
+        let known = self.sources.iter().find(|(known, _)| known.eq_ignore_ascii_case(owner));
+        let server = known.map_or(&self.source, |(_, server)| server);
+        format!("{}/{name}", server.trim_end_matches('/'))
+    }
+
+    /// Servers that the configuration names may have private addresses. Those that only a workflow names may
+    /// not.
+    fn repository_at(&self, url: &str, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
+        if let Some(known) = shared.iter().find(|known| is_same_source(&known.redacted(), url)) {
+            return Ok(ActionRepository { url: known.clone(), trust: Trust::Registered });
+        }
+        let mut servers = self.sources.values().chain([&self.source]).filter(|server| !server.is_empty());
+        let is_below = |server: &String| {
+            url.strip_prefix(server.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
+        };
+        let trust = if servers.any(is_below) { Trust::Registered } else { Trust::Others };
+        let url = CloneUrl::parse(url).map_err(|error| format!("invalid URL {url:?}: {error}"))?;
+        Ok(ActionRepository { url, trust })
+    }
+}
+
+/// Whether a repository is `OWNER/NAME`, or one of `OWNER/*`. Names have no case.
+fn matches(pattern: &str, name: &str) -> bool {
+    common::pattern::Dialect::Owner.matches(pattern, name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rules() -> ActionRules {
+        ActionRules {
+            source: "https://github.com/".to_owned(),
+            sources: [("acme".to_owned(), "https://git.acme.example/mirrors".to_owned())].into(),
+            ..ActionRules::default()
+        }
+    }
+
+    fn found(rules: &ActionRules, uses: &str) -> Result<(String, Trust), String> {
+        let remote = Remote::parse(uses).ok_or("not the name of an action")?;
+        rules.repository(&remote, &[]).map(|found| (found.url.redacted(), found.trust))
+    }
+
+    #[test]
+    fn shared_repository_is_read_with_its_credentials() -> Result<(), Box<dyn std::error::Error>> {
+        let shared = [CloneUrl::parse("https://github.com/acme/Private.git")?.with_token("t")?];
+        let remote = |uses| Remote::parse(uses).ok_or("not the name of an action");
+        let found = rules().repository(&remote("acme/other@v1")?, &shared)?;
+        assert_eq!(found.url.redacted(), "https://git.acme.example/mirrors/acme/other");
+        let found = ActionRules { sources: BTreeMap::new(), ..rules() }
+            .repository(&remote("acme/private/sub@v1")?, &shared)?;
+        assert_eq!(found.url.embedded_token(), shared[0].embedded_token());
+        Ok(())
+    }
+
+    #[test]
+    fn repository_is_at_the_configured_server_of_its_owner() {
+        for (uses, url, trust) in [
+            ("actions/setup-node@v4", "https://github.com/actions/setup-node", Trust::Registered),
+            ("Acme/build/sub@v1", "https://git.acme.example/mirrors/Acme/build", Trust::Registered),
+            ("https://gitea.example/a/b@v1", "https://gitea.example/a/b", Trust::Others),
+            ("https://github.com.evil.example/a/b@v1", "https://github.com.evil.example/a/b", Trust::Others),
+        ] {
+            assert_eq!(found(&rules(), uses), Ok((url.to_owned(), trust)), "{uses}");
+        }
+    }
+
+    #[test]
+    fn action_outside_the_rules_is_refused_with_the_setting() {
+        let allowed = ["actions/*", "docker/build-push-action"].map(str::to_owned).to_vec();
+        let strict = ActionRules { allowed, commits_only: true, ..rules() };
+        let commit = "c".repeat(40);
+        for name in ["actions/cache", "Docker/Build-Push-Action"] {
+            assert!(found(&strict, &format!("{name}@{commit}")).is_ok(), "{name}");
+        }
+        for (uses, setting) in [
+            (format!("docker/login-action@{commit}"), "actions.allowed"),
+            (format!("https://gitea.example/docker/build-push-action@{commit}"), "actions.allowed"),
+            ("actions/cache@v4".to_owned(), "actions.commits_only"),
+        ] {
+            assert!(found(&strict, &uses).is_err_and(|why| why.contains(setting)), "{uses}");
+        }
+    }
+}

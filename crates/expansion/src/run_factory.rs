@@ -1,0 +1,77 @@
+//! Creates what a deterministic expansion cannot: run ids from this node's clock, and specifications in the
+//! cluster's encoding.
+
+use std::sync::{Mutex, PoisonError};
+
+use domain::{Action, DeferredAction, Release, RunId, StepSpec};
+use workflow::Spec;
+
+use crate::clock;
+
+#[derive(Debug, Clone, Copy)]
+pub struct RunFactory {
+    /// The release that the cluster has agreed on. Its nodes must be able to read the specifications.
+    pub release: Release,
+}
+
+impl workflow::Mint for RunFactory {
+    fn run_id(&mut self) -> RunId {
+        // The runs of one delivery are made within a millisecond, and their numeric forms must differ.
+        static LAST: Mutex<RunId> = Mutex::new(RunId(0));
+        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = RunId::from_parts(clock::now(), rand::random()).after(*last);
+        *last
+    }
+
+    fn github_run_id(&self, id: RunId) -> String {
+        let number = id.numeric().filter(|_| self.release >= Release::THIRD);
+        number.map_or_else(|| id.to_string(), |number| number.to_string())
+    }
+
+    fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String> {
+        let encoded = match spec {
+            Spec::Job(spec) if self.release < Release::SECOND && uses_external_actions(&spec.steps) => {
+                let needed = Release::SECOND;
+                let what = "JavaScript actions, Docker actions and actions of other repositories";
+                return Err(format!("{what} need release {needed} on every node"));
+            }
+            Spec::Job(spec) if self.release < Release::THIRD => {
+                let mut spec = spec.clone();
+                for_earlier_release(&mut spec.steps)?;
+                codec::encode(&spec)
+            }
+            Spec::Job(spec) => codec::encode(spec),
+            Spec::Group(spec) => codec::encode(spec),
+            Spec::Undecided(spec) => codec::encode(spec),
+        };
+        encoded.map_err(|error| error.to_string())
+    }
+}
+
+/// Removes what nodes before release 0.3 cannot read. Fails if a step depends on it.
+fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
+    let needed = Release::THIRD;
+    for step in steps {
+        if let Some(DeferredAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
+            let why = format!("reading it from the workspace needs release {needed} on every node");
+            return Err(format!("there is no action.yml in {path:?} at this commit, and {why}"));
+        }
+        if *step.background || matches!(step.action, Action::Wait { .. }) {
+            return Err(format!("background and parallel steps need release {needed} on every node"));
+        }
+        match &mut step.action {
+            Action::Native { version, .. } => **version = 0,
+            Action::Composite { steps, .. } => for_earlier_release(steps)?,
+            Action::Run { .. } | Action::Docker { .. } | Action::Program(_) | Action::Wait { .. } => {}
+        }
+    }
+    Ok(())
+}
+
+fn uses_external_actions(steps: &[StepSpec]) -> bool {
+    steps.iter().any(|step| match &step.action {
+        Action::Program(_) => true,
+        Action::Composite { steps, source, .. } => source.is_some() || uses_external_actions(steps),
+        Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } | Action::Wait { .. } => false,
+    })
+}

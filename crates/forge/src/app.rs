@@ -1,0 +1,125 @@
+//! GitHub Apps: builds the requests for a token that belongs to one job, and reads the answers.
+//!
+//! Pure.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::status::{Request, encode_path};
+
+/// What a token may do: `read` or `write` by permission, such as `contents`.
+pub type Permissions = BTreeMap<String, String>;
+
+/// Seconds by which a JSON Web Token is backdated, as GitHub recommends, because clocks differ.
+const BACKDATE_SECONDS: u64 = 60;
+/// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
+const LIFETIME_SECONDS: u64 = 300;
+
+/// The part of a JSON Web Token that the app's key signs, with RSA and SHA-256. `app` is the app's client id or id, `now`
+/// is in seconds since 1970.
+#[must_use]
+pub fn jwt_signing_input(app: &str, now: u64) -> String {
+    let encode = |json: serde_json::Value| URL_SAFE_NO_PAD.encode(json.to_string());
+    let claims = json!({ "iat": now - BACKDATE_SECONDS, "exp": now + LIFETIME_SECONDS, "iss": app });
+    format!("{}.{}", encode(json!({ "alg": "RS256", "typ": "JWT" })), encode(claims))
+}
+
+#[must_use]
+pub fn assemble_jwt(unsigned: &str, signature: &[u8]) -> String {
+    format!("{unsigned}.{}", URL_SAFE_NO_PAD.encode(signature))
+}
+
+/// The installation of a GitHub App in a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Installation {
+    id: u64,
+    /// What the owner of the repository has granted.
+    #[serde(default)]
+    permissions: Permissions,
+}
+
+/// Asks for the [`Installation`] in a repository.
+#[must_use]
+pub fn installation_request(api_url: &str, repository: &str, jwt: &str) -> Request {
+    request(
+        "GET",
+        format!("{}/repos/{}/installation", api_url.trim_end_matches('/'), encode_path(repository)),
+        jwt,
+        "",
+    )
+}
+
+impl Installation {
+    /// Asks for a token for one repository. GitHub refuses permissions that the owner has not granted, so the token gets
+    /// as much of `wanted` as possible. The answer is a [`Token`].
+    #[must_use]
+    pub fn token_request(&self, api_url: &str, repository: &str, wanted: &Permissions, jwt: &str) -> Request {
+        let name = repository.rsplit('/').next().unwrap_or(repository);
+        // Every token can read this, and a request without permissions would mean all of them.
+        let mut permissions = Permissions::from([("metadata".to_owned(), "read".to_owned())]);
+        for (name, level) in wanted {
+            // Workflow files write `pull-requests`.
+            let name = name.replace('-', "_");
+            match self.permissions.get(&name).map(String::as_str) {
+                None => {}
+                Some("read") => drop(permissions.insert(name, "read".to_owned())),
+                Some(_) => drop(permissions.insert(name, level.clone())),
+            }
+        }
+        let body = json!({ "repositories": [name], "permissions": permissions });
+        let url = format!("{}/app/installations/{}/access_tokens", api_url.trim_end_matches('/'), self.id);
+        request("POST", url, jwt, &body.to_string())
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+pub struct Token {
+    pub token: String,
+}
+
+/// Revokes a token.
+#[must_use]
+pub fn revocation_request(api_url: &str, token: &str) -> Request {
+    request("DELETE", format!("{}/installation/token", api_url.trim_end_matches('/')), token, "")
+}
+
+fn request(method: &'static str, url: String, token: &str, body: &str) -> Request {
+    let headers = vec![
+        ("authorization", format!("Bearer {token}")),
+        ("accept", "application/vnd.github+json".to_owned()),
+        ("content-type", "application/json".to_owned()),
+        ("user-agent", "troupe".to_owned()),
+    ];
+    Request { method, url, headers, body: body.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_is_for_one_repository_and_has_only_granted_permissions() {
+        let granted =
+            r#"{"id": 7, "permissions": {"contents": "write", "issues": "read", "metadata": "read"}}"#;
+        let installation: Installation = serde_json::from_str(granted).expect("an installation");
+        let wanted = [("contents", "read"), ("issues", "write"), ("pull-requests", "write")];
+        let wanted = wanted.map(|(name, level)| (name.to_owned(), level.to_owned())).into();
+        let request = installation.token_request("https://api.github.com/", "o/r", &wanted, "jwt");
+        assert_eq!(request.url, "https://api.github.com/app/installations/7/access_tokens");
+        let body: serde_json::Value = serde_json::from_str(&request.body).expect("JSON");
+        let permissions = json!({ "contents": "read", "issues": "read", "metadata": "read" });
+        assert_eq!(body, json!({ "repositories": ["r"], "permissions": permissions }));
+    }
+
+    #[test]
+    fn web_token_names_the_app_and_is_valid_for_minutes() {
+        let text = jwt_signing_input("Iv1.abc", 1000);
+        let claims = URL_SAFE_NO_PAD.decode(text.split_once('.').expect("two parts").1).expect("base64");
+        assert_eq!(String::from_utf8_lossy(&claims), r#"{"exp":1300,"iat":940,"iss":"Iv1.abc"}"#);
+        assert_eq!(assemble_jwt("a.b", &[255, 254]), "a.b.__4");
+    }
+}

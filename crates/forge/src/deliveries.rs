@@ -1,0 +1,215 @@
+//! Converts a received webhook to deliveries, the form that the cluster stores.
+
+use std::sync::Arc;
+
+use domain::EventKind;
+use sha2::{Digest, Sha256};
+
+use crate::{
+    Activity, BuildTarget, Commit, Event, ParsedEvent, PullRequest, Push, RefChange, Webhook, full_payload,
+    payload,
+};
+
+/// The deliveries of one webhook. Everything in the webhook becomes either a delivery or a reason why it does
+/// not.
+#[must_use]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Deliveries {
+    /// Each one is accepted separately, in this order.
+    pub all: Vec<Delivery>,
+    /// Events that the forge does not send by themselves, but that follow from those above: a pull request is
+    /// also a `pull_request_target`, and some forges announce new and deleted refs only by a push. Few workflows
+    /// ask for them.
+    pub implied: Vec<Delivery>,
+    /// Why the other parts of the webhook start no runs.
+    pub no_runs: Vec<String>,
+}
+
+/// One event in the form that the cluster stores.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Delivery {
+    /// The key of the webhook, made unique for each delivery. Empty when the forge sent no id. At most 255
+    /// bytes.
+    pub key: String,
+    /// The digest of the webhook, made unique in the same way.
+    pub digest: [u8; 32],
+    /// GitHub's name of the activity type, such as `opened`. Empty if the event has none.
+    pub action: String,
+    /// The event with its payload in both forms, see [`domain::Event::for_release`].
+    pub event: domain::Event,
+}
+
+/// Limits the number of reasons shown for one webhook.
+const MAX_REASONS: usize = 5;
+/// Limits the payloads of one webhook, in bytes. Each of its refs repeats the repository and the sender.
+const MAX_TOTAL_PAYLOAD_BYTES: usize = 16 << 20;
+
+impl Deliveries {
+    /// Why parts of the webhook, or all of it, start no runs. None when every part became a delivery.
+    #[must_use]
+    pub fn reason(&self) -> Option<String> {
+        let shown: Vec<&str> = self.no_runs.iter().take(MAX_REASONS).map(String::as_str).collect();
+        let more = self.no_runs.len() - shown.len();
+        match (shown.is_empty(), more) {
+            (true, _) => None,
+            (false, 0) => Some(shown.join("; ")),
+            (false, more) => Some(format!("{}; and {more} more", shown.join("; "))),
+        }
+    }
+}
+
+impl Webhook {
+    /// Converts the webhook to deliveries. The same webhook always gives the same keys and digests. So when
+    /// the forge repeats a webhook that failed half-way, the deliveries that were accepted are not accepted
+    /// twice.
+    pub fn deliveries(&self) -> Deliveries {
+        let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bytes = 0;
+        for (index, what) in self.events.iter().enumerate() {
+            if bytes > MAX_TOTAL_PAYLOAD_BYTES {
+                let limit = MAX_TOTAL_PAYLOAD_BYTES >> 20;
+                no_runs.push(format!(
+                    "ignored all refs after the first {index}: their payloads take {limit} MiB"
+                ));
+                break;
+            }
+            match self.to_domain_event(what) {
+                Ok(event) => {
+                    bytes += event.payload.len();
+                    all.push(self.delivery(index, what, event));
+                }
+                Err(reason) => no_runs.push(reason),
+            }
+            // Implied events are numbered after all others.
+            let event = self.implied_event(what);
+            implied.extend(event.map(|event| self.delivery(self.events.len() + index, what, event)));
+        }
+        Deliveries { all, implied, no_runs }
+    }
+
+    fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {
+        // Omit the body if the webhook contains several events, because it describes all of them.
+        let whole: Arc<[u8]> = match self.events.len() {
+            1 => full_payload::build_compressed(self.forge, &self.json, &event.payload).into(),
+            _ => Arc::default(),
+        };
+        let event = domain::Event { whole: whole.into(), ..event };
+        let action = match what {
+            ParsedEvent::Event(Event::PullRequest(request)) => request.action.as_str(),
+            ParsedEvent::Event(Event::Activity(activity)) => &activity.action,
+            _ => "",
+        };
+        let (key, digest) = (self.delivery_key(number), self.delivery_digest(number));
+        Delivery { key, digest, action: action.to_owned(), event }
+    }
+
+    /// Depends only on the position in the webhook, not on whether earlier events were accepted.
+    fn delivery_key(&self, number: usize) -> String {
+        match self.key.split_once(':') {
+            Some((forge, id)) if number > 0 => format!("{forge}#{number}:{id}"),
+            _ => self.key.clone(),
+        }
+    }
+
+    fn delivery_digest(&self, number: usize) -> [u8; 32] {
+        if number == 0 {
+            return self.digest;
+        }
+        Sha256::new().chain_update(self.digest).chain_update((number as u64).to_le_bytes()).finalize().into()
+    }
+
+    fn to_domain_event(&self, what: &ParsedEvent) -> Result<domain::Event, String> {
+        match what {
+            ParsedEvent::Event(Event::Push(push)) => Ok(self.push(push)),
+            ParsedEvent::Event(Event::Created(change)) => {
+                Ok(self.activity(&Activity::from_ref_change(EventKind::Create, change)))
+            }
+            ParsedEvent::Event(Event::Deleted(change)) if self.event_name == "delete" => {
+                Ok(self.activity(&Activity::from_ref_change(EventKind::Delete, change)))
+            }
+            ParsedEvent::Event(Event::Deleted(change)) => Err(format!("{} was deleted", change.git_ref)),
+            ParsedEvent::Event(Event::PullRequest(request)) => Ok(self.pull_request(request)),
+            ParsedEvent::Event(Event::Activity(activity)) => Ok(self.activity(activity)),
+            ParsedEvent::NoRun(reason) => Err(reason.clone()),
+        }
+    }
+
+    fn implied_event(&self, what: &ParsedEvent) -> Option<domain::Event> {
+        // Forges that call a push `push` also send `create` and `delete`.
+        let is_alone = self.event_name != "push";
+        match what {
+            ParsedEvent::Event(Event::PullRequest(request)) => Some(self.pull_request_target(request)),
+            ParsedEvent::Event(Event::Push(push)) if push.created && is_alone => {
+                let change = RefChange { git_ref: push.git_ref.clone(), commit: push.commit.clone() };
+                Some(self.activity(&Activity::from_ref_change(EventKind::Create, &change)))
+            }
+            ParsedEvent::Event(Event::Deleted(change)) if is_alone && self.event_name != "delete" => {
+                Some(self.activity(&Activity::from_ref_change(EventKind::Delete, change)))
+            }
+            _ => None,
+        }
+    }
+
+    fn push(&self, push: &Push) -> domain::Event {
+        domain::Event {
+            git_ref: push.git_ref.clone(),
+            commit: push.commit.clone(),
+            before: push.before.clone(),
+            sender: self.sender.login_or_name().to_owned(),
+            title: push.head.as_ref().map(Commit::title).unwrap_or_default(),
+            payload: payload::push(self, push),
+            ..domain::Event::new(EventKind::Push)
+        }
+    }
+
+    /// Accepts every action on a pull request. Workflows select the ones that they want.
+    fn pull_request(&self, request: &PullRequest) -> domain::Event {
+        let git_ref = match request.fetch_ref.as_str() {
+            "" => format!("refs/pull/{}/head", request.number),
+            known => known.to_owned(),
+        };
+        domain::Event {
+            git_ref,
+            commit: request.head.commit.clone(),
+            before: request.before.clone(),
+            sender: self.sender.login_or_name().to_owned(),
+            title: request.title.clone(),
+            payload: payload::pull_request(self, request),
+            from_fork: request.from_fork,
+            base_ref: format!("refs/heads/{}", request.base.branch),
+            ..domain::Event::new(EventKind::PullRequest)
+        }
+    }
+
+    /// Has neither the commit nor the ref of the pull request, because its runs have secrets. They build the
+    /// default branch, and `from_fork` is false, because the commits are the repository's own.
+    fn pull_request_target(&self, request: &PullRequest) -> domain::Event {
+        domain::Event {
+            sender: self.sender.login_or_name().to_owned(),
+            title: request.title.clone(),
+            payload: payload::pull_request(self, request),
+            base_ref: format!("refs/heads/{}", request.base.branch),
+            ..domain::Event::new(EventKind::PullRequestTarget)
+        }
+    }
+
+    fn activity(&self, activity: &Activity) -> domain::Event {
+        let event = match &activity.target {
+            BuildTarget::DefaultBranch => domain::Event::new(activity.kind),
+            BuildTarget::Ref { git_ref, commit } => domain::Event {
+                git_ref: git_ref.clone(),
+                commit: commit.clone(),
+                ..domain::Event::new(activity.kind)
+            },
+            BuildTarget::PullRequest(request) => {
+                domain::Event { kind: activity.kind, ..self.pull_request(request) }
+            }
+        };
+        domain::Event {
+            sender: self.sender.login_or_name().to_owned(),
+            title: activity.title.clone(),
+            payload: payload::activity(self, activity),
+            ..event
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Gitea, and Forgejo, which uses the same format.
+//!
+//! Pitfalls:
+//! - Both also send GitHub's headers.
+//! - A push lists only the newest commits (five by default). `total_commits` has the full number, but only
+//!   since version 1.16.
+//! - A deleted ref is sent only as `delete`, without a push.
+//! - GitHub's `synchronize` is called `synchronized`, and the label actions have names of their own.
+//! - A review is an event of its own for each verdict, such as `pull_request_approved`.
+//! - Old versions write the secret into the body. It is not read.
+
+use domain::EventKind;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::activity::{Activity, Comment, into_review};
+use crate::body::{ParsedBody, no_run};
+use crate::event::{Action, Person};
+use crate::github::{Body, parse_pull_request, status_body};
+use crate::github_format::{self, User};
+use crate::json::{self, Object, Text};
+use crate::status::{self, Request, Status};
+use crate::{ParsedEvent, WebhookError};
+
+/// The fields that GitHub does not have.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct GiteaFields {
+    action: Text,
+    sender: Object<User>,
+    review: Object<Review>,
+    /// The changed page of a wiki.
+    page: Text,
+    package: Object<Package>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Review {
+    content: Text,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Package {
+    name: Text,
+    version: Text,
+    #[serde(rename = "type")]
+    kind: Text,
+}
+
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
+    let parsed = match event {
+        "push" => github_format::parse_push(json, |push| {
+            push.total_commits.0 == Some(push.commits.items.len() as u64)
+        })?,
+        "create" => github_format::parse_create(json)?,
+        "delete" => github_format::parse_delete(json)?,
+        // `pull_request_sync` is the value of `X-Gitea-Event-Type`. Some versions also send it as
+        // `X-Gitea-Event`.
+        "pull_request" | "pull_request_sync" => {
+            let body: Body = json::read(json)?;
+            let action = parse_action(&body.action);
+            parse_pull_request(event, body, action)?
+        }
+        "ping" => no_run("a ping: the webhook works"),
+        other => parse_other_event(other, json)?,
+    };
+    github_format::parse_envelope(json, vec![parsed])
+}
+
+fn parse_other_event(event: &str, json: &[u8]) -> Result<ParsedEvent, WebhookError> {
+    let own: GiteaFields = json::read(json)?;
+    let request = || {
+        let body: Body = json::read(json)?;
+        parse_pull_request(event, body, Action::from_name("reviewed"))
+    };
+    let body_text = own.review.or_empty().content;
+    Ok(match event.strip_prefix("pull_request_").map(|name| name.trim_start_matches("review_")) {
+        Some("approved") => into_review(request()?, "submitted", "approved", &body_text),
+        Some("rejected") => into_review(request()?, "submitted", "changes_requested", &body_text),
+        Some("comment") => {
+            let author = Person::from(own.sender.or_empty());
+            Comment { action: "created", body: &body_text, url: "", author: &author, is_on_line: true }
+                .to_event(request()?)
+        }
+        _ if event == "wiki" => {
+            let page = json!([{ "page_name": &*own.page, "title": &*own.page, "action": &*own.action }]);
+            Activity::new(EventKind::Gollum, "", &own.page)
+                .with_details(json!({ "pages": page }))
+                .into_parsed()
+        }
+        _ if event == "package" => parse_package(&own.action, &own.package.or_empty()),
+        _ => github_format::activity::parse_event(event, json)?,
+    })
+}
+
+fn parse_package(action: &str, package: &Package) -> ParsedEvent {
+    let action = if action == "created" { "published" } else { action };
+    let details = json!({ "registry_package": {
+        "name": &*package.name,
+        "package_type": &*package.kind,
+        "package_version": { "version": &*package.version },
+    } });
+    Activity::new(EventKind::RegistryPackage, action, &package.name).with_details(details).into_parsed()
+}
+
+/// Converts an action of Gitea, Forgejo or Gogs.
+pub(crate) fn parse_action(name: &str) -> Action {
+    match name {
+        "synchronized" => Action::Synchronize,
+        "label_updated" => Action::Labeled,
+        "label_cleared" => Action::Unlabeled,
+        other => Action::from_name(other),
+    }
+}
+
+/// Builds the request for a commit status, like GitHub's. The limit of the description is not documented; 255
+/// is enough for one line.
+pub(crate) fn status_request(status: &Status<'_>) -> Request {
+    let path = format!("/repos/{}/statuses/{}", status::encode_path(status.repository), status.commit);
+    status::post(status, &path, "token", "application/json", &status_body(status, 255))
+}

@@ -1,0 +1,43 @@
+//! Receives webhooks: recognises the forge, checks the signature, and translates the event into Troupe's
+//! terms. Also builds the requests for commit statuses.
+//!
+//! The crate is pure: its inputs are headers, bytes, a secret and the time. Everything specific to a forge is
+//! in the module of that forge.
+
+mod activity;
+pub mod app;
+mod bitbucket;
+mod bitbucket_server;
+mod body;
+mod deliveries;
+mod detect;
+mod error;
+mod event;
+mod full_payload;
+mod generic;
+mod gitea;
+mod github;
+mod github_format;
+mod gitlab;
+mod gogs;
+mod headers;
+mod json;
+pub mod missed;
+mod payload;
+mod refs;
+mod signature;
+pub mod status;
+mod truncating_json;
+mod webhook;
+
+pub use activity::{Activity, BuildTarget};
+pub use deliveries::{Deliveries, Delivery};
+pub use detect::Forge;
+pub use error::WebhookError;
+pub use event::{
+    Action, ChangedPaths, Commit, Event, ParsedEvent, Person, PullRequest, Push, RefChange, RefKind,
+    Repository, Side,
+};
+pub use headers::Headers;
+pub use signature::check_secret;
+pub use webhook::{Webhook, receive};

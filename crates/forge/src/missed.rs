@@ -1,0 +1,269 @@
+//! Finds webhooks that a forge could not deliver: builds the requests for the list and for sending one again,
+//! and reads the answers.
+//!
+//! GitHub and GitLab (from 17.4) have an API for this; the other forges do not. No forge repeats a webhook by
+//! itself after an answer of 5xx.
+//!
+//! Pure.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::Forge;
+use crate::json::{List, Number, Object, Text};
+use crate::status::{Request, encode_path, encode_segment};
+
+/// The webhooks of a repository on its forge.
+#[derive(Clone, Copy)]
+pub struct Hooks<'a> {
+    pub forge: Forge,
+    /// The base URL of the API, as for commit statuses.
+    pub api_url: &'a str,
+    /// The repository's name on the forge.
+    pub repository: &'a str,
+    /// A token with the right to manage webhooks.
+    pub token: &'a str,
+}
+
+impl Hooks<'_> {
+    /// Lists the webhooks of the repository. None for a forge without this API.
+    #[must_use]
+    pub fn list(&self) -> Option<Request> {
+        self.hooks_url().map(|base| self.request("GET", format!("{base}?per_page=100")))
+    }
+
+    /// Lists the latest delivery attempts of a webhook, or those on a [`next_page`].
+    #[must_use]
+    pub fn attempts(&self, hook: u64, page: Option<&str>) -> Option<Request> {
+        let last = match self.forge {
+            Forge::GitLab => "events?per_page=20",
+            _ => "deliveries?per_page=100",
+        };
+        let page = page.map(|page| format!("&{page}")).unwrap_or_default();
+        self.hooks_url().map(|base| self.request("GET", format!("{base}/{hook}/{last}{page}")))
+    }
+
+    /// Requests another delivery attempt.
+    #[must_use]
+    pub fn resend(&self, hook: u64, attempt: u64) -> Option<Request> {
+        let what = match self.forge {
+            Forge::GitLab => format!("events/{attempt}/resend"),
+            _ => format!("deliveries/{attempt}/attempts"),
+        };
+        self.hooks_url().map(|base| self.request("POST", format!("{base}/{hook}/{what}")))
+    }
+
+    fn hooks_url(&self) -> Option<String> {
+        let api = self.api_url.trim_end_matches('/');
+        match self.forge {
+            Forge::GitHub => Some(format!("{api}/repos/{}/hooks", encode_path(self.repository))),
+            Forge::GitLab => Some(format!("{api}/projects/{}/hooks", encode_segment(self.repository))),
+            _ => None,
+        }
+    }
+
+    fn request(&self, method: &'static str, url: String) -> Request {
+        let headers = vec![
+            ("authorization", format!("Bearer {}", self.token)),
+            ("accept", "application/json".to_owned()),
+            ("user-agent", "troupe".to_owned()),
+        ];
+        Request { method, url, headers, body: String::new() }
+    }
+}
+
+/// The objects of a list in a forge's answer. Empty if it is no list.
+fn parse_object_list<T: DeserializeOwned>(json: &[u8]) -> Vec<T> {
+    let list: List<Object<T>> = serde_json::from_slice(json).unwrap_or_default();
+    list.items.into_iter().filter_map(|item| item.0).collect()
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Hook {
+    id: Number,
+    url: Text,
+    config: Object<HookConfig>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HookConfig {
+    url: Text,
+}
+
+/// Finds the webhook that points to this repository on this cluster. If several match, the one whose URL
+/// begins with `public` is used.
+#[must_use]
+pub fn find_own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
+    let hooks: Vec<Hook> = parse_object_list(list);
+    let path = format!("/v1/hooks/{name}");
+    // GitHub has the URL below `config`.
+    let url = |hook: &Hook| {
+        let url = hook.config.0.as_ref().map(|config| &config.url).filter(|url| !url.is_empty());
+        let url = url.unwrap_or(&hook.url);
+        let url = url.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
+        percent_decode_str(url).decode_utf8_lossy().into_owned()
+    };
+    let ours: Vec<&Hook> = hooks.iter().filter(|hook| url(hook).ends_with(&path)).collect();
+    let hook = match ours[..] {
+        [one] => one,
+        _ => ours.into_iter().find(|hook| url(hook) == format!("{public}{path}"))?,
+    };
+    hook.id.0
+}
+
+/// The query parameter for the next page of a list, from the `Link` header of the current page.
+#[must_use]
+pub fn next_page(link: &str) -> Option<String> {
+    let next = link.split(',').find(|one| one.contains("rel=\"next\""))?;
+    let (_, query) = next.split(['<', '>']).nth(1)?.split_once('?')?;
+    let is_place = |one: &&str| one.starts_with("cursor=") || one.starts_with("page=");
+    query.split('&').find(is_place).map(str::to_owned)
+}
+
+/// An event that was never delivered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissedEvent {
+    /// The id that all delivery attempts of the event share.
+    pub event: String,
+    /// The id of the latest attempt.
+    pub attempt: u64,
+    /// The number of attempts.
+    pub tries: u32,
+}
+
+/// The delivery attempts that a forge lists. For each event, the ids and status codes of its attempts, newest
+/// first.
+#[derive(Debug, Default)]
+pub struct DeliveryHistory(BTreeMap<String, Vec<(u64, u16)>>);
+
+impl DeliveryHistory {
+    /// Reads a page of attempts.
+    pub fn read(&mut self, page: &[u8]) {
+        for attempt in parse_object_list::<DeliveryAttempt>(page) {
+            let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
+            let event = attempt.event().unwrap_or_else(|| id.to_string());
+            self.0.entry(event).or_default().push((id, code));
+        }
+    }
+
+    /// The ids of the oldest and the newest attempt.
+    #[must_use]
+    pub fn range(&self) -> Option<(u64, u64)> {
+        let ids = || self.0.values().flatten().map(|(id, _)| *id);
+        Some((ids().min()?, ids().max()?))
+    }
+
+    /// The events that were never delivered, oldest first. Skips events that were rejected as invalid.
+    #[must_use]
+    pub fn missed(self) -> Vec<MissedEvent> {
+        let of = |(event, tries): (String, Vec<(u64, u16)>)| {
+            let all_may_pass = tries.iter().all(|(_, code)| is_transient(*code));
+            let attempt = tries.first().filter(|_| all_may_pass)?.0;
+            Some(MissedEvent { event, attempt, tries: tries.len() as u32 })
+        };
+        let mut missed: Vec<_> = self.0.into_iter().filter_map(of).collect();
+        missed.sort_by_key(|one| one.attempt);
+        missed
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DeliveryAttempt {
+    id: Number,
+    guid: Text,
+    request_headers: Object<RequestHeaders>,
+    status_code: Number,
+    response_status: Text,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RequestHeaders {
+    #[serde(rename = "Idempotency-Key", alias = "idempotency-key")]
+    idempotency_key: Text,
+}
+
+impl DeliveryAttempt {
+    /// The id that all attempts of an event share.
+    fn event(self) -> Option<String> {
+        let id = self.guid.or(self.request_headers.or_empty().idempotency_key);
+        Some(id.into_string()).filter(|id| !id.is_empty())
+    }
+
+    /// 0 when there was no answer.
+    fn code(&self) -> u16 {
+        let code = self.status_code.0.or_else(|| self.response_status.parse().ok());
+        code.and_then(|code| u16::try_from(code).ok()).unwrap_or(0)
+    }
+}
+
+fn is_transient(code: u16) -> bool {
+    matches!(code, 0 | 408 | 429 | 500..=599)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undelivered_events_are_found_and_rejected_ones_are_not() {
+        let github = br#"[
+            {"id": 9, "guid": "e", "status_code": 503}, {"id": 8, "guid": "d", "status_code": 202},
+            {"id": 7, "guid": "c", "status_code": 401}, {"id": 6, "guid": "b", "status_code": 200},
+            {"id": 5, "guid": "b", "status_code": 502}, {"id": 4, "guid": "a", "status_code": 0}, {"id": 3, "guid": "a", "status_code": 504}
+        ]"#;
+        let found = |pages: &[&[u8]]| {
+            let mut attempts = DeliveryHistory::default();
+            pages.iter().for_each(|page| attempts.read(page));
+            let range = attempts.range();
+            let missed = attempts.missed().into_iter().map(|one| (one.attempt, one.tries));
+            (range, missed.collect::<Vec<_>>())
+        };
+        assert_eq!(found(&[github]), (Some((3, 9)), vec![(4, 2), (9, 1)]));
+        let gitlab = br#"[
+            {"id": 3, "response_status": "internal error", "request_headers": {"Idempotency-Key": "b"}},
+            {"id": 2, "response_status": "200", "request_headers": {"idempotency-key": "a"}},
+            {"id": 1, "response_status": "500", "request_headers": {"Idempotency-Key": "a"}}
+        ]"#;
+        assert_eq!(found(&[gitlab]), (Some((1, 3)), vec![(3, 1)]));
+        // The second attempt succeeded. It is on the page before.
+        let pages: [&[u8]; 2] = [
+            br#"[{"id": 2, "guid": "a", "status_code": 200}]"#,
+            br#"[{"id": 1, "guid": "a", "status_code": 500}]"#,
+        ];
+        assert_eq!(found(&pages), (Some((1, 2)), vec![]));
+        assert_eq!(found(&[b"{}"]), (None, vec![]));
+    }
+
+    #[test]
+    fn the_next_page_is_where_the_header_says() {
+        let github = "<https://api.github.com/repositories/1/hooks/7/deliveries?per_page=100&cursor=v1_9>; rel=\"next\"";
+        assert_eq!(next_page(github).as_deref(), Some("cursor=v1_9"));
+        let gitlab = "<https://g/api/v4/x?page=1&per_page=20>; rel=\"first\", <https://g/api/v4/x?id=3&page=2&per_page=20>; rel=\"next\"";
+        assert_eq!(next_page(gitlab).as_deref(), Some("page=2"));
+        assert_eq!(next_page("<https://g/x?page=1>; rel=\"last\""), None);
+    }
+
+    #[test]
+    fn the_webhook_of_a_repository_is_known_by_its_path() {
+        let list = br#"[
+            {"id": 1, "config": {"url": "https://ci.example/v1/hooks/team/app2"}},
+            {"id": 2, "config": {"url": "https://ci.example/v1/hooks/team%2Fapp/"}}
+        ]"#;
+        assert_eq!(find_own_hook(list, "team/app", ""), Some(2));
+        assert_eq!(find_own_hook(br#"[{"id": 3, "url": "http://h:7070/v1/hooks/app"}]"#, "app", ""), Some(3));
+        assert_eq!(find_own_hook(list, "app", ""), None);
+        // Another cluster has a webhook for this repository, too.
+        let two = br#"[{"id": 4, "url": "https://staging/v1/hooks/app"}, {"id": 5, "url": "https://ci/v1/hooks/app"}]"#;
+        assert_eq!(
+            (find_own_hook(two, "app", "https://ci"), find_own_hook(two, "app", "http://n1")),
+            (Some(5), None)
+        );
+    }
+}

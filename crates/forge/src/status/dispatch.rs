@@ -1,0 +1,37 @@
+//! Validates a commit status and passes it to the module of its forge.
+
+use super::{Request, RequestError, Status, invalid_field};
+use crate::refs::CommitId;
+use crate::{Forge, bitbucket, bitbucket_server, gitea, github, gitlab};
+
+/// Builds the request for a status.
+pub fn request(status: &Status<'_>) -> Result<Request, RequestError> {
+    if CommitId::parse(status.commit).or_empty().is_empty() {
+        return Err(invalid_field("commit", "40 or 64 hexadecimal digits"));
+    }
+    let web = |url: &str| url.starts_with("https://") || url.starts_with("http://");
+    if !web(status.api_url) {
+        return Err(invalid_field("api_url", "http:// or https://"));
+    }
+    if !web(status.target_url) {
+        return Err(invalid_field("target_url", "http:// or https://"));
+    }
+    if status.token.is_empty() || !status.token.bytes().all(|b| b.is_ascii_graphic()) {
+        return Err(invalid_field("token", "letters, digits and signs without spaces"));
+    }
+    if status.context.trim().is_empty() {
+        return Err(invalid_field("context", "a name"));
+    }
+    let parts: Vec<&str> = status.repository.split('/').collect();
+    if parts.len() < 2 || parts.iter().any(|part| ["", ".", ".."].contains(part)) {
+        return Err(invalid_field("repository", "owner/name"));
+    }
+    match status.forge {
+        Forge::GitHub => Ok(github::status_request(status)),
+        Forge::Gitea | Forge::Forgejo => Ok(gitea::status_request(status)),
+        Forge::GitLab => Ok(gitlab::status_request(status)),
+        Forge::Bitbucket => Ok(bitbucket::status_request(status)),
+        Forge::BitbucketDataCenter => bitbucket_server::status_request(status),
+        forge @ (Forge::Gogs | Forge::Generic) => Err(RequestError::NoStatuses { forge }),
+    }
+}

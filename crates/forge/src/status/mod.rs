@@ -1,0 +1,128 @@
+//! Commit statuses: builds the HTTP request that a forge documents for a status, and interprets the answer.
+//!
+//! Pure. The format of each forge is in the module of that forge.
+
+mod dispatch;
+mod response;
+
+use std::fmt;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use sha2::{Digest, Sha256};
+
+use crate::Forge;
+
+pub use dispatch::request;
+pub use response::{RetryDecision, classify_response};
+
+/// The state of the build of a commit. Not every forge distinguishes all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum State {
+    Pending,
+    Running,
+    Success,
+    Failure,
+    /// The result could not be determined.
+    Error,
+    Cancelled,
+}
+
+/// A commit status and where to send it.
+#[derive(Clone, Copy)]
+pub struct Status<'a> {
+    pub forge: Forge,
+    /// The base URL of the forge's API, with http or https: `https://api.github.com`, `https://HOST/api/v1`
+    /// (Gitea, Forgejo), `https://HOST/api/v4` (GitLab), `https://api.bitbucket.org/2.0`,
+    /// `https://HOST/rest/api/latest` (Data Center).
+    pub api_url: &'a str,
+    /// The repository's name on the forge ([`crate::Repository::shorten_unique`]).
+    pub repository: &'a str,
+    /// 40 or 64 hexadecimal digits.
+    pub commit: &'a str,
+    pub state: State,
+    /// The name of the status. A new status replaces an earlier one with the same name on the same commit. A
+    /// name that is too long for the forge is cut and made unique.
+    pub context: &'a str,
+    /// One line for people, cut to the limit of the forge.
+    pub description: &'a str,
+    /// The page with details, with http or https.
+    pub target_url: &'a str,
+    /// A token with the right to set statuses.
+    pub token: &'a str,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct Request {
+    /// GET, POST or DELETE.
+    pub method: &'static str,
+    pub url: String,
+    /// These contain the token.
+    pub headers: Vec<(&'static str, String)>,
+    /// JSON.
+    pub body: String,
+}
+
+// Debug output must not contain the token in the headers.
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.headers.iter().map(|(name, _)| name).collect();
+        let Self { method, url, body, .. } = self;
+        write!(f, "Request {{ {method} {url}, headers: {names:?}, body: {body} }}")
+    }
+}
+
+/// Why no request can be built.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    #[error("{} has no commit statuses", .forge.as_str())]
+    NoStatuses { forge: Forge },
+    #[error("{field}: expected {expected}")]
+    Field { field: &'static str, expected: &'static str },
+}
+
+pub(crate) fn invalid_field(field: &'static str, expected: &'static str) -> RequestError {
+    RequestError::Field { field, expected }
+}
+
+/// Builds a POST with a JSON body. GitHub refuses requests without a user agent.
+pub(crate) fn post(
+    status: &Status<'_>,
+    path: &str,
+    scheme: &str,
+    accept: &'static str,
+    body: &serde_json::Value,
+) -> Request {
+    Request {
+        method: "POST",
+        url: format!("{}{path}", status.api_url.trim_end_matches('/')),
+        headers: vec![
+            ("authorization", format!("{scheme} {}", status.token)),
+            ("accept", accept.to_owned()),
+            ("content-type", "application/json".to_owned()),
+            ("user-agent", "troupe".to_owned()),
+        ],
+        body: body.to_string(),
+    }
+}
+
+/// The characters that may stay unencoded in a path.
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Encodes text as one segment of a path.
+pub(crate) fn encode_segment(text: &str) -> String {
+    utf8_percent_encode(text, PATH_ESCAPES).to_string()
+}
+
+/// Encodes a repository's name as several segments of a path.
+pub(crate) fn encode_path(repository: &str) -> String {
+    repository.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
+}
+
+/// Cuts a name to `max_chars` characters (at least 17) and keeps it unique by a digest.
+pub(crate) fn shorten_unique(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
+        return text.to_owned();
+    }
+    let digest = hex::encode(&Sha256::digest(text)[..8]);
+    text.chars().take(max_chars - 17).chain(['-']).chain(digest.chars()).collect()
+}

@@ -1,0 +1,93 @@
+//! Interprets a forge's answer to a commit status.
+
+use std::time::Duration;
+
+use common::retry_after;
+use common::text::one_line;
+
+use crate::body::excerpt;
+use crate::{Forge, Headers};
+
+/// The longest accepted wait, in seconds. No forge has a rate limit window of more than an hour.
+const MAX_WAIT_SECONDS: u64 = 3600;
+/// The wait after a rate limit without a given time, in seconds. GitHub asks for at least a minute.
+const DEFAULT_WAIT_SECONDS: u64 = 60;
+
+/// What to do after an answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RetryDecision {
+    /// The forge has accepted the status.
+    Done,
+    /// Send the same request again.
+    Retry {
+        /// Wait this many seconds first, at most an hour. 0 when the forge does not say.
+        after_seconds: u64,
+    },
+    /// Give up: the forge will never accept this request.
+    GiveUp {
+        /// The answer, and what may help.
+        why: String,
+    },
+}
+
+/// Interprets an answer: its status code, its headers, the beginning of its body, and the time in seconds
+/// since 1970. Pass 503 when there was no answer.
+#[must_use]
+pub fn classify_response(
+    forge: Forge,
+    code: u16,
+    headers: &dyn Headers,
+    body: &[u8],
+    now: u64,
+) -> RetryDecision {
+    let body_text = String::from_utf8_lossy(&body[..body.len().min(1000)]);
+    let never = |what: &str| RetryDecision::GiveUp {
+        why: format!("{code} from {}: {what}: {}", forge.as_str(), excerpt(&one_line(&body_text))),
+    };
+    let wait = requested_wait(headers, now);
+    match code {
+        200..=299 => RetryDecision::Done,
+        // The status is already in this state or a later one. GitLab refuses to go back to an earlier state.
+        400 if forge == Forge::GitLab && body_text.contains("Cannot transition status") => {
+            RetryDecision::Done
+        }
+        300..=399 => never("the API or the repository has moved; correct its URL or name"),
+        // GitHub also reports rate limits as 403, some of them without a header.
+        403 if wait.is_some() || body_text.to_ascii_lowercase().contains("rate limit") => {
+            RetryDecision::Retry { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) }
+        }
+        429 => RetryDecision::Retry { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) },
+        401 => never("the token was not accepted"),
+        403 => never("the token may not set statuses"),
+        404 => never("repository or commit not found, or the token may not see it"),
+        // Gitea reports a missing commit only this way. Most installations hide the text, so their answers
+        // are treated as temporary.
+        500 if matches!(forge, Forge::Gitea | Forge::Forgejo)
+            && body_text.contains("object does not exist [id: ") =>
+        {
+            never("the forge does not have the commit")
+        }
+        // Temporary: a conflict, a timeout, or an error of the server.
+        408 | 409 | 425 | 500..=599 => RetryDecision::Retry { after_seconds: wait.unwrap_or(0) },
+        _ => never("the forge refused the status"),
+    }
+}
+
+/// How long the forge asks to wait, in seconds.
+fn requested_wait(headers: &dyn Headers, now: u64) -> Option<u64> {
+    let asked =
+        headers.get("retry-after").and_then(|text| retry_after::parse(text, Duration::from_secs(now)));
+    asked
+        .map(|wait| wait.as_secs())
+        .or_else(|| seconds_until_rate_limit_reset(headers, now))
+        .map(|seconds| seconds.min(MAX_WAIT_SECONDS))
+}
+
+/// The seconds until a used-up rate limit is reset. Knows the headers of GitHub and GitLab.
+fn seconds_until_rate_limit_reset(headers: &dyn Headers, now: u64) -> Option<u64> {
+    [("x-ratelimit-remaining", "x-ratelimit-reset"), ("ratelimit-remaining", "ratelimit-reset")]
+        .into_iter()
+        .filter(|(left, _)| headers.get(left).is_some_and(|left| left.trim() == "0"))
+        .find_map(|(_, end)| headers.get(end)?.trim().parse::<u64>().ok())
+        .map(|end| end.saturating_sub(now))
+}

@@ -1,0 +1,79 @@
+//! Verifies a webhook and passes it to the parser of its forge.
+
+use sha2::{Digest, Sha256};
+
+use crate::{
+    Forge, Headers, ParsedEvent, Person, Repository, WebhookError, bitbucket, bitbucket_server, body, detect,
+    generic, gitea, github, gitlab, gogs, json, signature,
+};
+
+/// A webhook with a valid signature.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Webhook {
+    pub forge: Forge,
+    /// The forge's id of the delivery with a prefix (`github:<id>`). Empty when the forge sent none.
+    pub key: String,
+    /// The forge's name of the event, at most 100 characters.
+    pub event_name: String,
+    /// The repository named in the body. Its name is empty when the body has none.
+    pub repository: Repository,
+    /// The person who caused the event, according to the forge. Never taken from the author of a commit.
+    pub sender: Person,
+    /// SHA-256 of the event name and the body, so the same body under a new delivery id is the same delivery.
+    /// If the signature covers the delivery id, only that id is hashed: then the sender decides which
+    /// deliveries are the same.
+    pub digest: [u8; 32],
+    /// The events in the webhook, in the order of the body. Usually one; several if a push moved several
+    /// refs. Never empty.
+    pub events: Vec<ParsedEvent>,
+    /// The body as JSON.
+    pub json: Vec<u8>,
+}
+
+/// Checks and reads a webhook.
+///
+/// The signature is checked over the raw bytes, in constant time, before anything is parsed. `now` is in
+/// seconds since 1970 and is used for signatures that carry a time.
+pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<Webhook, WebhookError> {
+    let (forge, event_name) = detect::detect(headers).ok_or(WebhookError::UnknownForge)?;
+    signature::check(forge, headers, body, secret, now)?;
+    let signed_id = signature::signed_id(forge, headers, secret);
+    let digest = match &signed_id {
+        Some(id) => digest("webhook-id", id.as_bytes()),
+        None => digest(&event_name, body),
+    };
+    let id = match &signed_id {
+        Some(id) => detect::valid_delivery_id(id),
+        None => detect::delivery_id(forge, headers, &digest),
+    };
+    let json =
+        json::repair_surrogates(body::extract_json(headers.get("content-type").unwrap_or_default(), body)?);
+    let read = match forge {
+        Forge::GitHub => github::parse_webhook(&event_name, &json),
+        Forge::Gitea | Forge::Forgejo => gitea::parse_webhook(&event_name, &json),
+        Forge::Gogs => gogs::parse_webhook(&event_name, &json),
+        Forge::GitLab => gitlab::parse_webhook(&json),
+        Forge::Bitbucket => bitbucket::parse_webhook(&event_name, &json),
+        Forge::BitbucketDataCenter => bitbucket_server::parse_webhook(&event_name, &json),
+        Forge::Generic => generic::parse_webhook(&json),
+    }?;
+    Ok(Webhook {
+        forge,
+        key: id.map(|id| format!("{}:{id}", forge.as_str())).unwrap_or_default(),
+        digest,
+        event_name,
+        repository: read.repository,
+        sender: read.sender,
+        events: read.events,
+        json: json.into_owned(),
+    })
+}
+
+fn digest(event_name: &str, body: &[u8]) -> [u8; 32] {
+    let mut hasher = Sha256::new();
+    // Include the length, so that no other pair of name and body gives the same bytes.
+    hasher.update((event_name.len() as u64).to_le_bytes());
+    hasher.update(event_name);
+    hasher.update(body);
+    hasher.finalize().into()
+}

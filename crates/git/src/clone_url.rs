@@ -1,0 +1,405 @@
+//! Checks which URLs may be cloned, and shows them without credentials.
+
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use domain::names;
+use url::Url;
+
+/// A URL that git may fetch from, with its credentials. The scheme is `https`, `http`, `ssh` or `git`, and
+/// there is a host. `Display` and `Debug` leave out the credentials.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CloneUrl {
+    /// Has no password.
+    url: Url,
+    credentials: Credentials,
+}
+
+/// What a repository is fetched with. Has no `Debug`, so that it cannot be printed by mistake.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub enum Credentials {
+    #[default]
+    Nobody,
+    /// User and password, for HTTP.
+    Basic(String, String),
+    /// A private key as `ssh-keygen` writes it, for SSH.
+    Key(String),
+}
+
+impl Credentials {
+    /// Removes the password from a server's message, in case the server echoed it: as plain text or as sent
+    /// in the header.
+    pub(super) fn redact(&self, words: &str) -> String {
+        match self {
+            Self::Basic(user, password) if !password.is_empty() => {
+                let sent = STANDARD.encode(format!("{user}:{password}"));
+                words.replace(&sent, "***").replace(password, "***")
+            }
+            Self::Basic(..) | Self::Nobody | Self::Key(_) => words.to_owned(),
+        }
+    }
+}
+
+/// The user name for a token without one. GitHub requires this name; GitLab, Gitea and Forgejo accept any.
+const TOKEN_USER: &str = "x-access-token";
+/// The user name that Bitbucket requires with a token.
+const BITBUCKET_TOKEN_USER: &str = "x-token-auth";
+
+/// Why a clone URL is refused. Never shows the URL's credentials.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidCloneUrl {
+    #[error("not a URL: {why} (expected https://, http://, ssh:// or git://)")]
+    NotAUrl { why: String },
+    /// A scheme that git could be tricked with, or that reads local files.
+    #[error("the scheme {found:?} is not allowed; use https, http, ssh or git")]
+    Scheme { found: String },
+    /// A missing host, or a host or path that git could take for an option.
+    #[error("its {part} {why}")]
+    Part { part: &'static str, why: &'static str },
+}
+
+impl CloneUrl {
+    /// Parses a URL as a person wrote it. The short form `user@host:path` means `ssh://user@host/path`.
+    ///
+    /// # Errors
+    /// [`InvalidCloneUrl`] for every scheme but the four allowed, for `ext::` and other remote helpers, for a leading
+    /// `-` anywhere git could see one, and for control characters.
+    pub fn parse(text: &str) -> Result<Self, InvalidCloneUrl> {
+        if text.len() > 2048 {
+            return Err(InvalidCloneUrl::Part { part: "length", why: "is over 2048 characters" });
+        }
+        if text.chars().any(|c| c.is_control() || c.is_whitespace()) {
+            return Err(InvalidCloneUrl::Part { part: "text", why: "contains spaces or control characters" });
+        }
+        if let Some((helper, _)) = text.split_once("::")
+            && !helper.contains(['/', '['])
+        {
+            return Err(InvalidCloneUrl::Scheme { found: format!("{}::", shorten(helper)) });
+        }
+        if text.starts_with('-') {
+            return Err(InvalidCloneUrl::Part { part: "text", why: "begins with -" });
+        }
+        let url = match short_ssh(text) {
+            Some(long) => Url::parse(&long),
+            None => Url::parse(text),
+        }
+        .map_err(|e| InvalidCloneUrl::NotAUrl { why: e.to_string() })?;
+        if !matches!(url.scheme(), "https" | "http" | "ssh" | "git") {
+            return Err(InvalidCloneUrl::Scheme { found: shorten(url.scheme()) });
+        }
+        let host = url.host_str().unwrap_or_default();
+        if host.is_empty() {
+            return Err(InvalidCloneUrl::Part { part: "host", why: "is missing" });
+        }
+        if host.starts_with('-') || url.username().starts_with('-') {
+            return Err(InvalidCloneUrl::Part { part: "host or user", why: "begins with -" });
+        }
+        if url.path().trim_start_matches('/').starts_with('-') {
+            return Err(InvalidCloneUrl::Part { part: "path", why: "begins with -" });
+        }
+        if url.query().is_some() || url.fragment().is_some() {
+            return Err(InvalidCloneUrl::Part { part: "query", why: "is not allowed" });
+        }
+        let credentials = basic_credentials(&url);
+        let mut parsed = Self { url, credentials };
+        parsed.url = Url::parse(&parsed.redacted())
+            .map_err(|error| InvalidCloneUrl::NotAUrl { why: error.to_string() })?;
+        Ok(parsed)
+    }
+
+    /// The same URL, fetched with a token: `TOKEN`, or `USER:TOKEN` where the forge needs a certain user
+    /// name.
+    ///
+    /// # Errors
+    /// The URL is not http or https.
+    pub fn with_token(self, token: &str) -> Result<Self, InvalidCloneUrl> {
+        if !self.is_http() {
+            let why = "is not http or https; a token can only be sent over those";
+            return Err(InvalidCloneUrl::Part { part: "scheme", why });
+        }
+        let usual = match self.host() {
+            "bitbucket.org" => BITBUCKET_TOKEN_USER,
+            _ => TOKEN_USER,
+        };
+        let (user, token) = token.split_once(':').unwrap_or((usual, token));
+        let credentials = Credentials::Basic(user.to_owned(), token.to_owned());
+        Ok(Self { credentials, ..self })
+    }
+
+    /// The same URL, fetched with a private key.
+    ///
+    /// # Errors
+    /// The URL is not ssh.
+    pub fn with_key(self, key: &str) -> Result<Self, InvalidCloneUrl> {
+        if self.url.scheme() != "ssh" {
+            let why = "is not ssh; a key can only be used with ssh";
+            return Err(InvalidCloneUrl::Part { part: "scheme", why });
+        }
+        // ssh refuses a key file whose last line has no line end.
+        let credentials = Credentials::Key(format!("{}\n", key.trim().replace("\r\n", "\n")));
+        Ok(Self { credentials, ..self })
+    }
+
+    /// The credentials written into the URL, in the form that [`CloneUrl::with_token`] takes.
+    #[must_use]
+    pub fn embedded_token(&self) -> Option<String> {
+        match &self.credentials {
+            Credentials::Basic(user, password) => Some(format!("{user}:{password}")),
+            Credentials::Nobody | Credentials::Key(_) => None,
+        }
+    }
+
+    /// The URL without credentials, as on git's command line and in messages.
+    #[must_use]
+    pub fn redacted(&self) -> String {
+        let mut url = self.url.clone();
+        // An ssh user is part of the address, not a secret.
+        let keep_user = matches!(url.scheme(), "ssh" | "git");
+        let _ = url.set_password(None);
+        if !keep_user {
+            let _ = url.set_username("");
+        }
+        url.into()
+    }
+
+    pub(super) fn url(&self) -> &Url {
+        &self.url
+    }
+
+    pub(super) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    #[must_use]
+    pub fn is_http(&self) -> bool {
+        matches!(self.url.scheme(), "https" | "http")
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.url.host_str().unwrap_or_default()
+    }
+
+    /// The port in the URL, or the scheme's default.
+    pub(super) fn port(&self) -> u16 {
+        let usual = match self.url.scheme() {
+            "https" => 443,
+            "http" => 80,
+            "ssh" => 22,
+            _ => 9418,
+        };
+        self.url.port().unwrap_or(usual)
+    }
+
+    /// Resolves a relative URL (`./` or `../`) of a submodule as git does: each `../` removes the last part
+    /// of the path. None if it leaves the server or is not a valid URL.
+    pub(super) fn relative(&self, text: &str) -> Option<Self> {
+        let mut parts: Vec<&str> = self.url.path().split('/').filter(|part| !part.is_empty()).collect();
+        let mut rest = text;
+        loop {
+            if let Some(behind) = rest.strip_prefix("../") {
+                parts.pop()?;
+                rest = behind;
+            } else if let Some(behind) = rest.strip_prefix("./") {
+                rest = behind;
+            } else {
+                break;
+            }
+        }
+        parts.push(rest);
+        let server = &self.url[..url::Position::BeforePath];
+        Self::parse(&format!("{server}/{}", parts.join("/"))).ok()
+    }
+
+    /// The URL that a submodule of this repository is fetched from, if `text` is one that `.gitmodules` could have.
+    #[must_use]
+    pub fn submodule(&self, text: &str) -> Option<Self> {
+        Some(self.join(text).ok()?.with_scheme_of(self))
+    }
+
+    /// Resolves a URL that may be relative to this one. The error is for people, and has no credentials.
+    pub(super) fn join(&self, text: &str) -> Result<Self, String> {
+        if !text.starts_with("./") && !text.starts_with("../") {
+            return Self::parse(text).map_err(|error| error.to_string());
+        }
+        self.relative(text).ok_or_else(|| {
+            let start: String = text.chars().take(80).collect();
+            format!("{start:?} is not valid relative to {}", self.redacted())
+        })
+    }
+
+    /// Changes an SSH URL to HTTP if `other` is an HTTP URL of the same server.
+    pub(super) fn with_scheme_of(self, other: &Self) -> Self {
+        let same = self.url.scheme() == "ssh" && other.is_http() && self.host() == other.host();
+        if !same || self.port() != 22 {
+            return self;
+        }
+        let server = &other.url[..url::Position::BeforePath];
+        Self::parse(&format!("{server}{}", self.url.path())).unwrap_or(self)
+    }
+
+    /// The same URL with the credentials of `other`.
+    pub(super) fn with_credentials_of(self, other: &Self) -> Self {
+        Self { credentials: other.credentials.clone(), ..self }
+    }
+
+    /// The same URL without credentials.
+    pub(super) fn without_credentials(self) -> Self {
+        Self { credentials: Credentials::Nobody, ..self }
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        matches!(&self.credentials, Credentials::Basic(_, password) if !password.is_empty())
+    }
+
+    /// The repository's name on its server: its path in lower case, without `.git`.
+    #[must_use]
+    pub fn repository(&self) -> String {
+        let path = self.url.path().trim_matches('/').to_lowercase();
+        path.strip_suffix(".git").map_or_else(|| path.clone(), str::to_owned)
+    }
+
+    /// Whether one of these [patterns](names) matches [`CloneUrl::repository`].
+    pub(super) fn matches_any(&self, patterns: &[String]) -> bool {
+        let name = self.repository();
+        // Some servers resolve such a path to a parent directory, so a prefix match would be unsafe.
+        let is_plain = !name.contains(['%', '\\', ';']);
+        patterns.iter().any(|one| one == names::ANY || *one == name || is_plain && names::matches(one, &name))
+    }
+
+    /// Whether both URLs have the same scheme, host and port.
+    #[must_use]
+    pub fn has_same_origin(&self, other: &Self) -> bool {
+        self.url.scheme() == other.url.scheme() && self.host() == other.host() && self.port() == other.port()
+    }
+}
+
+/// The user and password in an `http(s)` URL, percent-decoded.
+fn basic_credentials(url: &Url) -> Credentials {
+    let is_http = matches!(url.scheme(), "https" | "http");
+    if !is_http || url.username().is_empty() && url.password().is_none() {
+        return Credentials::Nobody;
+    }
+    Credentials::Basic(decoded(url.username()), decoded(url.password().unwrap_or_default()))
+}
+
+/// Expands `user@host:path`, which git treats as ssh.
+fn short_ssh(text: &str) -> Option<String> {
+    if text.contains("://") {
+        return None;
+    }
+    let (address, path) = text.split_once(':')?;
+    (address.contains('@') && !address.contains('/')).then(|| format!("ssh://{address}/{path}"))
+}
+
+fn decoded(text: &str) -> String {
+    let bytes = text.as_bytes();
+    let mut out = Vec::with_capacity(bytes.len());
+    let mut at = 0;
+    while at < bytes.len() {
+        let hex = (bytes[at] == b'%').then(|| text.get(at + 1..at + 3)).flatten();
+        match hex.and_then(|h| u8::from_str_radix(h, 16).ok()) {
+            Some(byte) => {
+                out.push(byte);
+                at += 3;
+            }
+            None => {
+                out.push(bytes[at]);
+                at += 1;
+            }
+        }
+    }
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+fn shorten(text: &str) -> String {
+    text.chars().take(40).collect()
+}
+
+impl fmt::Display for CloneUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.redacted())
+    }
+}
+
+impl fmt::Debug for CloneUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.redacted())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_and_encoded_credentials_are_masked_in_server_messages() {
+        let basic = Credentials::Basic("ann".to_owned(), "s3cret".to_owned());
+        let output = "no s3cret, nor Basic YW5uOnMzY3JldA==";
+        assert_eq!(basic.redact(output), "no ***, nor Basic ***");
+        assert_eq!(Credentials::Basic("ann".to_owned(), String::new()).redact(output), output);
+        assert_eq!(Credentials::Nobody.redact(output), output);
+    }
+
+    #[test]
+    fn dangerous_urls_are_refused() {
+        for bad in [
+            "ext::sh -c touch% /tmp/x",
+            "ext::sh",
+            "file:///etc/passwd",
+            "/srv/git/x",
+            "-oProxyCommand=x",
+            "--upload-pack=x",
+            "ssh://-oProxyCommand=x/y",
+            "ssh://-l@host/y",
+            "https://host/-x",
+            "ftp://host/x",
+            "https://",
+            "https://host/x\n",
+            "fd::17",
+            "https://host/x?y=1",
+        ] {
+            assert!(CloneUrl::parse(bad).is_err(), "{bad:?} was accepted");
+        }
+    }
+
+    #[test]
+    fn usual_urls_are_accepted() -> Result<(), InvalidCloneUrl> {
+        for good in ["https://h/o/r.git", "http://127.0.0.1:8080/r", "ssh://git@h/o/r", "git://h/r"] {
+            assert_eq!(CloneUrl::parse(good)?.redacted(), good);
+        }
+        assert_eq!(CloneUrl::parse("git@h:o/r.git")?.redacted(), "ssh://git@h/o/r.git");
+        Ok(())
+    }
+
+    #[test]
+    fn credentials_are_never_shown() -> Result<(), InvalidCloneUrl> {
+        let url = CloneUrl::parse("https://us%40er:s3cret@h/o/r.git")?;
+        assert_eq!(format!("{url} {url:?} {}", url.redacted()), "https://h/o/r.git ".repeat(3).trim_end());
+        assert_eq!(url.embedded_token().as_deref(), Some("us@er:s3cret"));
+        let error = CloneUrl::parse("https://u:s3cret@/x").map(|_| ()).unwrap_err().to_string();
+        assert!(!error.contains("s3cret"), "{error}");
+        Ok(())
+    }
+
+    #[test]
+    fn a_token_goes_over_http_and_a_key_over_ssh_alone() -> Result<(), InvalidCloneUrl> {
+        let basic = |url: &str, token: &str| {
+            CloneUrl::parse(url)?.with_token(token).map(|url| url.embedded_token().unwrap_or_default())
+        };
+        assert_eq!(basic("https://h/o/r.git", "t0k")?, "x-access-token:t0k");
+        assert_eq!(basic("https://old:one@h/o/r.git", "t0k")?, "x-access-token:t0k");
+        assert_eq!(basic("https://bitbucket.org/o/r.git", "t0k")?, "x-token-auth:t0k");
+        assert_eq!(basic("https://h/o/r.git", "ann:t0k:en")?, "ann:t0k:en");
+        for url in ["ssh://git@h/o/r", "git://h/o/r"] {
+            let error = basic(url, "t0k").unwrap_err().to_string();
+            assert!(error.contains("scheme") && !error.contains("t0k"), "{error}");
+        }
+        for url in ["https://h/o/r", "git://h/o/r"] {
+            assert!(CloneUrl::parse(url)?.with_key("k").is_err(), "{url}");
+        }
+        let url = CloneUrl::parse("git@h:o/r.git")?.with_key("a\r\nb")?;
+        assert!(matches!(url.credentials(), Credentials::Key(key) if key == "a\nb\n"));
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! Reads a file in git's configuration format from a commit: `.gitmodules` or `.lfsconfig`. None of it
+//! configures our own git.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::Error;
+use super::git::Git;
+
+/// Maximum size of such a file.
+const MAX_BYTES: u64 = 1024 * 1024;
+
+/// Returns keys as git writes them with their values, in order; nothing if the file is missing. The inner
+/// error says what is wrong with the file.
+pub(super) async fn read_config_file(
+    mirror: &Path,
+    commit: &str,
+    name: &str,
+    timeout: Duration,
+) -> Result<Result<Vec<(String, String)>, String>, Error> {
+    let git = Git::new(mirror, timeout);
+    let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", name]).await?;
+    let listing = String::from_utf8_lossy(&listing);
+    let Some((facts, _)) = listing.split_once('\t') else { return Ok(Ok(Vec::new())) };
+    let facts: Vec<_> = facts.split_whitespace().collect();
+    let [mode, kind, object, size] = facts.as_slice() else { return Ok(Ok(Vec::new())) };
+    if !mode.starts_with("100") || size.parse().is_ok_and(|size: u64| size > MAX_BYTES) {
+        let found = format!("a {kind} of mode {mode} and {size} bytes");
+        return Ok(Err(format!("expected a regular file of at most {MAX_BYTES} bytes, found {found}")));
+    }
+    match git.run(&["config", "--blob", object, "--no-includes", "-z", "--list"]).await {
+        Ok(listed) => Ok(Ok(entries(&String::from_utf8_lossy(&listed)))),
+        Err(Error::Failed { stderr, .. }) => Ok(Err(stderr)),
+        Err(error) => Err(error),
+    }
+}
+
+fn entries(listed: &str) -> Vec<(String, String)> {
+    let entry = |entry: &str| {
+        let (key, value) = entry.split_once('\n').unwrap_or((entry, ""));
+        (key.to_owned(), value.to_owned())
+    };
+    listed.split_terminator('\0').map(entry).collect()
+}

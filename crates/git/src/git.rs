@@ -1,0 +1,420 @@
+//! Runs git hardened: with our configuration only, without hooks or prompts, with a list of allowed
+//! protocols, a deadline and a limit on output. It runs in its own process group, which is killed as a whole,
+//! and no command line has credentials.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::{Child, Command};
+
+use super::remote::Remote;
+
+/// Limit for git's standard output. Commits and workflow files are smaller.
+const MAX_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
+/// How much of the end of git's error output is kept.
+const KEPT_ERROR_BYTES: usize = 16 * 1024;
+/// A fetch is given up when the server sends less than a byte a second for this many seconds.
+const STALL_SECONDS: u32 = 120;
+
+/// Faults in objects that do not prevent a fetch. From `git help fsck`, section "FSCK MESSAGES".
+const IGNORED_FSCK_ERRORS: [&str; 16] = [
+    "badDate",
+    "badDateOverflow",
+    "badEmail",
+    "badFilemode",
+    "badName",
+    "badTagName",
+    "badTimezone",
+    "missingAuthor",
+    "missingEmail",
+    "missingNameBeforeEmail",
+    "missingSpaceBeforeDate",
+    "missingSpaceBeforeEmail",
+    "missingTaggerEntry",
+    "multipleAuthors",
+    "zeroPaddedDate",
+    "zeroPaddedFilemode",
+];
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// git could not be started, or its directory could not be used.
+    #[error("git: {action}: {source}")]
+    Io { action: String, source: std::io::Error },
+    #[error("git {action} failed: {stderr}")]
+    Failed {
+        action: String,
+        /// The end of its error output, without credentials.
+        stderr: String,
+    },
+    /// The server's address is not allowed.
+    #[error("refused to contact the server of {url}: {source}")]
+    Refused {
+        /// The repository's URL, without credentials.
+        url: String,
+        source: egress::Refused,
+    },
+    #[error("git {action} timed out after {}", common::duration::format(seconds.saturating_mul(1000)))]
+    TimedOut { action: String, seconds: u64 },
+    #[error("git {action} wrote more than {limit} bytes; the repository is too large for this operation")]
+    TooMuchOutput { action: String, limit: usize },
+    #[error(
+        "invalid ref {found:?}: it must have at most 255 characters, no leading - and no control characters"
+    )]
+    BadRef { found: String },
+    #[error("invalid path {found:?}: it must be relative, without .. and without symbolic links")]
+    BadPath { found: String },
+    #[error("{wanted} was not found in {url}")]
+    NoSuchCommit {
+        /// The commit or ref that was looked for.
+        wanted: String,
+        /// The repository's URL, without credentials.
+        url: String,
+    },
+    /// A submodule that is refused or cannot be fetched.
+    #[error("submodule {place}: {why}")]
+    Submodule {
+        /// Its path.
+        place: String,
+        why: String,
+    },
+    /// Large files that cannot be fetched.
+    #[error("large files (Git LFS): {why}")]
+    LargeFiles { why: String },
+    /// More workflow files than the limit.
+    #[error("{path}: {why}")]
+    TooLarge {
+        /// The workflow directory.
+        path: String,
+        /// Has the number found and the limit.
+        why: String,
+    },
+}
+
+pub(super) struct Git<'a> {
+    dir: &'a Path,
+    deadline: Duration,
+    remote: Option<&'a Remote>,
+}
+
+impl<'a> Git<'a> {
+    pub(super) fn new(dir: &'a Path, deadline: Duration) -> Self {
+        Self { dir, deadline, remote: None }
+    }
+
+    /// Allows git to contact this server with its credentials.
+    pub(super) fn with_remote(mut self, remote: &'a Remote) -> Self {
+        self.remote = Some(remote);
+        self
+    }
+
+    /// Runs `git ARGS` and returns its standard output.
+    pub(super) async fn run<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<Vec<u8>, Error> {
+        Ok(self.run_to(args, &[0]).await?.1)
+    }
+
+    /// Runs a command whose exit code 1 means "no". Returns whether it says yes, and its standard output.
+    pub(super) async fn answer<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<(bool, Vec<u8>), Error> {
+        self.run_to(args, &[0, 1]).await
+    }
+
+    async fn run_to<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
+        let action = subcommand(args);
+        let ended = tokio::time::timeout(self.deadline, run_to_end(&mut self.command(args), &action)).await;
+        let (status, stdout, stderr) = ended
+            .map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
+        if status.code().is_some_and(|code| codes.contains(&code)) {
+            return Ok((status.success(), stdout));
+        }
+        Err(Error::Failed { action, stderr: self.redacted_stderr(&stderr) })
+    }
+
+    /// Runs `git ARGS` and returns at most the first `max_bytes` bytes of its output. git is killed when it has
+    /// written that much.
+    pub(super) async fn run_truncated<S: AsRef<OsStr>>(
+        &self,
+        args: &[S],
+        max_bytes: u64,
+    ) -> Result<Vec<u8>, Error> {
+        let action = subcommand(args);
+        let read =
+            tokio::time::timeout(self.deadline, run_until_limit(&mut self.command(args), &action, max_bytes))
+                .await;
+        let (status, bytes, stderr) =
+            read.map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
+        match status {
+            Some(status) if !status.success() => {
+                Err(Error::Failed { action, stderr: self.redacted_stderr(&stderr) })
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    fn command<S: AsRef<OsStr>>(&self, args: &[S]) -> Command {
+        let mut command = Command::new("git");
+        command
+            .args(args)
+            .current_dir(self.dir)
+            .env_clear()
+            .envs(self.environment())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .process_group(0);
+        command
+    }
+
+    fn environment(&self) -> Vec<(String, String)> {
+        let config = [
+            ("core.hooksPath", "/dev/null".to_owned()),
+            ("core.fsmonitor", "false".to_owned()),
+            ("core.askPass", String::new()),
+            ("credential.helper", String::new()),
+            ("gc.auto", "0".to_owned()),
+            ("maintenance.auto", "false".to_owned()),
+            // A redirect could lead to a server that was not checked, or to another repository under this
+            // one's name.
+            ("http.followRedirects", "false".to_owned()),
+            ("http.lowSpeedLimit", "1".to_owned()),
+            ("http.lowSpeedTime", STALL_SECONDS.to_string()),
+            ("submodule.recurse", "false".to_owned()),
+            ("transfer.fsckObjects", "true".to_owned()),
+            ("advice.detachedHead", "false".to_owned()),
+            ("safe.directory", "*".to_owned()),
+            ("init.defaultBranch", "main".to_owned()),
+        ];
+        // Old history has such dates, names and file modes, and git accepts them everywhere except in a fetch
+        // with fsck.
+        let harmless = IGNORED_FSCK_ERRORS.iter().map(|id| (format!("fetch.fsck.{id}"), "ignore".to_owned()));
+        let (more_config, more_env) =
+            self.remote.map(|remote| (remote.config.clone(), remote.env.clone())).unwrap_or_default();
+        let mut env: Vec<(String, String)> = [
+            (
+                "PATH",
+                std::env::var("PATH").unwrap_or_else(|_| "/usr/local/bin:/usr/bin:/bin".to_owned()).as_str(),
+            ),
+            ("HOME", "/nonexistent"),
+            ("LC_ALL", "C"),
+            ("GIT_CONFIG_NOSYSTEM", "1"),
+            ("GIT_CONFIG_GLOBAL", "/dev/null"),
+            ("GIT_TERMINAL_PROMPT", "0"),
+            ("GIT_ALLOW_PROTOCOL", "https:http:ssh:git"),
+            // Disables ssh by default. `Remote` sets a command with a checked address and a key.
+            ("GIT_SSH_COMMAND", "false"),
+            ("GIT_OPTIONAL_LOCKS", "0"),
+        ]
+        .map(|(k, v)| (k.to_owned(), v.to_owned()))
+        .into();
+        let config: Vec<_> = config
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .chain(harmless)
+            .chain(more_config)
+            .collect();
+        env.push(("GIT_CONFIG_COUNT".to_owned(), config.len().to_string()));
+        for (n, (key, value)) in config.into_iter().enumerate() {
+            env.push((format!("GIT_CONFIG_KEY_{n}"), key));
+            env.push((format!("GIT_CONFIG_VALUE_{n}"), value));
+        }
+        env.extend(more_env);
+        env
+    }
+
+    /// The last 2,000 characters of git's error output, without the password in case the server echoed it.
+    fn redacted_stderr(&self, stderr: &[u8]) -> String {
+        let mut text = String::from_utf8_lossy(stderr).trim().to_owned();
+        if let Some(remote) = self.remote {
+            text = remote.credentials.redact(&text);
+        }
+        let skip = text.chars().count().saturating_sub(2000);
+        text.chars().skip(skip).collect()
+    }
+}
+
+fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
+    args.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
+}
+
+/// git and the processes that it started, such as the one that talks to the server. Dropping this kills them
+/// all.
+struct ProcessGroup(Child);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        // `id()` is None once git has been waited for: its process id may belong to another process by now.
+        let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
+        if let Err(error) = kill_process_group(group, Signal::KILL) {
+            tracing::warn!(%error, "cannot kill git");
+        }
+    }
+}
+
+/// Runs the command to its end. Returns its exit status, its output, and the end of its error output.
+async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
+    let io = |source| Error::Io { action: action.to_owned(), source };
+    let mut group = ProcessGroup(command.spawn().map_err(io)?);
+    let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
+    // Read both outputs to their ends before waiting for git. A child that keeps them open is in the process
+    // group and is killed with it.
+    let (stdout, stderr) = tokio::try_join!(read_all(stdout, action), read_tail(stderr, action))?;
+    Ok((group.0.wait().await.map_err(io)?, stdout, stderr))
+}
+
+/// Runs the command until it has written `max_bytes` bytes or ends. Returns the exit status if it ended, and the
+/// start of its output.
+async fn run_until_limit(
+    command: &mut Command,
+    action: &str,
+    max_bytes: u64,
+) -> Result<(Option<ExitStatus>, Vec<u8>, Vec<u8>), Error> {
+    let io = |source| Error::Io { action: action.to_owned(), source };
+    let mut group = ProcessGroup(command.spawn().map_err(io)?);
+    let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
+    let mut bytes = Vec::new();
+    if let Some(stdout) = stdout {
+        stdout.take(max_bytes).read_to_end(&mut bytes).await.map_err(io)?;
+    }
+    if bytes.len() as u64 >= max_bytes {
+        return Ok((None, bytes, Vec::new()));
+    }
+    let stderr = read_tail(stderr, action).await?;
+    Ok((Some(group.0.wait().await.map_err(io)?), bytes, stderr))
+}
+
+async fn read_all(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    if let Some(from) = from {
+        let read = from.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut bytes).await;
+        read.map_err(|source| Error::Io { action: action.to_owned(), source })?;
+    }
+    if bytes.len() > MAX_OUTPUT_BYTES {
+        return Err(Error::TooMuchOutput { action: action.to_owned(), limit: MAX_OUTPUT_BYTES });
+    }
+    Ok(bytes)
+}
+
+async fn read_tail(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
+    let (mut kept, mut buffer) = (Vec::new(), vec![0; KEPT_ERROR_BYTES]);
+    let Some(mut from) = from else { return Ok(kept) };
+    loop {
+        let read = from.read(&mut buffer).await;
+        let read = read.map_err(|source| Error::Io { action: action.to_owned(), source })?;
+        if read == 0 {
+            return Ok(kept);
+        }
+        kept.extend_from_slice(&buffer[..read]);
+        kept.drain(..kept.len().saturating_sub(KEPT_ERROR_BYTES));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    use tokio::net::TcpListener;
+
+    type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+    /// Longer than anything that a test waits for.
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    /// Counts processes with this text in their command line.
+    fn running(mark: &str) -> Result<usize> {
+        let mut found = 0;
+        for entry in fs::read_dir("/proc")? {
+            let line = fs::read(entry?.path().join("cmdline")).unwrap_or_default();
+            found += usize::from(String::from_utf8_lossy(&line).contains(mark));
+        }
+        Ok(found)
+    }
+
+    async fn gone(mark: &str) -> Result {
+        let gone = async {
+            while running(mark)? > 0 {
+                tokio::task::yield_now().await;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(PATIENCE, gone).await?
+    }
+
+    /// A server that accepts connections and never answers.
+    async fn silent() -> Result<(String, TcpListener)> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        Ok((format!("http://127.0.0.1:{}/silent", listener.local_addr()?.port()), listener))
+    }
+
+    #[tokio::test]
+    async fn git_and_its_children_are_killed_on_timeout() -> Result {
+        let dir = tempfile::tempdir()?;
+        let (url, _listener) = silent().await?;
+        let git = Git::new(dir.path(), Duration::from_secs(1));
+        let error = git.run(&["ls-remote", "--end-of-options", &url]).await.unwrap_err();
+        assert!(matches!(error, Error::TimedOut { .. }), "{error}");
+        gone(&url).await
+    }
+
+    #[tokio::test]
+    async fn git_and_its_children_are_killed_when_the_future_is_dropped() -> Result {
+        let dir = tempfile::tempdir()?;
+        let (url, listener) = silent().await?;
+        let (path, mut waiting) = (dir.path().to_owned(), tokio::task::JoinSet::new());
+        let asked = url.clone();
+        waiting.spawn(async move {
+            Git::new(&path, PATIENCE).run(&["ls-remote", "--end-of-options", &asked]).await.is_ok()
+        });
+        let _open = tokio::time::timeout(PATIENCE, listener.accept()).await??;
+        assert!(running(&url)? >= 2, "git and what talks to the server");
+        waiting.shutdown().await;
+        gone(&url).await
+    }
+
+    #[tokio::test]
+    async fn output_is_bounded_and_of_errors_the_end_is_kept() -> Result {
+        let dir = tempfile::tempdir()?;
+        fs::write(dir.path().join("large"), vec![b'x'; MAX_OUTPUT_BYTES + 1])?;
+        let git = Git::new(dir.path(), PATIENCE);
+        git.run(&["init", "--quiet", "."]).await?;
+        let object = String::from_utf8(git.run(&["hash-object", "-w", "large"]).await?)?;
+        let error = git.run(&["cat-file", "blob", object.trim()]).await.unwrap_err();
+        assert!(matches!(&error, Error::TooMuchOutput { limit: MAX_OUTPUT_BYTES, .. }), "{error}");
+        let long = format!("{}the end", "x".repeat(2 * KEPT_ERROR_BYTES));
+        let error = git.run(&["rev-parse", "--verify", &long]).await.unwrap_err();
+        assert!(matches!(&error, Error::Failed { stderr, .. } if stderr.chars().count() <= 2000), "{error}");
+        let kept = read_tail(Some(long.as_bytes()), "x").await?;
+        assert!(kept.len() == KEPT_ERROR_BYTES && kept.ends_with(b"the end"));
+        Ok(())
+    }
+
+    /// The checks of the URL come first. This is the second line of defence, in case a URL passes them.
+    #[tokio::test]
+    async fn git_itself_refuses_urls_that_run_commands_or_read_local_files() -> Result {
+        let dir = tempfile::tempdir()?;
+        let (git, marker) = (Git::new(dir.path(), Duration::from_secs(60)), dir.path().join("touched"));
+        git.run(&["init", "-q", "--bare", "there"]).await?;
+        let there = dir.path().join("there").display().to_string();
+        for (url, words) in [
+            (format!("ext::touch {}", marker.display()), "transport 'ext' not allowed"),
+            ("fd::0".to_owned(), "transport 'fd' not allowed"),
+            (format!("file://{there}"), "transport 'file' not allowed"),
+            (there, "transport 'file' not allowed"),
+            // After `--`, git takes no argument as an option.
+            (format!("--upload-pack=touch {}", marker.display()), "blocked"),
+            (format!("ssh://-oProxyCommand=touch {}/x", marker.display()), "strange hostname"),
+        ] {
+            let refused = git.run(&["ls-remote", "--", &url]).await.err().ok_or_else(|| url.clone())?;
+            assert!(
+                matches!(&refused, Error::Failed { stderr, .. } if stderr.contains(words)),
+                "{url}: {refused}"
+            );
+            assert!(!marker.exists(), "{url}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,295 @@
+//! Replaces Git LFS pointers in a checkout by the large files themselves.
+//!
+//! The files are cached beside the mirror, named by digest.
+
+mod pointer;
+mod server;
+mod store;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt};
+use pointer::Object;
+use server::{BATCH, Link, Server};
+use store::ObjectCache;
+use tokio_util::sync::CancellationToken;
+
+use super::config_file::read_config_file;
+use super::git::Git;
+use super::submodule_checkout::unlisted_hint;
+use super::{CloneUrl, Error, quote_path};
+
+/// Maximum number of large files in one checkout.
+const MAX_FILES: usize = 20_000;
+/// Maximum total size of them, in bytes.
+const MAX_BYTES: u64 = 32 * 1024 * 1024 * 1024;
+/// Number of parallel downloads.
+const MAX_CONCURRENT_DOWNLOADS: usize = 8;
+/// The cache's directory, below the mirror.
+const OBJECTS: &str = "lfs/objects";
+/// The same for files that were fetched without credentials.
+const OBJECTS_OF_FORKS: &str = "lfs/objects-of-forks";
+/// Maximum number of files in one command line.
+const MAX_FILES_PER_COMMAND: usize = 200;
+/// As set by `git lfs install --local`, but without `process` and `required`: with those, git fails in an
+/// image without git-lfs.
+const FILTERS: [(&str, &str); 2] =
+    [("filter.lfs.clean", "git-lfs clean -- %f"), ("filter.lfs.smudge", "git-lfs smudge -- %f")];
+
+/// Where a checkout's large files are fetched from.
+#[derive(Debug, Clone)]
+pub struct LargeFiles {
+    /// The repository's URL.
+    pub url: CloneUrl,
+    /// Patterns of the repositories that get its credentials, if `.lfsconfig` names them. Empty for runs of people who
+    /// may not push: their commits could name files that they may not read. Such runs ignore `.lfsconfig`, and do not use
+    /// files that were fetched with credentials.
+    pub credential_scope: Vec<String>,
+}
+
+/// Removes cached files beside a mirror that have not been used for this long.
+pub(super) fn remove_old(mirror: &Path, max_age: Duration) -> io::Result<()> {
+    for cached in [OBJECTS, OBJECTS_OF_FORKS] {
+        ObjectCache::new(mirror.join(cached)).remove_old(max_age)?;
+    }
+    Ok(())
+}
+
+/// Replaces the pointers in a commit's tree by the large files. Returns a line for the job's log.
+///
+/// # Errors
+/// [`Error::LargeFiles`], or git's failure.
+pub(super) async fn fill(
+    tree: &Path,
+    mirror: &Path,
+    commit: &str,
+    from: &LargeFiles,
+    timeout: Duration,
+) -> Result<String, Error> {
+    let refused = |why: String| Error::LargeFiles { why };
+    let git = Git::new(tree, timeout);
+    let listed = git.run(&["ls-files", "-z", "--stage", "--", ":(attr:filter=lfs)"]).await?;
+    let entries = entries(&String::from_utf8_lossy(&listed));
+    let root = tree.to_owned();
+    let wanted = tokio::task::spawn_blocking(move || pointers(&root, entries)).await;
+    let wanted = wanted.unwrap_or_else(|join| Err(join.to_string())).map_err(refused)?;
+    let (files, bytes) = check_limits(&wanted).map_err(refused)?;
+    let mut output = "large files: none".to_owned();
+    if !wanted.is_empty() {
+        let scope = &from.credential_scope;
+        let configured_url =
+            if scope.is_empty() { None } else { configured_url(mirror, commit, timeout).await? };
+        let owner = configured_url.as_deref().and_then(repository_url).unwrap_or_else(|| from.url.clone());
+        let (url, cached) = match owner.matches_any(scope) {
+            true => (from.url.clone(), OBJECTS),
+            false => (from.url.clone().without_credentials(), OBJECTS_OF_FORKS),
+        };
+        let server = Server::new(&url, configured_url.as_deref()).map_err(refused)?;
+        let store = ObjectCache::new(mirror.join(cached));
+        let infos: Vec<String> = wanted.values().flatten().map(Entry::info).collect();
+        let fetched =
+            download_and_write(tree, &server, &store, Arc::new(wanted)).await.map_err(
+                |error| match error {
+                    Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
+                    other => other,
+                },
+            )?;
+        output = format!("large files: {files}, {}; fetched now: {fetched}", common::size::format(bytes));
+        // The index still has the sizes of the pointers. Without this update, git would report every large
+        // file as changed.
+        for some in infos.chunks(MAX_FILES_PER_COMMAND) {
+            let forget = some.iter().flat_map(|info| ["--cacheinfo", info]);
+            let args: Vec<&str> = ["update-index"].into_iter().chain(forget).collect();
+            git.run(&args).await?;
+        }
+    }
+    for (key, value) in FILTERS {
+        git.run(&["config", key, value]).await?;
+    }
+    Ok(output)
+}
+
+/// Returns the number of files and their total size, or an error above the limits.
+fn check_limits(wanted: &RequiredObjects) -> Result<(usize, u64), String> {
+    let files: usize = wanted.values().map(Vec::len).sum();
+    let sizes = wanted.iter().map(|(object, entries)| object.size.saturating_mul(entries.len() as u64));
+    let bytes = sizes.fold(0, u64::saturating_add);
+    if files > MAX_FILES || bytes > MAX_BYTES {
+        let found = format!("{files} of {bytes} bytes");
+        return Err(format!("{found}, the limits are {MAX_FILES} of {MAX_BYTES} bytes"));
+    }
+    Ok((files, bytes))
+}
+
+/// Writes all large files into the tree, after downloading those that are not cached. Returns the number of
+/// downloads. A damaged cached file is downloaded again.
+async fn download_and_write(
+    tree: &Path,
+    server: &Server,
+    store: &ObjectCache,
+    wanted: Arc<RequiredObjects>,
+) -> Result<usize, Error> {
+    let refused = |why: String| Error::LargeFiles { why };
+    // Dropping this future does not end the blocking thread, so the thread watches this token.
+    let stop = CancellationToken::new();
+    let _stopped = stop.clone().drop_guard();
+    let (mut fetched, objects) = (0, wanted.keys().cloned().collect::<Vec<_>>());
+    for _ in 0..2 {
+        fetched += download_missing(server, store, &objects).await.map_err(refused)?;
+        let (root, store, wanted, stop) = (tree.to_owned(), store.clone(), wanted.clone(), stop.clone());
+        let placed = tokio::task::spawn_blocking(move || place(&root, &store, &wanted, &stop)).await;
+        let placed = placed.unwrap_or_else(|join| Err(io::Error::other(join)));
+        let failed = |source| Error::Io { action: "put large files into the tree".to_owned(), source };
+        if placed.map_err(failed)? {
+            return Ok(fetched);
+        }
+    }
+    Err(refused(
+        "this node's cached copies are damaged, even after downloading them again; check the node's disk"
+            .to_owned(),
+    ))
+}
+
+/// The server's URL in `.lfsconfig`.
+async fn configured_url(mirror: &Path, commit: &str, timeout: Duration) -> Result<Option<String>, Error> {
+    let entries = read_config_file(mirror, commit, ".lfsconfig", timeout).await;
+    let entries = entries?.map_err(|why| Error::LargeFiles { why: format!(".lfsconfig: {why}") })?;
+    let new =
+        |key: &str| entries.iter().rev().find(|(known, _)| known == key).map(|(_, value)| value.clone());
+    Ok(new("lfs.url").or_else(|| new("remote.origin.lfsurl")))
+}
+
+/// The repository that a server's URL belongs to.
+fn repository_url(server: &str) -> Option<CloneUrl> {
+    let server = server.trim_end_matches('/');
+    CloneUrl::parse(server.strip_suffix("/info/lfs").unwrap_or(server)).ok()
+}
+
+/// Each object with the files that need it.
+type RequiredObjects = BTreeMap<Object, Vec<Entry>>;
+
+struct Entry {
+    mode: String,
+    blob: String,
+    path: String,
+}
+
+impl Entry {
+    /// The format of `git update-index --cacheinfo`.
+    fn info(&self) -> String {
+        format!("{},{},{}", self.mode, self.blob, self.path)
+    }
+}
+
+/// The regular files in the output of `ls-files --stage`: `MODE BLOB STAGE<tab>PATH`.
+fn entries(listed: &str) -> Vec<Entry> {
+    let entry = |line: &str| {
+        let (facts, path) = line.split_once('\t')?;
+        let mut facts = facts.split(' ').map(str::to_owned);
+        let (mode, blob) = (facts.next()?, facts.next()?);
+        mode.starts_with("100").then(|| Entry { mode, blob, path: path.to_owned() })
+    };
+    listed.split_terminator('\0').filter_map(entry).collect()
+}
+
+/// Reads the pointers in the tree.
+fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, String> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for entry in entries {
+        let path = tree.join(&entry.path);
+        let named = |why: String| format!("{}: {why}", quote_path(&entry.path));
+        match fs::symlink_metadata(&path) {
+            // Left out by the sparse checkout.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => return Err(named(error.to_string())),
+            Ok(found) if !found.is_file() || found.len() > pointer::MAX_BYTES => continue,
+            Ok(_) => {}
+        }
+        let bytes = fs::read(&path).map_err(|error| named(error.to_string()))?;
+        if let Some(object) = Object::read(&bytes).map_err(named)? {
+            all.entry(object).or_default().push(entry);
+        }
+    }
+    Ok(all)
+}
+
+/// Downloads the objects that are not cached. Returns how many.
+async fn download_missing(server: &Server, store: &ObjectCache, wanted: &[Object]) -> Result<usize, String> {
+    let (looking, objects) = (store.clone(), wanted.to_vec());
+    let missing = tokio::task::spawn_blocking(move || looking.missing(&objects)).await;
+    let missing = missing.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(cache_error)?;
+    for some in missing.chunks(BATCH) {
+        let links = server.find(some).await?;
+        let loading: Vec<_> =
+            some.iter().zip(links).map(|(object, link)| download(server, store, object, link)).collect();
+        futures::stream::iter(loading).buffer_unordered(MAX_CONCURRENT_DOWNLOADS).try_collect::<()>().await?;
+    }
+    Ok(missing.len())
+}
+
+async fn download(server: &Server, store: &ObjectCache, object: &Object, link: Link) -> Result<(), String> {
+    let file = store.file().map_err(cache_error)?;
+    server.download(&link, object, file.path()).await?;
+    store.keep(object, file).map_err(cache_error)
+}
+
+fn cache_error(error: io::Error) -> String {
+    format!("cannot use this node's cache of large files: {error}")
+}
+
+/// Writes all files to their places. False if a cached file was damaged. No container sees the tree yet and
+/// git has made its content, so no symbolic link is at these paths.
+fn place(
+    tree: &Path,
+    store: &ObjectCache,
+    wanted: &RequiredObjects,
+    stop: &CancellationToken,
+) -> io::Result<bool> {
+    let mut all = true;
+    for (object, entries) in wanted {
+        for Entry { path, .. } in entries {
+            all &= store.write(object, &tree.join(path), stop)?;
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(paths: usize, size: u64) -> RequiredObjects {
+        let entry = |n: usize| Entry { mode: String::new(), blob: String::new(), path: n.to_string() };
+        [(Object { oid: "ab".repeat(32), size }, (0..paths).map(entry).collect())].into()
+    }
+
+    #[test]
+    fn a_large_file_counts_as_often_as_it_is_written() {
+        assert_eq!(check_limits(&at(2, MAX_BYTES / 2)), Ok((2, MAX_BYTES)));
+        for (paths, size) in [(3, MAX_BYTES / 2), (2, u64::MAX), (MAX_FILES + 1, 0)] {
+            let why = check_limits(&at(paths, size)).err().unwrap_or_default();
+            assert!(why.contains("the limits are"), "{paths} {size}: {why}");
+        }
+    }
+
+    #[test]
+    fn cancelled_checkout_writes_no_more_large_files() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (store, stop) = (ObjectCache::new(dir.path().join("store")), CancellationToken::new());
+        let wanted = at(1, 0);
+        for object in wanted.keys() {
+            assert_eq!(store.missing(std::slice::from_ref(object))?.len(), 1);
+            store.keep(object, store.file()?)?;
+        }
+        fs::write(dir.path().join("0"), "what stands for it")?;
+        stop.cancel();
+        let stopped = place(dir.path(), &store, &wanted, &stop);
+        assert!(stopped.is_err_and(|error| error.to_string().contains("cancelled")));
+        Ok(())
+    }
+}

@@ -1,0 +1,316 @@
+//! Client for a Git LFS server: the batch API and basic transfers. Specified in git-lfs, "docs/api".
+//!
+//! Replaces git-lfs, which follows redirects and contacts any address that a server names without a check.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::time::Duration;
+
+use futures::StreamExt;
+use reqwest::header::LOCATION;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response, Url};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::Mutex;
+
+use super::pointer::Object;
+use crate::CloneUrl;
+use crate::clone_url::Credentials;
+use egress::{Trust, resolve};
+
+/// Maximum number of objects in one request.
+pub(super) const BATCH: usize = 100;
+const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
+/// Maximum size of a batch answer.
+const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
+/// Maximum characters shown of a server's message.
+const MAX_QUOTED_CHARS: usize = 200;
+/// Maximum redirects of one download.
+const MAX_REDIRECTS: usize = 3;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A download is given up after this long without data.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) struct Server {
+    /// The repository's URL and credentials.
+    url: CloneUrl,
+    endpoint: Url,
+    /// One client for each scheme, host and port.
+    clients: Mutex<HashMap<String, Client>>,
+}
+
+/// Where an object can be downloaded.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct Link {
+    href: String,
+    #[serde(default)]
+    header: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct BatchRequest<'a> {
+    operation: &'static str,
+    transfers: [&'static str; 1],
+    hash_algo: &'static str,
+    objects: Vec<ObjectRequest<'a>>,
+}
+
+#[derive(Serialize)]
+struct ObjectRequest<'a> {
+    oid: &'a str,
+    size: u64,
+}
+
+#[derive(Deserialize)]
+struct BatchResponse {
+    #[serde(default)]
+    transfer: Option<String>,
+    objects: Vec<ObjectResponse>,
+}
+
+#[derive(Deserialize)]
+struct ObjectResponse {
+    oid: String,
+    #[serde(default)]
+    actions: Option<Actions>,
+    #[serde(default)]
+    error: Option<ObjectError>,
+}
+
+#[derive(Deserialize)]
+struct Actions {
+    #[serde(default)]
+    download: Option<Link>,
+}
+
+#[derive(Deserialize)]
+struct ObjectError {
+    #[serde(default)]
+    message: String,
+}
+
+impl Server {
+    /// Returns the server of a repository. Its URL is derived from the repository's, unless `.lfsconfig`
+    /// names another URL on the same server.
+    ///
+    /// # Errors
+    /// A message for people.
+    pub(super) fn new(url: &CloneUrl, configured_url: Option<&str>) -> Result<Self, String> {
+        if !url.is_http() {
+            let why = "large files can only be fetched over http or https, but the repository's URL is";
+            return Err(format!("{why} {}", url.redacted()));
+        }
+        let endpoint = match configured_url {
+            None => {
+                let own = url.redacted();
+                let own = own.trim_end_matches('/');
+                let end = if own.ends_with(".git") { "/info/lfs" } else { ".git/info/lfs" };
+                format!("{own}{end}")
+            }
+            Some(configured_url) => {
+                let parsed = CloneUrl::parse(configured_url)
+                    .map_err(|error| format!(".lfsconfig: invalid URL: {error}"))?;
+                if parsed.has_password() || !parsed.has_same_origin(url) {
+                    let why =
+                        "is refused: it names another server than the repository's, or has a password in it";
+                    return Err(format!(".lfsconfig: {} {why}", parsed.redacted()));
+                }
+                parsed.redacted().trim_end_matches('/').to_owned()
+            }
+        };
+        let endpoint = Url::parse(&endpoint).map_err(|error| format!("{endpoint}: {error}"))?;
+        Ok(Self { url: url.clone(), endpoint, clients: Mutex::default() })
+    }
+
+    /// Returns the links of `objects`, in the same order. At most [`BATCH`] objects.
+    ///
+    /// # Errors
+    /// A message for people, also when one of the objects is missing.
+    pub(super) async fn find(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
+        self.ask(objects).await.map_err(|why| self.without_secret(&why))
+    }
+
+    async fn ask(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
+        let wanted =
+            objects.iter().map(|object| ObjectRequest { oid: &object.oid, size: object.size }).collect();
+        let batch = BatchRequest {
+            operation: "download",
+            transfers: ["basic"],
+            hash_algo: "sha256",
+            objects: wanted,
+        };
+        let batch = serde_json::to_vec(&batch).map_err(|error| error.to_string())?;
+        let url = format!("{}/objects/batch", self.endpoint);
+        let url = Url::parse(&url).map_err(|error| format!("{url}: {error}"))?;
+        let mut request = self.client(&url).await?.post(url.clone()).body(batch);
+        request = request.header("accept", MEDIA_TYPE).header("content-type", MEDIA_TYPE);
+        if let Credentials::Basic(user, password) = self.url.credentials() {
+            request = request.basic_auth(user, Some(password));
+        }
+        let answer = request.send().await.map_err(|error| failed(&url, &error))?;
+        if !answer.status().is_success() {
+            return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
+        }
+        let answer = read_body(answer).await.map_err(|why| format!("{}: {why}", redacted_url(&url)))?;
+        let answer: BatchResponse = serde_json::from_slice(&answer)
+            .map_err(|error| self.quoted(&error.to_string()))
+            .map_err(|error| format!("cannot parse the answer of {}: {error}", redacted_url(&url)))?;
+        if let Some(other) = answer.transfer.filter(|transfer| transfer != "basic") {
+            let other = self.quoted(&other);
+            return Err(format!("{} supports only {other:?} transfers", redacted_url(&url)));
+        }
+        let found: BTreeMap<String, ObjectResponse> =
+            answer.objects.into_iter().map(|found| (found.oid.clone(), found)).collect();
+        let link = |object: &Object| {
+            let found = found.get(&object.oid);
+            let why = found.and_then(|found| found.error.as_ref()).map(|error| error.message.clone());
+            let link = found.and_then(|found| found.actions.as_ref()?.download.clone());
+            link.filter(|_| why.is_none()).ok_or_else(|| {
+                let why = self.quoted(&why.unwrap_or_default());
+                format!("{} does not have object {}: {why:?}", redacted_url(&url), object.oid)
+            })
+        };
+        objects.iter().map(link).collect()
+    }
+
+    /// Downloads an object into an existing file and checks its size and digest.
+    ///
+    /// # Errors
+    /// A message for people.
+    pub(super) async fn download(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
+        self.write(link, object, to).await.map_err(|why| self.without_secret(&why))
+    }
+
+    async fn write(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
+        let (mut answer, url) = self.follow(link).await?;
+        let named = |why: String| format!("object {} of {}: {why}", object.oid, redacted_url(&url));
+        let mut file = tokio::fs::File::create(to).await.map_err(|error| named(error.to_string()))?;
+        let (mut digest, mut size) = (Sha256::new(), 0);
+        while let Some(chunk) = answer.chunk().await.map_err(|error| failed(&url, &error))? {
+            size += chunk.len() as u64;
+            if size > object.size {
+                break;
+            }
+            digest.update(&chunk);
+            file.write_all(&chunk).await.map_err(|error| named(error.to_string()))?;
+        }
+        file.flush().await.map_err(|error| named(error.to_string()))?;
+        if size != object.size || hex::encode(digest.finalize()) != object.oid {
+            return Err(named(format!(
+                "size or digest does not match the pointer ({} bytes expected)",
+                object.size
+            )));
+        }
+        // The file's name promises its content, so the content must survive a power loss.
+        file.sync_all().await.map_err(|error| named(error.to_string()))
+    }
+
+    /// Follows redirects to the object. Headers for one server are not sent to another.
+    async fn follow(&self, link: &Link) -> Result<(Response, Url), String> {
+        let parse = |text: &str| Url::parse(text).map_err(|error| format!("a link to an object: {error}"));
+        let (mut url, mut headers) = (parse(&link.href)?, Some(&link.header));
+        for _ in 0..=MAX_REDIRECTS {
+            let mut request = self.client(&url).await?.get(url.clone());
+            for (name, value) in headers.into_iter().flatten() {
+                request = request.header(name, value);
+            }
+            let has_authorization =
+                headers.is_some_and(|all| all.keys().any(|n| n.eq_ignore_ascii_case("authorization")));
+            if let Credentials::Basic(user, password) = self.url.credentials()
+                && self.is_repository_origin(&url)
+                && !has_authorization
+            {
+                request = request.basic_auth(user, Some(password));
+            }
+            let answer = request.send().await.map_err(|error| failed(&url, &error))?;
+            if answer.status().is_success() {
+                return Ok((answer, url));
+            }
+            let next = answer.headers().get(LOCATION).filter(|_| answer.status().is_redirection());
+            let Some(next) = next.and_then(|next| next.to_str().ok()) else {
+                return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
+            };
+            let next =
+                url.join(next).map_err(|error| format!("{} redirects: {error}", redacted_url(&url)))?;
+            headers = headers.filter(|_| next.origin() == url.origin());
+            url = next;
+        }
+        Err(format!("{} redirects more than {MAX_REDIRECTS} times", redacted_url(&url)))
+    }
+
+    /// Removes the password, because some servers echo what they were sent.
+    fn without_secret(&self, words: &str) -> String {
+        self.url.credentials().redact(words)
+    }
+
+    /// The start of a server's message. Secrets are removed before it is cut.
+    fn quoted(&self, words: &str) -> String {
+        self.without_secret(words).chars().take(MAX_QUOTED_CHARS).collect()
+    }
+
+    /// Whether a URL is on the repository's own server.
+    fn is_repository_origin(&self, url: &Url) -> bool {
+        url.origin() == self.url.url().origin()
+    }
+
+    /// Returns a client that connects only to the addresses that were looked up and allowed for this server.
+    async fn client(&self, url: &Url) -> Result<Client, String> {
+        let host = url.host_str().unwrap_or_default();
+        if !matches!(url.scheme(), "https" | "http") || host.is_empty() {
+            return Err(format!("{} is not an http or https URL", redacted_url(url)));
+        }
+        let origin = url.origin().ascii_serialization();
+        let mut clients = self.clients.lock().await;
+        if let Some(client) = clients.get(&origin) {
+            return Ok(client.clone());
+        }
+        let trust = if self.is_repository_origin(url) { Trust::Registered } else { Trust::Others };
+        let port = url.port_or_known_default().unwrap_or(443);
+        let found = resolve(host, port, trust)
+            .await
+            .map_err(|why| format!("refused to contact the server: {why}"))?;
+        // An error means that a provider is installed already.
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let client = Client::builder()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(STALL_TIMEOUT)
+            .redirect(Policy::none())
+            .no_proxy()
+            .resolve_to_addrs(host, &found)
+            .build()
+            .map_err(|error| error.to_string())?;
+        clients.insert(origin, client.clone());
+        Ok(client)
+    }
+}
+
+async fn read_body(answer: Response) -> Result<Vec<u8>, String> {
+    let (mut bytes, mut chunks) = (Vec::new(), answer.bytes_stream());
+    while let Some(chunk) = chunks.next().await {
+        bytes.extend_from_slice(&chunk.map_err(|error| error.without_url().to_string())?);
+        if bytes.len() > MAX_ANSWER_BYTES {
+            return Err(format!("the answer has more than {MAX_ANSWER_BYTES} bytes"));
+        }
+    }
+    Ok(bytes)
+}
+
+/// The URL without its query, fragment and credentials, any of which may grant access.
+fn redacted_url(url: &Url) -> String {
+    let mut url = url.clone();
+    url.set_query(None);
+    url.set_fragment(None);
+    let _ = (url.set_username(""), url.set_password(None));
+    url.into()
+}
+
+fn failed(url: &Url, error: &reqwest::Error) -> String {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    let timed_out = if error.is_timeout() { "timed out: " } else { "" };
+    format!("{}: {timed_out}{cause}", redacted_url(url))
+}

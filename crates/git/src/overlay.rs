@@ -1,0 +1,63 @@
+//! Lays a new checkout over an earlier one, and keeps the files that neither tracks: `clean: false`.
+//!
+//! The job controls the earlier tree, so no link in it is followed, and git does not run there.
+
+use std::ffi::{CString, OsStr};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{AtFlags, FileType, OFlags, renameat, statat, unlinkat};
+
+use super::Error;
+use super::git::Git;
+
+/// The paths of all files of a commit.
+pub(super) async fn tracked(mirror: &Path, commit: &str, timeout: Duration) -> Result<Vec<PathBuf>, Error> {
+    let listed = Git::new(mirror, timeout).run(&["ls-tree", "-r", "-z", "--name-only", commit]).await?;
+    let paths = listed.split(|byte| *byte == 0).filter(|path| !path.is_empty());
+    Ok(paths.map(|path| PathBuf::from(OsStr::from_bytes(path))).collect())
+}
+
+/// Removes the `earlier` files and the repository from `target`, and moves the content of `tree` there. Blocking.
+pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathBuf]) -> io::Result<()> {
+    safe_fs::remove_at(target, c".git")?;
+    for file in earlier {
+        // Remove the file and its parents, up to the first directory that is not empty. The job may have removed or
+        // replaced any of them.
+        for (depth, path) in file.ancestors().enumerate() {
+            let flags = if depth == 0 { AtFlags::empty() } else { AtFlags::REMOVEDIR };
+            let Some((parent, name)) = parent_of(target, path) else { break };
+            if unlinkat(&parent, name, flags).is_err() {
+                break;
+            }
+        }
+    }
+    let (source, mut left) = (safe_fs::open_root(tree)?, vec![PathBuf::from(".")]);
+    while let Some(directory) = left.pop() {
+        let open = |root| safe_fs::open_beneath(root, &directory, OFlags::DIRECTORY);
+        let (from, to) = (open(source.as_fd())?, open(target)?);
+        for entry in std::fs::read_dir(tree.join(&directory))?.collect::<io::Result<Vec<_>>>()? {
+            let name = entry.file_name();
+            let there = statat(&to, &name, AtFlags::SYMLINK_NOFOLLOW)
+                .map(|found| FileType::from_raw_mode(found.st_mode));
+            if there == Ok(FileType::Directory) && entry.file_type()?.is_dir() {
+                left.push(directory.join(name));
+                continue;
+            }
+            if there.is_ok() {
+                safe_fs::remove_at(to.as_fd(), &CString::new(name.as_bytes())?)?;
+            }
+            renameat(&from, &name, &to, &name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Opens the directory that has a path, and returns it with the path's last part.
+fn parent_of<'a>(root: BorrowedFd<'_>, path: &'a Path) -> Option<(std::os::fd::OwnedFd, &'a OsStr)> {
+    let (parent, name) = (Path::new(".").join(path.parent()?), path.file_name()?);
+    Some((safe_fs::open_beneath(root, &parent, OFlags::DIRECTORY).ok()?, name))
+}

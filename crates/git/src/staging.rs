@@ -1,0 +1,165 @@
+//! Makes a repository with one commit's tree, in a directory that no container sees. It shares the objects of
+//! a mirror.
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+use std::time::Duration;
+
+use super::git::Git;
+use super::{Error, check_ref};
+
+/// Limits for one run of git: commits asked about, and commits listed. So a long history takes few runs.
+const MAX_COMMITS_QUERIED: usize = 1000;
+const MAX_COMMITS_LISTED: usize = 10_000;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Commit<'a> {
+    /// A mirror that has the commit.
+    pub(super) mirror: &'a Path,
+    /// URL of `origin`, without credentials.
+    pub(super) origin: &'a str,
+    /// The full ref that was pushed; names the branch to create. May be empty.
+    pub(super) git_ref: &'a str,
+    pub(super) id: &'a str,
+    /// Number of commits of history. 0 means all history with all branches and tags.
+    pub(super) depth: u32,
+    /// Whether to include all tags. Otherwise only the pushed tag is included, if a tag was pushed.
+    pub(super) tags: bool,
+    /// Checks out only some files.
+    pub(super) sparse: Option<&'a Sparse>,
+    /// Timeout for git.
+    pub(super) timeout: Duration,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Sparse {
+    /// Directories, or patterns as in `.gitignore`. None may begin with `-`.
+    pub patterns: Vec<String>,
+    /// Whether the patterns are directories.
+    pub cone: bool,
+}
+
+/// Builds the repository in `tree`, an empty directory. It uses the mirror's objects until [`share`] or
+/// [`own`] changes that.
+pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error> {
+    check_ref(wanted.id)?;
+    let git = Git::new(tree, wanted.timeout);
+    git.run(&["init", "--quiet", "."]).await?;
+    share(tree, &wanted.mirror.join("objects").display().to_string()).await?;
+    if wanted.depth > 0 {
+        let boundary = shallow_boundary(&git, wanted.id, wanted.depth).await?;
+        if !boundary.is_empty() {
+            tokio::fs::write(tree.join(".git/shallow"), boundary).await.map_err(staging_error)?;
+        }
+    }
+    git.run(&["config", "remote.origin.url", wanted.origin]).await?;
+    git.run(&["config", "remote.origin.fetch", "+refs/heads/*:refs/remotes/origin/*"]).await?;
+    let branch = wanted.git_ref.strip_prefix("refs/heads/");
+    let refs = refs(wanted, branch.unwrap_or_default()).await?;
+    if !refs.is_empty() {
+        tokio::fs::write(tree.join(".git/packed-refs"), refs).await.map_err(staging_error)?;
+    }
+    if let Some(Sparse { patterns, cone }) = wanted.sparse {
+        let cone = if *cone { "--cone" } else { "--no-cone" };
+        let mut args = vec!["sparse-checkout", "set", cone];
+        args.extend(patterns.iter().map(String::as_str));
+        git.run(&args).await?;
+    }
+    if let Some(branch) = branch {
+        check_ref(branch)?;
+        git.run(&["update-ref", &format!("refs/remotes/origin/{branch}"), wanted.id]).await?;
+        git.run(&["checkout", "--quiet", "--force", "-B", branch, wanted.id, "--"]).await?;
+        git.run(&["branch", "--quiet", &format!("--set-upstream-to=origin/{branch}"), branch]).await?;
+    } else {
+        git.run(&["checkout", "--quiet", "--force", "--detach", wanted.id, "--"]).await?;
+    }
+    Ok(())
+}
+
+/// Makes the repository use the objects in this directory. The path is the one that users of the tree see.
+pub(super) async fn share(tree: &Path, objects: &str) -> Result<(), Error> {
+    tokio::fs::write(tree.join(".git/objects/info/alternates"), format!("{objects}\n"))
+        .await
+        .map_err(staging_error)
+}
+
+/// Copies the objects that the repository needs into it, so that it no longer depends on the mirror.
+pub(super) async fn own(tree: &Path, timeout: Duration) -> Result<(), Error> {
+    Git::new(tree, timeout).run(&["repack", "-a", "-d", "--quiet"]).await?;
+    tokio::fs::remove_file(tree.join(".git/objects/info/alternates")).await.map_err(staging_error)
+}
+
+fn staging_error(source: std::io::Error) -> Error {
+    Error::Io { action: "write into the staging directory".to_owned(), source }
+}
+
+/// Branches and tags of the mirror to include, in the format of `packed-refs`. Leaves out branches that
+/// conflict with `branch`.
+async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
+    let own = Some(wanted.git_ref).filter(|name| name.starts_with("refs/tags/"));
+    let listed = match (wanted.depth, wanted.tags, own) {
+        (0, _, _) => vec!["refs/heads/", "refs/tags/"],
+        (_, true, _) => vec!["refs/tags/"],
+        (_, false, Some(own)) => vec![own],
+        (_, false, None) => return Ok(String::new()),
+    };
+    let format = "--format=%(objectname) %(if)%(*objectname)%(then)%(*objectname)%(else)%(objectname)%(end) %(refname)";
+    let args: Vec<_> = ["for-each-ref", format].into_iter().chain(listed).collect();
+    let listed = Git::new(wanted.mirror, wanted.timeout).run(&args).await?;
+    let mut refs = String::new();
+    for line in String::from_utf8_lossy(&listed).lines() {
+        let mut fields = line.splitn(3, ' ');
+        let (Some(object), Some(commit), Some(name)) = (fields.next(), fields.next(), fields.next()) else {
+            continue;
+        };
+        // The tag may have been moved since it was pushed.
+        let object = if Some(name) == own && commit != wanted.id { wanted.id } else { object };
+        match name.strip_prefix("refs/heads/") {
+            Some(head) if names_conflict(head, branch) => {}
+            Some(head) => refs += &format!("{object} refs/remotes/origin/{head}\n"),
+            None => refs += &format!("{object} {name}\n"),
+        }
+    }
+    Ok(refs)
+}
+
+/// Whether two branch names conflict: git cannot have both `a` and `a/b`.
+fn names_conflict(one: &str, other: &str) -> bool {
+    let within = |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('/'));
+    within(one, other) || within(other, one)
+}
+
+/// The commits that are `depth - 1` steps from `commit`. Their parents are hidden, as in git's own shallow
+/// clones.
+async fn shallow_boundary(git: &Git<'_>, commit: &str, depth: u32) -> Result<String, Error> {
+    let mut parents = HashMap::<String, Vec<String>>::new();
+    let (mut level, mut seen) = (vec![commit.to_owned()], HashSet::from([commit.to_owned()]));
+    for _ in 1..depth {
+        loop {
+            let unknown = level.iter().filter(|commit| !parents.contains_key(*commit));
+            let unknown: Vec<_> = unknown.take(MAX_COMMITS_QUERIED).cloned().collect();
+            if unknown.is_empty() {
+                break;
+            }
+            // Also lists their ancestors, which are usually needed next.
+            let mut args = vec![
+                "rev-list".to_owned(),
+                "--parents".to_owned(),
+                format!("--max-count={MAX_COMMITS_LISTED}"),
+            ];
+            args.extend(unknown);
+            let listed = git.run(&args).await?;
+            for line in String::from_utf8_lossy(&listed).lines() {
+                let mut ids = line.split(' ').map(str::to_owned);
+                parents.extend(ids.next().map(|id| (id, ids.collect())));
+            }
+        }
+        let of_level = level.iter().filter_map(|commit| parents.get(commit)).flatten();
+        level = of_level.filter(|parent| seen.insert((*parent).clone())).cloned().collect();
+        if level.is_empty() {
+            return Ok(String::new());
+        }
+    }
+    level.sort();
+    Ok(level.join("\n") + "\n")
+}

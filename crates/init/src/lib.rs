@@ -1,0 +1,6 @@
+//! The protocol between the node and the first process of a container: see [`wire`] and [`permit`]. Also
+//! recognises errors that are the machine's fault: [`disk`].
+
+pub mod disk;
+pub mod permit;
+pub mod wire;

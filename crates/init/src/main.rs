@@ -1,0 +1,91 @@
+//! The first process of a job's container. Runs the node's orders and writes output and results to the spool.
+//!
+//! `troupe-init run [CONTROL]` runs a job. The default control directory is `/troupe`. `troupe-init guard
+//! CONTROL COMMAND...` is the first process of services and container steps. `troupe-init machine ROOT
+//! SCRIPT` runs a script on the host whose files are at ROOT, with the host's programs.
+
+mod detached;
+mod files;
+mod forward;
+mod guard;
+mod home;
+mod lease;
+mod machine;
+mod orders;
+mod process;
+mod spool;
+mod state;
+mod sys;
+
+use std::fs::{File, OpenOptions};
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::{io, thread};
+
+use init::disk;
+use init::wire::{Order, Plan};
+
+fn run(control: PathBuf) -> io::Result<bool> {
+    let plan = Plan::decode(&std::fs::read(control.join("plan"))?).map_err(io::Error::other)?;
+    // Open for reading and writing, so that reading does not end while no node has the FIFO open.
+    let fifo = OpenOptions::new().read(true).write(true).open(control.join("control"))?;
+    let spool: File = OpenOptions::new().append(true).create(true).open(control.join("spool"))?;
+    let wakeup = files::open_wakeup_fifo(&control);
+    sys::cancel_on_sigterm(fifo.as_raw_fd());
+    let state = Arc::new(state::SharedState::new(lease::Lease::open(&control)?));
+
+    lease::watch(Arc::clone(&state));
+    let announced = Arc::clone(&state);
+    if control.join(Order::file(1)).exists() {
+        // The node wrote this order before this process could be told about it.
+        state.change(|s| s.announced = 1);
+    }
+    thread::spawn(move || state::read_control_fifo(fifo, announced));
+    for refused in forward::begin(&control) {
+        eprintln!("troupe-init: {refused}");
+    }
+    let (spool, home) = (Arc::new(spool::Spool::new(spool, wakeup)), home::fallback_home());
+    Arc::new(orders::Job { plan, control, spool, shared: state, home }).run()
+}
+
+fn main() -> ExitCode {
+    let mut args = std::env::args_os().skip(1);
+    let what = args.next();
+    sys::allow_open_files();
+    if what.as_ref().is_some_and(|what| what == "guard") {
+        return run_guard(args);
+    }
+    if what.as_ref().is_some_and(|what| what == "machine") {
+        let error = machine::run(args);
+        eprintln!("troupe-init: cannot run the host's shell: {error}");
+        return ExitCode::from(2);
+    }
+    if what.is_none_or(|what| what != "run") {
+        eprintln!(
+            "troupe-init: usage: troupe-init run [CONTROL] | guard CONTROL COMMAND... | machine ROOT SCRIPT"
+        );
+        return ExitCode::from(2);
+    }
+    let control = args.next().map_or_else(|| PathBuf::from("/troupe"), PathBuf::from);
+    match run(control.clone()) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("troupe-init: cannot carry out the orders in {}: {error}", control.display());
+            ExitCode::from(if disk::is_disk_failure(&error) { disk::FAILED as u8 } else { 2 })
+        }
+    }
+}
+
+fn run_guard(mut args: impl Iterator<Item = std::ffi::OsString>) -> ExitCode {
+    let control = PathBuf::from(args.next().unwrap_or_default());
+    match guard::run(&control, args) {
+        Ok(code) => ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX)),
+        Err(error) => {
+            eprintln!("troupe-init: cannot guard a command by the permit in {}: {error}", control.display());
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! System calls that std does not offer. The only place with unsafe code.
+#![allow(unsafe_code)] // A crate for a few calls would end the rule that init is compiled by plain rustc.
+
+use std::io;
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicI32, Ordering};
+
+pub const TERM: i32 = 15;
+pub const KILL: i32 = 9;
+
+unsafe extern "C" {
+    fn kill(pid: i32, signal: i32) -> i32;
+    fn signal(signal: i32, handler: usize) -> usize;
+    fn write(fd: i32, bytes: *const u8, count: usize) -> isize;
+    fn clock_gettime(clock: i32, time: *mut [i64; 2]) -> i32;
+    fn getrlimit(resource: i32, limits: *mut [u64; 2]) -> i32;
+    fn setrlimit(resource: i32, limits: *const [u64; 2]) -> i32;
+    fn waitid(kind: i32, id: u32, info: *mut u64, options: i32) -> i32;
+}
+
+static CONTROL: AtomicI32 = AtomicI32::new(-1);
+
+extern "C" fn on_term(_: i32) {
+    let line = b"cancel\n";
+    // SAFETY: write is async-signal-safe, and the line is static.
+    unsafe { write(CONTROL.load(Ordering::Relaxed), line.as_ptr(), line.len()) };
+}
+
+/// Makes SIGTERM write `cancel` into this FIFO. Children get the default action back on exec.
+pub fn cancel_on_sigterm(control: i32) {
+    CONTROL.store(control, Ordering::Relaxed);
+    let handler: extern "C" fn(i32) = on_term;
+    // SAFETY: the handler does nothing that is not async-signal-safe.
+    unsafe { signal(TERM, handler as usize) };
+}
+
+/// The id of a guard's command, or one of the two values below while it starts.
+static COMMAND: AtomicI32 = AtomicI32::new(STARTING);
+const STARTING: i32 = 0;
+const TERM_IS_PENDING: i32 = -1;
+
+extern "C" fn forward_term(which: i32) {
+    if let Err(pid @ 1..) =
+        COMMAND.compare_exchange(STARTING, TERM_IS_PENDING, Ordering::SeqCst, Ordering::SeqCst)
+    {
+        // SAFETY: kill is async-signal-safe. A command that was reaped a moment ago ends this process, too.
+        unsafe { kill(pid, which) };
+    }
+}
+
+/// Starts a command and forwards SIGTERM to it, also one that arrives while it starts.
+pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
+    let handler: extern "C" fn(i32) = forward_term;
+    // SAFETY: the handler does nothing that is not async-signal-safe.
+    unsafe { signal(TERM, handler as usize) };
+    let child = command.spawn()?;
+    if COMMAND.swap(child.id() as i32, Ordering::SeqCst) == TERM_IS_PENDING {
+        forward_term(TERM);
+    }
+    Ok(child)
+}
+
+/// Milliseconds since boot, including time in suspend. None if the system cannot tell.
+pub fn since_boot_ms() -> Option<u64> {
+    const BOOTTIME: i32 = 7;
+    let mut time = [0i64; 2];
+    // SAFETY: a timespec of the 64-bit systems that Troupe runs on is two i64, and `time` lives through the call.
+    let succeeded = unsafe { clock_gettime(BOOTTIME, &mut time) } == 0;
+    succeeded.then(|| time[0] as u64 * 1000 + time[1] as u64 / 1_000_000)
+}
+
+/// Raises the soft limit on open files to that of GitHub's runners. Current engines set it to 1,024, far below their
+/// hard limit. A lower hard limit means that somebody chose both.
+pub fn allow_open_files() {
+    const NOFILE: i32 = 7;
+    const OPEN_FILES_LIMIT: u64 = 65_536;
+    let mut limits = [0u64; 2];
+    // SAFETY: an rlimit of the 64-bit systems that Troupe runs on is two u64, and both arrays live through the calls.
+    unsafe {
+        if getrlimit(NOFILE, &mut limits) == 0 && limits[0] < OPEN_FILES_LIMIT && limits[1] > OPEN_FILES_LIMIT
+        {
+            setrlimit(NOFILE, &[OPEN_FILES_LIMIT, limits[1]]);
+        }
+    }
+}
+
+/// Sends a signal to a process group whose leader has not been reaped. No error if the group is gone.
+pub fn signal_group(leader: u32, which: i32) {
+    // SAFETY: kill touches no memory of ours.
+    unsafe { kill(-(leader as i32), which) };
+}
+
+/// Waits for a child's end without reaping it, so that no other process group can get its id.
+pub fn wait_unreaped(pid: u32) -> io::Result<()> {
+    const P_PID: i32 = 1;
+    const WEXITED_NOWAIT: i32 = 0x4 | 0x0100_0000;
+    loop {
+        // siginfo_t is 128 bytes, aligned to 8.
+        let mut info = [0u64; 16];
+        // SAFETY: `info` is as large as siginfo_t and lives through the call.
+        if unsafe { waitid(P_PID, pid, info.as_mut_ptr(), WEXITED_NOWAIT) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Interrupted {
+            return Err(error);
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The artifact service of `@actions/artifact`: Twirp calls in JSON. A job sees only its own run, whichever ids
+//! it sends.
+
+mod content;
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use domain::{ArtifactEntry, DeleteArtifact, PutArtifact, Refusal};
+use futures::{StreamExt, TryStreamExt, stream};
+use http::header::CONTENT_DISPOSITION;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use replication::IndexError;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use storage::artifacts::named::check_name;
+use storage::artifacts::stream_zip;
+use storage::traced::blocking;
+use tokio::sync::Semaphore;
+
+use crate::error::Error;
+use crate::request::{Int64, Request};
+use crate::response::{self, Response};
+use crate::uploads::{Purpose, Upload, Uploads};
+use crate::{Job, blocks};
+
+pub(crate) use content::limit;
+
+pub(crate) const SERVICE: &str = "github.actions.results.api.v1.ArtifactService";
+const ZIP: &str = "application/zip";
+
+/// Shared by all jobs of the node, because packing holds the list of a zip's files in memory.
+static PACKING: Semaphore = Semaphore::const_new(4);
+
+#[derive(Deserialize)]
+struct CreateRequest {
+    name: String,
+    #[serde(alias = "expiresAt")]
+    expires_at: Option<String>,
+    #[serde(alias = "mimeType")]
+    mime_type: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct FinalizeRequest {
+    name: String,
+    size: Option<Int64>,
+    hash: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct ListRequest {
+    #[serde(alias = "nameFilter")]
+    name_filter: Option<String>,
+    #[serde(alias = "idFilter")]
+    id_filter: Option<Int64>,
+}
+
+#[derive(Deserialize)]
+struct NameRequest {
+    name: String,
+}
+
+pub(crate) async fn call(
+    job: &Arc<Job>,
+    uploads: &Uploads,
+    call: &str,
+    request: &mut Request,
+) -> Result<Response, Error> {
+    job.check_upgraded()?;
+    let answer = match call {
+        "CreateArtifact" => create(job, uploads, request.json().await?).await?,
+        "FinalizeArtifact" => finalize(job, uploads, request.json().await?).await?,
+        "ListArtifacts" => list(job, &request.json().await?),
+        "GetSignedArtifactURL" => sign(job, &request.json().await?)?,
+        "DeleteArtifact" => delete(job, request.json().await?).await?,
+        _ => return Err(Error::NoRoute),
+    };
+    Ok(response::json(&answer))
+}
+
+fn find(job: &Job, name: &str) -> Result<ArtifactEntry, Error> {
+    let found = job.state().artifacts_of_run(job.attempt.job.run).get(name).map(|(_, entry)| **entry);
+    found.ok_or_else(|| Error::NotFound(format!("the artifact {name:?} in this run")))
+}
+
+fn find_upload(uploads: &Uploads, wanted: &str) -> Option<Arc<Upload>> {
+    uploads.find(|purpose| matches!(purpose, Purpose::Artifact { name, .. } if name == wanted))
+}
+
+async fn create(
+    job: &Job,
+    uploads: &Uploads,
+    CreateRequest { name, expires_at, mime_type }: CreateRequest,
+) -> Result<Value, Error> {
+    check_name(&name)?;
+    if find(job, &name).is_ok() {
+        return Err(Error::Exists(format!("the artifact {name:?} of this run")));
+    }
+    let retention_days = expires_at.as_deref().map(days_until).transpose()?;
+    content::quota_watcher(job)(1)?;
+    job.check_room(0).await?;
+    if let Some(abandoned) = find_upload(uploads, &name) {
+        uploads.remove(&abandoned).await;
+    }
+    let is_zip = mime_type.is_none_or(|kind| kind == ZIP);
+    let id = uploads.begin(Purpose::Artifact { name, retention_days, is_zip }).await?;
+    Ok(json!({ "ok": true, "signed_upload_url": job.access.signed_url(&format!("uploads/{id}")) }))
+}
+
+/// Rounds, because the client added calendar days to its local time a moment ago.
+fn days_until(time: &str) -> Result<u32, Error> {
+    let end = DateTime::parse_from_rfc3339(time)
+        .map_err(|error| Error::Invalid(format!("expires_at {time:?}: {error}")))?;
+    let days = ((end.to_utc() - Utc::now()).num_hours() + 12) / 24;
+    Ok(u32::try_from(days.max(1)).unwrap_or(u32::MAX))
+}
+
+/// A repeated call gets the same answer.
+async fn finalize(
+    job: &Arc<Job>,
+    uploads: &Uploads,
+    FinalizeRequest { name, size, hash }: FinalizeRequest,
+) -> Result<Value, Error> {
+    if let Some(upload) = find_upload(uploads, &name)
+        && let Purpose::Artifact { retention_days, is_zip, .. } = upload.purpose
+    {
+        let (task_job, task_upload, file_name) =
+            (Arc::clone(job), Arc::clone(&upload), (!is_zip).then(|| name.clone()));
+        let pack = move || {
+            let file = blocks::open_verified(&task_upload, size.map(|size| size.0), hash.as_deref())?;
+            content::pack(&task_job, file, file_name.as_deref())
+        };
+        let store = async {
+            let permit = PACKING.acquire().await;
+            let packed = blocking(move || {
+                let _permit = permit;
+                Ok(pack())
+            });
+            let artifact = PutArtifact {
+                attempt: job.attempt,
+                fence: job.fence,
+                node: job.storage.parts().node,
+                name: name.as_str().into(),
+                upload: upload.id,
+                pack: Box::new(packed.await??),
+                // The client deletes the old artifact first.
+                overwrite: false,
+                retention_days,
+                quota: job.limits.artifacts_quota,
+            };
+            Ok(job.storage.add_artifact(artifact).await?)
+        };
+        uploads.complete(&upload, store).await?;
+    }
+    let id = job.state().artifacts.get(&(job.attempt, name.as_str().into())).map(|entry| entry.id);
+    let id = id.ok_or_else(|| Error::NotFound(format!("an upload of the artifact {name:?}")))?;
+    Ok(json!({ "ok": true, "artifact_id": id.to_string() }))
+}
+
+/// Omits the digests. The client would compare them with the download, which is not the zip that was uploaded.
+fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Value {
+    let (state, mut artifacts) = (job.state(), Vec::new());
+    for (name, (attempt, entry)) in state.artifacts_of_run(job.attempt.job.run) {
+        if name_filter.as_ref().is_none_or(|wanted| wanted == name)
+            && id_filter.is_none_or(|id| id.0 == entry.id)
+        {
+            artifacts.push(json!({
+                "workflow_run_backend_id": attempt.job.run.to_string(),
+                "workflow_job_run_backend_id": attempt.job.to_string(),
+                "database_id": entry.id.to_string(),
+                "name": name,
+                "size": entry.pack.stored_bytes().to_string(),
+                "created_at": response::rfc3339(entry.created_at),
+            }));
+        }
+    }
+    json!({ "artifacts": artifacts })
+}
+
+fn sign(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, Error> {
+    Ok(json!({ "signed_url": job.access.signed_url(&format!("artifacts/{}", find(job, name)?.id)) }))
+}
+
+async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, Error> {
+    let (id, node) = (find(job, &name)?.id, job.storage.parts().node);
+    let delete = DeleteArtifact { attempt: job.attempt, fence: job.fence, node, name: name.into() };
+    match job.storage.change(delete.into()).await {
+        // The command is proposed again if its result is unknown, and then finds nothing.
+        Ok(()) | Err(IndexError::Refused(Refusal::NotFound { .. })) => {
+            Ok(json!({ "ok": true, "artifact_id": id.to_string() }))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
+    let found =
+        job.state().artifacts_of_run(job.attempt.job.run).into_iter().find_map(|(name, (_, entry))| {
+            (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), entry.pack))
+        });
+    let (name, pack) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
+    let mut zip = stream_zip(Arc::new(job.storage.clone()), pack);
+    // If no copy can be read, the status says so.
+    let first = zip.try_next().await?;
+    let response = response::stream(ZIP, stream::iter(first.map(Ok)).chain(zip).boxed());
+    let file = format!("attachment; filename*=UTF-8''{}.zip", utf8_percent_encode(&name, NON_ALPHANUMERIC));
+    Ok(response::with_header(response, CONTENT_DISPOSITION, &file))
+}

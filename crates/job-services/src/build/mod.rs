@@ -1,0 +1,72 @@
+//! The HTTP interface of the build cache: `GET`, `HEAD` and `PUT` of objects by any path, and as much of WebDAV
+//! as sccache needs.
+
+mod cache;
+mod catalog;
+pub(crate) mod protobuf;
+mod segment;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use http::header::ALLOW;
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Response};
+
+pub(crate) use cache::BuildCache;
+
+pub(crate) async fn serve(
+    cache: &Arc<BuildCache>,
+    method: &str,
+    name: &str,
+    request: &mut Request,
+) -> Result<Response, Error> {
+    let (key, miss) = (segment::object_key(name), || response::empty(StatusCode::NOT_FOUND));
+    Ok(match method {
+        "GET" | "HEAD" => {
+            let Some(hit) = cache.find(key).await else { return Ok(miss()) };
+            // An error would make some clients give up the whole cache.
+            response::download(request, hit.object.size, |range| cache.read(&hit, range))
+                .await
+                .unwrap_or_else(|_| miss())
+        }
+        // A block would be taken for the whole object.
+        "PUT" if request.query("comp").is_some() => {
+            return Err(Error::Invalid("upload an object of the build cache in one request".to_owned()));
+        }
+        "PUT" => {
+            cache.put(key, request).await?;
+            response::empty(StatusCode::CREATED)
+        }
+        // Directories are only parts of names, so all of them exist.
+        "MKCOL" => response::empty(StatusCode::CREATED),
+        "PROPFIND" if name.is_empty() || request.0.uri().path().ends_with('/') => {
+            properties(request, "<D:resourcetype><D:collection/></D:resourcetype>")
+        }
+        "PROPFIND" => cache.find(key).await.map_or_else(miss, |hit| {
+            properties(
+                request,
+                &format!("<D:resourcetype/><D:getcontentlength>{}</D:getcontentlength>", hit.object.size),
+            )
+        }),
+        _ => response::with_header(
+            response::empty(StatusCode::METHOD_NOT_ALLOWED),
+            ALLOW,
+            "GET, HEAD, PUT, MKCOL, PROPFIND",
+        ),
+    })
+}
+
+/// Objects have no time, but sccache refuses an answer without one.
+fn properties(request: &Request, properties: &str) -> Response {
+    let path = request.0.uri().path().replace('&', "&amp;").replace('<', "&lt;");
+    let xml = format!(
+        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\
+         <D:multistatus xmlns:D=\"DAV:\"><D:response><D:href>{path}</D:href><D:propstat>\
+         <D:prop>{properties}<D:getlastmodified>Thu, 01 Jan 1970 00:00:00 GMT</D:getlastmodified></D:prop>\
+         <D:status>HTTP/1.1 200 OK</D:status></D:propstat></D:response></D:multistatus>"
+    );
+    response::whole(StatusCode::MULTI_STATUS, "application/xml", xml)
+}

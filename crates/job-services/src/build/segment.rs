@@ -1,0 +1,118 @@
+//! The stored form of the build cache. A segment is one blob with many objects, so that the replicated state
+//! needs no entry for each.
+//!
+//! It has the objects' bytes, then a record for each object, then the number of records. A record has key,
+//! checksum, offset and size. Numbers are 64 bits, little-endian. Another form needs another cache version than
+//! [`domain::CacheEntry::SEGMENT`].
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes};
+use domain::Blob;
+use sha2::{Digest, Sha256};
+use storage::blobs::{Blobs, Source, damaged_blob_error};
+
+use crate::files;
+
+/// Limits the memory for reading the records of one segment.
+pub(super) const MAX_OBJECTS: usize = 20_000;
+const RECORD_BYTES: u64 = 48;
+const COUNT_BYTES: u64 = 8;
+
+/// The first half of a SHA-256.
+pub(super) type Hash = [u8; 16];
+
+pub(super) fn shorten(digest: domain::Digest) -> Hash {
+    std::array::from_fn(|at| digest[at])
+}
+
+pub(super) fn object_key(name: &str) -> Hash {
+    shorten(Sha256::digest(name).into())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Object {
+    /// The content's checksum, to detect duplicate uploads.
+    pub(super) checksum: Hash,
+    pub(super) offset: u64,
+    pub(super) size: u64,
+}
+
+/// A segment that is not stored yet.
+pub(super) struct Draft {
+    file: Arc<File>,
+    size: u64,
+    records: Vec<(Hash, Object)>,
+}
+
+impl Draft {
+    pub(super) fn new(file: Arc<File>) -> Self {
+        Self { file, size: 0, records: Vec::new() }
+    }
+
+    /// After an error the draft is as before. Blocking.
+    pub(super) fn append(
+        &mut self,
+        key: Hash,
+        checksum: Hash,
+        content: impl IntoIterator<Item = io::Result<Bytes>>,
+    ) -> io::Result<Object> {
+        let mut object = Object { checksum, offset: self.size, size: 0 };
+        for piece in content {
+            let piece = piece?;
+            self.file.write_all_at(&piece, object.offset + object.size)?;
+            object.size += piece.len() as u64;
+        }
+        self.size += object.size;
+        self.records.push((key, object));
+        Ok(object)
+    }
+
+    pub(super) fn is_full(&self, bytes: u64) -> bool {
+        self.size + self.records.len() as u64 * RECORD_BYTES >= bytes || self.records.len() >= MAX_OBJECTS
+    }
+
+    /// Blocking.
+    pub(super) fn store(&self, blobs: &Blobs) -> io::Result<Blob> {
+        let (mut put, mut tail) = (blobs.begin()?, Vec::new());
+        files::pieces(&self.file, self.size).try_for_each(|piece| put.write_all(&piece?))?;
+        for (key, object) in &self.records {
+            tail.put_slice(key);
+            tail.put_slice(&object.checksum);
+            tail.put_u64_le(object.offset);
+            tail.put_u64_le(object.size);
+        }
+        tail.put_u64_le(self.records.len() as u64);
+        put.write_all(&tail)?;
+        put.finish()
+    }
+}
+
+/// The objects of a segment by key, the last upload first.
+pub(super) async fn records(source: &impl Source, blob: Blob) -> io::Result<Vec<(Hash, Object)>> {
+    let end = blob.size.saturating_sub(COUNT_BYTES);
+    let count = source.read_to_vec(blob, end..blob.size).await?.try_into().ok().map(u64::from_le_bytes);
+    let start = count
+        .filter(|count| *count <= MAX_OBJECTS as u64)
+        .and_then(|count| end.checked_sub(count * RECORD_BYTES));
+    let start = start.ok_or_else(|| damaged_blob_error(blob))?;
+    let decode = |mut record: &[u8]| {
+        let (key, checksum) = (record.get_u128().to_be_bytes(), record.get_u128().to_be_bytes());
+        let object = Object { checksum, offset: record.get_u64_le(), size: record.get_u64_le() };
+        if object.offset.saturating_add(object.size) <= start {
+            Ok((key, object))
+        } else {
+            Err(damaged_blob_error(blob))
+        }
+    };
+    source
+        .read_to_vec(blob, start..end)
+        .await?
+        .chunks_exact(RECORD_BYTES as usize)
+        .rev()
+        .map(decode)
+        .collect()
+}

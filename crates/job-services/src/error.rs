@@ -1,0 +1,99 @@
+//! Why a request fails, and the response that says so.
+
+use std::io::{self, ErrorKind};
+
+use domain::Refusal;
+use http::StatusCode;
+use replication::IndexError;
+use serde_json::json;
+use storage::{artifacts, caches};
+
+use crate::response::{self, Response};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(
+        "cannot authenticate the request: use this job's ACTIONS_RUNTIME_TOKEN or TROUPE_BUILD_CACHE_URL"
+    )]
+    Unauthenticated,
+    /// The toolkit recognizes the words before the colon.
+    #[error("cache write denied: {0}")]
+    ReadOnly(#[from] caches::SaveDenied),
+    #[error("cannot serve this method and path; docs/reference/caches.md lists the services")]
+    NoRoute,
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    #[error("cannot find {0}")]
+    NotFound(String),
+    #[error("{0} already exists")]
+    Exists(String),
+    #[error("exceeded the limit of {} {}", .0.max, .0.description)]
+    OverLimit(Limit),
+    #[error("cannot use this service until all nodes of the cluster are upgraded")]
+    Upgrading,
+    #[error("cannot take more objects until the earlier ones are stored")]
+    Busy,
+    #[error(transparent)]
+    Key(#[from] caches::Error),
+    #[error(transparent)]
+    Artifact(#[from] artifacts::Error),
+    #[error(transparent)]
+    Index(#[from] IndexError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limit {
+    pub(crate) max: u64,
+    /// The unit, what is limited, and the setting.
+    pub(crate) description: &'static str,
+}
+
+impl Limit {
+    pub(crate) fn check(self, amount: u64) -> Result<(), Error> {
+        if amount <= self.max { Ok(()) } else { Err(Error::OverLimit(self)) }
+    }
+}
+
+impl Error {
+    /// The status, and Twirp's name for it.
+    fn status(&self) -> (StatusCode, &'static str) {
+        use IndexError::Refused;
+        match self {
+            Self::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+            Self::ReadOnly(_) => (StatusCode::FORBIDDEN, "permission_denied"),
+            Self::NoRoute => (StatusCode::NOT_FOUND, "bad_route"),
+            Self::NotFound(_) | Self::Index(Refused(Refusal::NotFound { .. })) => {
+                (StatusCode::NOT_FOUND, "not_found")
+            }
+            Self::Exists(_) | Self::Index(Refused(Refusal::NameTaken { .. })) => {
+                (StatusCode::CONFLICT, "already_exists")
+            }
+            // Not Twirp's 429, which clients retry for minutes.
+            Self::OverLimit(_) => (StatusCode::PAYLOAD_TOO_LARGE, "resource_exhausted"),
+            Self::Io(source) | Self::Artifact(artifacts::Error::Io { source, .. }) => match source.kind() {
+                ErrorKind::QuotaExceeded => (StatusCode::PAYLOAD_TOO_LARGE, "resource_exhausted"),
+                ErrorKind::StorageFull => (StatusCode::INSUFFICIENT_STORAGE, "resource_exhausted"),
+                _ => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            },
+            Self::Invalid(_) | Self::Key(_) | Self::Artifact(_) | Self::Index(Refused(_)) => {
+                (StatusCode::BAD_REQUEST, "invalid_argument")
+            }
+            Self::Upgrading | Self::Busy | Self::Index(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        }
+    }
+
+    /// Whether the client will try again.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.status().0 == StatusCode::SERVICE_UNAVAILABLE
+    }
+
+    /// Twirp's clients show `msg`, the others `message`.
+    pub(crate) fn response(&self) -> Response {
+        let ((status, code), text) = (self.status(), self.to_string());
+        let mut response = response::json(&json!({ "code": code, "msg": text, "message": text }));
+        *response.status_mut() = status;
+        response
+    }
+}

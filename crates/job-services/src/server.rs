@@ -1,0 +1,165 @@
+//! Accepts the connections of one job, checks its secret, and routes its requests.
+
+use std::convert::Infallible;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+
+use crate::build::{self, BuildCache, protobuf};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::uploads::{Purpose, Uploads};
+use crate::{Job, artifacts, blocks, caches};
+
+/// Further connections wait until one ends.
+const MAX_CONNECTIONS: usize = 256;
+/// Limits the buffers of one connection, and with them the head of a request.
+const BUFFER_BYTES: usize = 128 * 1024;
+/// A connection without a request is closed after this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Pause after a connection could not be accepted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Serves until it is finished or dropped.
+pub struct Server {
+    services: Arc<Services>,
+    tasks: JoinSet<()>,
+}
+
+struct Services {
+    job: Arc<Job>,
+    uploads: Uploads,
+    build: Arc<BuildCache>,
+}
+
+impl Server {
+    /// Listens on a socket that every user may connect to. Takes over the socket and the unfinished uploads of
+    /// an earlier server. The job must not be able to write to the socket's directory. Blocking, and needs a
+    /// Tokio runtime.
+    pub fn start(job: Job, socket: &Path) -> io::Result<Self> {
+        let (listener, job) = (listen(socket)?, Arc::new(job));
+        let (uploads, build) = (Uploads::open(&job.directory)?, Arc::new(BuildCache::new(Arc::clone(&job))));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&build).store_full_segments());
+        let services = Arc::new(Services { job, uploads, build });
+        tasks.spawn(accept(listener, Arc::clone(&services)));
+        Ok(Self { services, tasks })
+    }
+
+    /// Stops serving, and stores the rest of the build cache. Returns a warning if objects were lost.
+    pub async fn finish(mut self) -> Option<String> {
+        self.tasks.shutdown().await;
+        self.services.build.finish().await
+    }
+}
+
+fn listen(socket: &Path) -> io::Result<UnixListener> {
+    let (directory, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    // The path in a socket's address has at most 107 bytes.
+    let directory = File::open(directory)?;
+    let new =
+        PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name).with_extension("new");
+    if new.exists() {
+        fs::remove_file(&new)?;
+    }
+    let listener = UnixListener::bind(&new)?;
+    fs::set_permissions(&new, Permissions::from_mode(0o666))?;
+    fs::rename(new, socket)?;
+    Ok(listener)
+}
+
+async fn accept(listener: UnixListener, services: Arc<Services>) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                Ok((stream, _)) => drop(connections.spawn(serve(stream, Arc::clone(&services)))),
+                // For example too many open files, which may be temporary.
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
+            },
+        }
+    }
+}
+
+async fn serve(stream: UnixStream, services: Arc<Services>) {
+    let answer = service_fn(|request| {
+        let (services, mut request) = (Arc::clone(&services), Request(request));
+        async move {
+            let response = services.route(&mut request).await.unwrap_or_else(|error| error.response());
+            request.discard().await;
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let mut http = http1::Builder::new();
+    // With `half_close`, a large upload is still stored when its client times out. The retry finds it done.
+    http.half_close(true)
+        .max_buf_size(BUFFER_BYTES)
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT);
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).await {
+        tracing::debug!(attempt = %services.job.attempt, ?error, "a connection of a job failed");
+    }
+}
+
+impl Services {
+    async fn route(&self, request: &mut Request) -> Result<Response, Error> {
+        let Self { job, uploads, build } = self;
+        let (method, uri) = (request.0.method().clone(), request.0.uri().clone());
+        let path: Vec<_> = uri.path().split('/').filter(|part| !part.is_empty()).collect();
+        if !secret(request, &path).is_some_and(|secret| job.access.accepts_secret(&secret)) {
+            return Err(Error::Unauthenticated);
+        }
+        match (method.as_str(), &path[..]) {
+            (method, ["build", _, name @ ..]) => build::serve(build, method, &name.join("/"), request).await,
+            ("GET", ["_apis", "artifactcache", "cache"]) => caches::find(job, request).await,
+            ("GET", ["_apis", "artifactcache", "caches"]) => caches::list(job, request),
+            ("POST", ["_apis", "artifactcache", "caches"]) => caches::reserve(job, uploads, request).await,
+            ("PATCH", ["_apis", "artifactcache", "caches", id]) => {
+                caches::add_chunk(job, uploads.get(id)?, request).await
+            }
+            ("POST", ["_apis", "artifactcache", "caches", id]) => {
+                caches::commit(job, uploads, id, request).await
+            }
+            ("GET" | "HEAD", ["signed", "caches", digest]) => caches::download(job, digest, request).await,
+            ("POST", ["twirp", artifacts::SERVICE, call]) => {
+                artifacts::call(job, uploads, call, request).await
+            }
+            ("POST", ["twirp", caches::v2::SERVICE, call]) => match request.header(CONTENT_TYPE) {
+                Some(protobuf::CONTENT_TYPE) => protobuf::call(job, build, call, request).await,
+                _ => caches::v2::call(job, uploads, call, request).await,
+            },
+            // Azure's client needs three parts: account, container and blob.
+            ("PUT", ["signed", "uploads", id]) => {
+                let upload = uploads.get(id)?;
+                let limit = match upload.purpose {
+                    Purpose::Cache { .. } => caches::limit(job),
+                    Purpose::Artifact { .. } => artifacts::limit(job),
+                };
+                blocks::put(job, upload, limit, request).await
+            }
+            ("GET", ["signed", "artifacts", id]) => artifacts::download(job, id).await,
+            _ => Err(Error::NoRoute),
+        }
+    }
+}
+
+fn secret(request: &Request, path: &[&str]) -> Option<String> {
+    match path {
+        ["build", secret, ..] => Some((*secret).to_owned()),
+        ["signed", ..] => request.query("sig"),
+        _ => Some(request.header(AUTHORIZATION)?.rsplit_once('.')?.1.to_owned()),
+    }
+}

@@ -1,0 +1,188 @@
+//! Unfinished uploads. Each is a directory with one file for each part, so parts can arrive in any order, more
+//! than once, and on both sides of a restart of the node.
+//!
+//! Nothing is synced, because a crash of the machine also ends the job.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{self, BufReader, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+use storage::blobs::BLOCK_BYTES;
+use storage::traced::blocking;
+use tempfile::NamedTempFile;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::error::{Error, Limit};
+use crate::lock;
+
+const UPLOADS: Limit = Limit { max: 64, description: "unfinished uploads in one job" };
+pub(crate) const PARTS: Limit = Limit { max: 50_000, description: "parts in one upload" };
+/// Built-in actions number their uploads below this range, and JavaScript rounds numbers above it.
+const IDS: Range<u64> = 1 << 32..1 << 53;
+/// Stored uploads whose ids are remembered for clients that missed the response.
+const MAX_REMEMBERED_IDS: usize = 1000;
+const PURPOSE: &str = "purpose.json";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Purpose {
+    Cache { key: String, version: [u8; 32] },
+    Artifact { name: String, retention_days: Option<u32>, is_zip: bool },
+}
+
+pub(crate) struct Uploads {
+    root: PathBuf,
+    open: Mutex<BTreeMap<u64, Arc<Upload>>>,
+    stored: Mutex<VecDeque<u64>>,
+}
+
+pub(crate) struct Upload {
+    pub(crate) id: u64,
+    pub(crate) purpose: Purpose,
+    directory: PathBuf,
+    usage: Mutex<Usage>,
+    exclusive: Semaphore,
+}
+
+#[derive(Default)]
+struct Usage {
+    parts: u64,
+    bytes: u64,
+}
+
+impl Uploads {
+    /// Finds the uploads that an earlier server left in the job's directory. Blocking.
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        let (root, mut open) = (directory.join("uploads"), BTreeMap::new());
+        if root.exists() {
+            for entry in fs::read_dir(&root)? {
+                open.extend(Upload::read(entry?.path()).map(|upload| (upload.id, Arc::new(upload))));
+            }
+        }
+        Ok(Self { root, open: Mutex::new(open), stored: Mutex::default() })
+    }
+
+    /// Returns the id of the new upload.
+    pub(crate) async fn begin(&self, purpose: Purpose) -> Result<u64, Error> {
+        let id = rand::random_range(IDS);
+        let upload = Arc::new(Upload::new(id, purpose, self.root.join(id.to_string())));
+        {
+            let mut open = lock(&self.open);
+            UPLOADS.check(open.len() as u64 + 1)?;
+            open.insert(id, Arc::clone(&upload));
+        }
+        let created = blocking(move || {
+            fs::create_dir_all(&upload.directory)?;
+            fs::write(upload.path(PURPOSE), serde_json::to_vec(&upload.purpose)?)
+        });
+        created.await.inspect_err(|_| drop(lock(&self.open).remove(&id)))?;
+        Ok(id)
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Result<Arc<Upload>, Error> {
+        let found = id.parse().ok().and_then(|id| lock(&self.open).get(&id).cloned());
+        found.ok_or_else(|| Error::NotFound(format!("the unfinished upload {id:?}")))
+    }
+
+    pub(crate) fn was_stored(&self, id: &str) -> bool {
+        id.parse().is_ok_and(|id| lock(&self.stored).contains(&id))
+    }
+
+    pub(crate) fn find(&self, matches: impl Fn(&Purpose) -> bool) -> Option<Arc<Upload>> {
+        lock(&self.open).values().find(|upload| matches(&upload.purpose)).cloned()
+    }
+
+    pub(crate) async fn remove(&self, upload: &Upload) {
+        lock(&self.open).remove(&upload.id);
+        upload.exclusive.close();
+        if let Err(error) = tokio::fs::remove_dir_all(&upload.directory).await {
+            tracing::debug!(%error, "cannot remove an upload; it is removed with its attempt");
+        }
+    }
+
+    /// Stores an upload, and removes it unless a retry may succeed. If another request is storing it, only waits
+    /// for that one, so the caller must look up the result.
+    pub(crate) async fn complete(
+        &self,
+        upload: &Upload,
+        store: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let Some(_guard) = upload.exclusive().await else { return Ok(()) };
+        let stored = store.await;
+        if stored.is_ok() {
+            let mut ids = lock(&self.stored);
+            ids.push_front(upload.id);
+            ids.truncate(MAX_REMEMBERED_IDS);
+        }
+        if !stored.as_ref().is_err_and(Error::is_temporary) {
+            self.remove(upload).await;
+        }
+        stored
+    }
+}
+
+impl Upload {
+    fn new(id: u64, purpose: Purpose, directory: PathBuf) -> Self {
+        Self { id, purpose, directory, usage: Mutex::default(), exclusive: Semaphore::new(1) }
+    }
+
+    /// None if the node stopped while it created or removed the upload. Blocking.
+    fn read(directory: PathBuf) -> Option<Self> {
+        let purpose = serde_json::from_slice(&fs::read(directory.join(PURPOSE)).ok()?).ok()?;
+        let upload = Self::new(directory.file_name()?.to_str()?.parse().ok()?, purpose, directory);
+        let parts = upload.parts().ok()?;
+        *lock(&upload.usage) = Usage { parts: parts.len() as u64, bytes: parts.values().sum() };
+        Some(upload)
+    }
+
+    pub(crate) fn path(&self, part: &str) -> PathBuf {
+        self.directory.join(part)
+    }
+
+    /// Waits until no other request works on the whole upload. None if it was removed meanwhile.
+    pub(crate) async fn exclusive(&self) -> Option<SemaphorePermit<'_>> {
+        self.exclusive.acquire().await.ok()
+    }
+
+    /// Adds or replaces a part. The limit is for all parts together.
+    pub(crate) async fn add(
+        self: Arc<Self>,
+        part: String,
+        file: NamedTempFile,
+        size: u64,
+        limit: Limit,
+    ) -> Result<(), Error> {
+        let add = move || {
+            let (mut usage, path) = (lock(&self.usage), self.path(&part));
+            let replaced = fs::metadata(&path).ok().map(|found| found.len());
+            let parts = usage.parts + u64::from(replaced.is_none());
+            let bytes = usage.bytes.saturating_sub(replaced.unwrap_or(0)) + size;
+            PARTS.check(parts)?;
+            limit.check(bytes)?;
+            file.persist(path).map_err(io::Error::from)?;
+            *usage = Usage { parts, bytes };
+            Ok(())
+        };
+        blocking(|| Ok(add())).await?
+    }
+
+    /// The sizes of the parts by name. Blocking.
+    pub(crate) fn parts(&self) -> io::Result<BTreeMap<String, u64>> {
+        let mut parts = BTreeMap::new();
+        for entry in fs::read_dir(&self.directory)? {
+            let entry = entry?;
+            parts.insert(entry.file_name().to_string_lossy().into_owned(), entry.metadata()?.len());
+        }
+        parts.remove(PURPOSE);
+        Ok(parts)
+    }
+
+    /// Blocking.
+    pub(crate) fn copy(&self, part: &str, to: &mut impl Write) -> io::Result<()> {
+        io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, File::open(self.path(part))?), to)
+            .map(drop)
+    }
+}

@@ -1,0 +1,154 @@
+//! Builds and sends notifications, by webhook and by mail.
+
+pub mod http;
+mod mail;
+mod message;
+mod webhook;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use domain::{Notification, NotificationId, NotificationTarget, Sealed};
+use secrets::{NOTIFICATION_RULES_SCOPE, Purpose, Vault};
+
+pub use mail::{MailSettings, Mailer};
+use message::Message;
+pub use webhook::new_secret;
+
+/// Why settings or a target are refused. The message never shows a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("invalid {field}: {why}")]
+    Invalid { field: &'static str, why: String },
+    #[error(transparent)]
+    NoKey(#[from] secrets::NoKey),
+}
+
+fn invalid(field: &'static str, why: impl Into<String>) -> Error {
+    Error::Invalid { field, why: why.into() }
+}
+
+/// Why a message was not accepted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
+pub struct Failure {
+    /// One line, without secrets.
+    pub why: String,
+    /// The minimum delay before a retry. None if the failure is permanent.
+    pub retry_after: Option<Duration>,
+}
+
+impl Failure {
+    /// A failure that is worth a retry.
+    pub fn temporary(why: impl std::fmt::Display) -> Self {
+        let why = common::text::one_line(&why.to_string()).chars().take(500).collect();
+        Self { why, retry_after: Some(Duration::ZERO) }
+    }
+}
+
+/// The mail addresses that already have a message, so that a retry skips them.
+pub type DeliveredAddresses = BTreeSet<String>;
+
+/// What a node needs to tell other servers about runs.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The URL at which people reach the cluster, without a `/` at the end.
+    pub base_url: String,
+    pub vault: Vault,
+    pub mailer: Option<Mailer>,
+    /// Time limit for one request or mail.
+    pub timeout: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            base_url: "http://127.0.0.1:7070".to_owned(),
+            vault: Vault::default(),
+            mailer: None,
+            timeout: Duration::from_secs(15),
+        }
+    }
+}
+
+const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.from on all nodes";
+
+impl Settings {
+    /// Replaces this node's public URL by the cluster's, if that has one.
+    #[must_use]
+    pub fn with_cluster_settings(&self, state: &domain::ClusterState) -> Self {
+        let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
+        Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
+    }
+
+    /// Checks the URL and secret of a webhook, and seals them for the rule with this name.
+    pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<NotificationTarget, Error> {
+        let (url, secret) = (webhook::parse_url(url)?, secret.trim());
+        webhook::parse_signing_key(secret)?;
+        let seal = |purpose, text| {
+            self.vault.seal(NOTIFICATION_RULES_SCOPE, purpose, text).map(|bytes| Sealed(bytes.into()))
+        };
+        Ok(NotificationTarget::Webhook {
+            server: url.origin().ascii_serialization(),
+            url: seal(Purpose::RuleUrl(rule), url.as_str())?,
+            secret: seal(Purpose::RuleSecret(rule), secret)?,
+        })
+    }
+
+    /// Checks mail addresses, with or without names, and keeps each bare address once.
+    pub fn mail_target(&self, addresses: &[String]) -> Result<NotificationTarget, Error> {
+        let bare = addresses.iter().map(|text| Ok(mail::parse_mailbox("mail", text)?.email.to_string()));
+        let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
+        self.mailer
+            .as_ref()
+            .map(|_| NotificationTarget::Mail { to })
+            .ok_or_else(|| invalid("mail", NO_MAILER))
+    }
+
+    /// Tries once to send the message about a run.
+    pub async fn send(
+        &self,
+        id: &NotificationId,
+        notification: &Notification,
+        target: &NotificationTarget,
+        reached: &mut DeliveredAddresses,
+    ) -> Result<(), Failure> {
+        self.deliver(&Message::for_run(id, notification, &self.base_url), target, reached).await
+    }
+
+    /// Tries once to send a test message.
+    pub async fn send_test(&self, rule: &str, target: &NotificationTarget) -> Result<(), Failure> {
+        let message = Message::test(rule, chrono::Utc::now(), rand::random(), &self.base_url);
+        self.deliver(&message, target, &mut DeliveredAddresses::new()).await
+    }
+
+    async fn deliver(
+        &self,
+        message: &Message,
+        target: &NotificationTarget,
+        reached: &mut DeliveredAddresses,
+    ) -> Result<(), Failure> {
+        match target {
+            NotificationTarget::Webhook { url, secret, .. } => {
+                let closed =
+                    |why| Failure::temporary(format!("cannot open the rule's URL and secret: {why}"));
+                let url = self
+                    .vault
+                    .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleUrl(&message.rule), &url.0)
+                    .map_err(closed)?;
+                let secret = self
+                    .vault
+                    .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleSecret(&message.rule), &secret.0)
+                    .map_err(closed)?;
+                webhook::send(message, &url, &secret, self.timeout).await
+            }
+            NotificationTarget::Mail { to } => {
+                let mailer = self.mailer.as_ref().ok_or_else(|| Failure::temporary(NO_MAILER))?;
+                Box::pin(mailer.send(message, to, reached, self.timeout)).await
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,198 @@
+//! Sends messages as plain-text mail through an SMTP server.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use lettre::message::Mailbox;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::Category;
+use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use reqwest::Url;
+
+use crate::message::Message;
+use crate::{DeliveredAddresses, Error, Failure, invalid};
+
+const MAX_MAILBOX_BYTES: usize = 320;
+
+type Transport = AsyncSmtpTransport<Tokio1Executor>;
+
+/// The section `[mail]` of the configuration.
+#[derive(Debug, Clone, Default)]
+pub struct MailSettings {
+    /// `smtps://HOST` for TLS, `smtp://HOST` for STARTTLS, or `smtp://HOST?tls=none`. Each may have a port.
+    pub url: String,
+    /// Empty if the server needs no login.
+    pub user: String,
+    pub password_file: PathBuf,
+    pub from: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Security {
+    Tls,
+    StartTls,
+    None,
+}
+
+/// Checked [`MailSettings`].
+#[derive(Debug, Clone)]
+pub struct Mailer {
+    host: String,
+    port: u16,
+    security: Security,
+    user: String,
+    password_file: PathBuf,
+    from: Mailbox,
+}
+
+pub(crate) fn parse_mailbox(field: &'static str, text: &str) -> Result<Mailbox, Error> {
+    let text = text.trim();
+    if text.len() > MAX_MAILBOX_BYTES {
+        return Err(invalid(
+            field,
+            format!("an address of {} bytes, the limit is {MAX_MAILBOX_BYTES}", text.len()),
+        ));
+    }
+    let parsed = text.parse().ok().filter(|_| !text.contains(char::is_control));
+    parsed.ok_or_else(|| {
+        invalid(field, format!("expected one address, such as ci@example.com; found {text:?}"))
+    })
+}
+
+impl Mailer {
+    /// Checks the settings and the password file. Does not contact the server. Blocking.
+    pub fn new(settings: &MailSettings) -> Result<Self, Error> {
+        let forms = "expected smtps://HOST (TLS), smtp://HOST (STARTTLS) or smtp://HOST?tls=none";
+        let bad = || invalid("mail.url", forms);
+        let url = Url::parse(settings.url.trim()).map_err(|_| bad())?;
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err(invalid("mail.url", "it contains a login; use mail.user and mail.password_file"));
+        }
+        let (security, port) = match (url.scheme(), url.path(), url.query()) {
+            ("smtp", _, _) if url.port() == Some(465) => {
+                return Err(invalid("mail.url", "port 465 needs smtps://"));
+            }
+            ("smtps", "" | "/", None) => (Security::Tls, 465),
+            ("smtp", "" | "/", None | Some("tls=required")) => (Security::StartTls, 587),
+            ("smtp", "" | "/", Some("tls=none")) => (Security::None, 25),
+            _ => return Err(bad()),
+        };
+        let mailer = Self {
+            host: url.host_str().ok_or_else(bad)?.trim_matches(['[', ']']).to_owned(),
+            port: url.port().unwrap_or(port),
+            security,
+            user: settings.user.clone(),
+            password_file: settings.password_file.clone(),
+            from: parse_mailbox("mail.from", &settings.from)?,
+        };
+        if mailer.credentials()?.is_some() && security == Security::None && !mailer.is_local() {
+            return Err(invalid("mail.url", "tls=none would send the password over the network unencrypted"));
+        }
+        Ok(mailer)
+    }
+
+    fn is_local(&self) -> bool {
+        self.host == "localhost" || self.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+    }
+
+    /// Reads the file each time, so that a new password needs no restart.
+    fn credentials(&self) -> Result<Option<Credentials>, Error> {
+        let path = &self.password_file;
+        match (self.user.is_empty(), path.as_os_str().is_empty()) {
+            (true, true) => return Ok(None),
+            (false, false) => {}
+            _ => return Err(invalid("mail.user", "set both mail.user and mail.password_file, or neither")),
+        }
+        let unread =
+            |error| invalid("mail.password_file", format!("failed to read {}: {error}", path.display()));
+        let text = std::fs::read_to_string(path).map_err(unread)?;
+        match common::text::trim_secret(&text) {
+            "" => Err(invalid("mail.password_file", format!("{} is empty", path.display()))),
+            password => Ok(Some(Credentials::new(self.user.clone(), password.to_owned()))),
+        }
+    }
+
+    /// Blocking.
+    fn transport(&self) -> Result<Transport, Failure> {
+        let builder = match self.security {
+            Security::Tls => Transport::relay(&self.host),
+            Security::StartTls => Transport::starttls_relay(&self.host),
+            Security::None => Ok(Transport::builder_dangerous(&self.host)),
+        };
+        // The default names 127.0.0.1, which strict servers refuse.
+        let hello = ClientId::Domain(self.from.email.domain().to_owned());
+        let builder = builder.map_err(Failure::temporary)?.port(self.port).hello_name(hello);
+        Ok(match self.credentials().map_err(Failure::temporary)? {
+            Some(credentials) => builder.credentials(credentials).build(),
+            None => builder.build(),
+        })
+    }
+
+    /// Sends one mail to each address, so that an invalid address does not block the others.
+    pub(crate) async fn send(
+        &self,
+        message: &Message,
+        to: &[String],
+        reached: &mut DeliveredAddresses,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let mailer = self.clone();
+        let transport = tokio::task::spawn_blocking(move || mailer.transport());
+        let transport = transport.await.map_err(Failure::temporary)??;
+        let failed = |why: String| {
+            Failure::temporary(format!("failed to send mail through {}:{}: {why}", self.host, self.port))
+        };
+        let (mut refusals, mut are_permanent) = (Vec::new(), true);
+        for address in to {
+            if reached.contains(address) {
+                continue;
+            }
+            let sent =
+                tokio::time::timeout(timeout, transport.send(self.build_mail(message, address)?)).await;
+            match sent.map_err(|_| failed("the server did not answer in time".to_owned()))? {
+                Ok(_) => drop(reached.insert(address.clone())),
+                Err(error) if is_recipient_error(&error, address) => {
+                    are_permanent &= !error.is_transient();
+                    refusals.push(format!("{address}: {error}"));
+                }
+                Err(error) => return Err(failed(error.to_string())),
+            }
+        }
+        if refusals.is_empty() {
+            return Ok(());
+        }
+        // If the server refuses everybody, the cause may be a setting that somebody can correct.
+        let retry_after = (!are_permanent || reached.is_empty()).then_some(Duration::ZERO);
+        Err(Failure { retry_after, ..failed(refusals.join("; ")) })
+    }
+
+    fn build_mail(&self, message: &Message, to: &str) -> Result<lettre::Message, Failure> {
+        // Keeps out-of-office replies away.
+        let automatic =
+            HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
+        lettre::Message::builder()
+            .from(self.from.clone())
+            .to(parse_mailbox("mail", to).map_err(Failure::temporary)?)
+            .subject(&message.subject)
+            .date(message.at.into())
+            .message_id(Some(format!("<{}@{}>", message.id, self.from.email.domain())))
+            .raw_header(automatic)
+            .header(ContentType::TEXT_PLAIN)
+            .body(format!(
+                "{}\n\nSent by Troupe for the notification rule {}.\n",
+                message.text(),
+                message.rule
+            ))
+            .map_err(Failure::temporary)
+    }
+}
+
+/// Whether other addresses may succeed after this error. They cannot if the connection or the login failed.
+fn is_recipient_error(error: &lettre::transport::smtp::Error, address: &str) -> bool {
+    match error.status() {
+        Some(code) => matches!(code.category, Category::MailSystem | Category::Syntax),
+        None => error.is_client() && !address.is_ascii(),
+    }
+}

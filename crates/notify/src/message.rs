@@ -1,0 +1,110 @@
+//! What a message says, for people and for programs. Pure.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use common::text::one_line;
+use domain::{JobId, Notification, NotificationId, Outcome};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+pub(crate) struct Message {
+    /// Stable across retries and nodes.
+    pub(crate) id: String,
+    pub(crate) rule: String,
+    pub(crate) at: DateTime<Utc>,
+    /// One line.
+    pub(crate) subject: String,
+    kind: &'static str,
+    lines: Vec<String>,
+    data: Value,
+}
+
+impl Message {
+    pub(crate) fn for_run(id: &NotificationId, run: &Notification, base_url: &str) -> Self {
+        let (kind, verb) = match run.outcome {
+            Outcome::Succeeded => ("run.recovered", "recovered"),
+            Outcome::TimedOut => ("run.failed", "timed out"),
+            _ => ("run.failed", "failed"),
+        };
+        let Notification { repo, number, workflow, git_ref, commit, .. } = run;
+        let prefixes = ["refs/heads/", "refs/tags/", "refs/"];
+        let branch = prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix)).unwrap_or(git_ref);
+        let url = format!("{base_url}/runs/{}", id.run);
+        let facts = [
+            ("Run", url.as_str()),
+            ("Title", &run.title),
+            ("Event", run.event.as_str()),
+            ("Commit", commit.get(..12).unwrap_or(commit)),
+            ("Started by", &run.sender),
+            ("Error", run.error.as_deref().unwrap_or_default()),
+            ("Note", if run.outdated { "a later run has already finished" } else { "" }),
+        ];
+        let known = facts.iter().filter(|(_, value)| !value.is_empty());
+        let mut lines: Vec<_> = known.map(|(name, value)| format!("{name}: {}", one_line(value))).collect();
+        let mut jobs = Vec::new();
+        for (index, name) in &run.failed_jobs {
+            let job = JobId { run: id.run, index: *index };
+            let url = format!("{base_url}/jobs/{job}");
+            lines.push(format!("Failed job: {} {url}", one_line(name)));
+            jobs.push(json!({ "id": job.to_string(), "name": name, "url": url }));
+        }
+        let data = json!({
+            "rule": id.rule,
+            "run": id.run.to_string(),
+            "url": url,
+            "repo": repo.as_str(),
+            "number": number,
+            "workflow": workflow,
+            "path": run.path,
+            "title": run.title,
+            "event": run.event.as_str(),
+            "ref": git_ref,
+            "commit": commit,
+            "sender": run.sender,
+            "outcome": run.outcome.as_str(),
+            "outdated": run.outdated,
+            "error": run.error,
+            "failed_jobs": jobs,
+        });
+        // The id is signed with dots around it, and a rule's name may contain dots.
+        let digest = Sha256::digest(format!("{} {} {}", id.run, id.index, id.rule));
+        Self {
+            id: format!("msg_{}", hex::encode(&digest[..16])),
+            rule: id.rule.to_string(),
+            at: DateTime::from_timestamp_millis(run.at.0 as i64).unwrap_or_default(),
+            subject: one_line(&format!("{repo}#{number}: {workflow} {verb} on {branch}")),
+            kind,
+            lines,
+            data,
+        }
+    }
+
+    pub(crate) fn test(rule: &str, at: DateTime<Utc>, random: u128, base_url: &str) -> Self {
+        let url = format!("{base_url}/runs");
+        Self {
+            id: format!("msg_{random:032x}"),
+            rule: rule.to_owned(),
+            at,
+            subject: format!("Test of the notification rule {rule}"),
+            kind: "rule.test",
+            lines: vec![format!("Runs: {url}")],
+            data: json!({ "rule": rule, "url": url }),
+        }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        format!("{}\n\n{}", self.subject, self.lines.join("\n"))
+    }
+
+    /// The body of a webhook.
+    pub(crate) fn payload(&self) -> String {
+        let (timestamp, text) =
+            (self.at.to_rfc3339_opts(SecondsFormat::Millis, true), escape_for_chat(&self.text()));
+        json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
+    }
+}
+
+/// Keeps a commit's title from mentioning everybody in a chat, or from disguising a link. U+200B is invisible.
+fn escape_for_chat(text: &str) -> String {
+    let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    escaped.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
+}

@@ -1,0 +1,95 @@
+//! Signs and posts messages as the Standard Webhooks specification describes, with a symmetric key.
+
+use std::time::{Duration, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use hmac::{Hmac, KeyInit, Mac};
+use reqwest::{Response, StatusCode, Url};
+use sha2::Sha256;
+
+use crate::message::Message;
+use crate::{Error, Failure, http, invalid};
+
+const SECRET_PREFIX: &str = "whsec_";
+const MAX_URL_BYTES: usize = 2048;
+/// Enough for the receiver's error message.
+const MAX_RESPONSE_BYTES: usize = 16 * 1024;
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// URL segments of at least this length may be tokens, and are redacted.
+const MIN_TOKEN_BYTES: usize = 8;
+
+/// A random secret for signing webhooks.
+#[must_use]
+pub fn new_secret() -> String {
+    format!("{SECRET_PREFIX}{}", STANDARD.encode(rand::random::<[u8; 32]>()))
+}
+
+pub(crate) fn parse_signing_key(secret: &str) -> Result<Hmac<Sha256>, Error> {
+    let encoded = secret.strip_prefix(SECRET_PREFIX).unwrap_or(secret).trim_end_matches('=');
+    let bytes = STANDARD_NO_PAD.decode(encoded).ok().filter(|bytes| (24..=64).contains(&bytes.len()));
+    let why = "expected whsec_ and 24 to 64 bytes in base64; leave it out to get a random one";
+    bytes.and_then(|bytes| Hmac::new_from_slice(&bytes).ok()).ok_or_else(|| invalid("secret", why))
+}
+
+pub(crate) fn parse_url(text: &str) -> Result<Url, Error> {
+    if text.len() > MAX_URL_BYTES {
+        return Err(invalid("url", format!("{} bytes, the limit is {MAX_URL_BYTES}", text.len())));
+    }
+    let url = Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or_else(|| invalid("url", "expected https://HOST/PATH or http://HOST/PATH"))
+}
+
+pub(crate) fn signature(mut key: Hmac<Sha256>, id: &str, timestamp: &str, body: &str) -> String {
+    key.update(format!("{id}.{timestamp}.{body}").as_bytes());
+    format!("v1,{}", STANDARD.encode(key.finalize().into_bytes()))
+}
+
+pub(crate) async fn send(
+    message: &Message,
+    url: &str,
+    secret: &str,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let key = parse_signing_key(secret).map_err(Failure::temporary)?;
+    http::check_ip_literal(url).await.map_err(Failure::temporary)?;
+    let unsent = |error: reqwest::Error| {
+        Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
+    };
+    // This reads the machine's certificates.
+    let client = tokio::task::spawn_blocking(move || http::client(timeout));
+    let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
+    let (body, timestamp) = (message.payload(), chrono::Utc::now().timestamp().to_string());
+    let request = client
+        .post(url)
+        .header("content-type", "application/json")
+        .header("user-agent", concat!("troupe/", env!("CARGO_PKG_VERSION")))
+        .header("webhook-id", &message.id)
+        .header("webhook-timestamp", &timestamp)
+        .header("webhook-signature", signature(key, &message.id, &timestamp, &body));
+    let answer = request.body(body).send().await.map_err(unsent)?;
+    if answer.status().is_success() { Ok(()) } else { Err(failure_from_response(answer, url, secret).await) }
+}
+
+async fn failure_from_response(answer: Response, url: &str, secret: &str) -> Failure {
+    let status = answer.status();
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let asked = answer
+        .headers()
+        .get("retry-after")
+        .and_then(|value| common::retry_after::parse(value.to_str().ok()?, now));
+    let retry_after = (status != StatusCode::GONE).then(|| asked.unwrap_or_default().min(MAX_RETRY_AFTER));
+    let mut body_text = match status.is_redirection() {
+        true => "redirects are not followed; put the final URL into the rule".to_owned(),
+        false => {
+            String::from_utf8_lossy(&http::read_body_prefix(answer, MAX_RESPONSE_BYTES).await).into_owned()
+        }
+    };
+    // Error pages often repeat the path.
+    let parts = url.split(['/', '?', '&', '=', ':', '@']).filter(|part| part.len() >= MIN_TOKEN_BYTES);
+    for hidden in parts.chain([secret.trim_start_matches(SECRET_PREFIX)]) {
+        body_text = body_text.replace(hidden, "***");
+    }
+    let why = format!("the receiver answered {}: {body_text}", status.as_u16());
+    Failure { retry_after, ..Failure::temporary(why.trim_end_matches([':', ' '])) }
+}

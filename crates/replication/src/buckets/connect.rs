@@ -1,0 +1,118 @@
+//! Makes the client for a bucket from its URL and options.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, RetryConfig};
+use url::Url;
+
+use crate::buckets::{Bucket, describe};
+
+/// Options that become headers or signatures. The library panics if a header has a line break.
+const ONE_LINE: [&str; 6] =
+    ["access_key_id", "secret_access_key", "account_key", "account_name", "token", "region"];
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidBucket {
+    #[error(
+        "expected s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER; \
+         a server's address and credentials belong in the options"
+    )]
+    Url,
+    #[error("expected an endpoint such as https://HOST or http://HOST:PORT")]
+    Endpoint,
+    #[error("found a line break or another control character in the option {0}")]
+    ControlCharacter(&'static str),
+    #[error("{}", describe(.0))]
+    Options(object_store::Error),
+}
+
+// Not `#[from]`: the message contains the cause already.
+impl From<object_store::Error> for InvalidBucket {
+    fn from(error: object_store::Error) -> Self {
+        Self::Options(error)
+    }
+}
+
+/// Applies the options to a provider's builder. The builders have the same methods, but no common trait.
+/// `$endpoint` is the provider's name for the endpoint that takes precedence over all others.
+macro_rules! build {
+    ($builder:expr, $options:expr, $endpoint:literal) => {{
+        let mut builder = $builder.with_retry(retry());
+        for (key, value) in $options {
+            let key = key.to_lowercase();
+            builder =
+                builder.with_config(if key == "endpoint" { $endpoint } else { &key }.parse()?, value.trim());
+        }
+        let given = builder.clone();
+        let value_of = |key: &str| given.get_config_value(&key.parse().ok()?);
+        for key in ONE_LINE {
+            if let Some(value) = value_of(key) {
+                builder = builder.with_config(key.parse()?, one_line(key, &value)?);
+            }
+        }
+        let endpoint = value_of($endpoint).or_else(|| value_of("endpoint"));
+        let endpoint = endpoint.as_deref().map(parse_endpoint).transpose()?;
+        if let Some(endpoint) = &endpoint {
+            builder = builder.with_config($endpoint.parse()?, endpoint.as_str().trim_end_matches('/'));
+        }
+        Arc::new(if endpoint.is_some_and(|endpoint| endpoint.scheme() == "http") {
+            let plain = builder.with_config("allow_http".parse()?, "true");
+            // Building fails on a machine without CA certificates, which plain HTTP does not need.
+            let without_ca = plain.clone().with_config("disable_system_certificates".parse()?, "true");
+            plain.build().or_else(|_| without_ca.build())?
+        } else {
+            builder.build()?
+        })
+    }};
+}
+
+impl Bucket {
+    /// Sends no request yet. `options` override the provider's usual environment variables.
+    pub fn connect(url: &str, options: &BTreeMap<String, String>) -> Result<Self, InvalidBucket> {
+        // An error means that a provider is installed already.
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let url = Url::parse(url).map_err(|_| InvalidBucket::Url)?;
+        let name = url.host_str().filter(|name| *name == url.authority() && url.query().is_none());
+        let is_plain = |name: &&str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let name = name.filter(is_plain).ok_or(InvalidBucket::Url)?;
+        let folder = Path::from_url_path(url.path()).map_err(|_| InvalidBucket::Url)?;
+        let store: Arc<dyn ObjectStore> = match url.scheme() {
+            "s3" => {
+                // Objects are deleted one by one, and not every server that imitates S3 has bulk deletes.
+                let s3 = AmazonS3Builder::from_env().with_disable_bulk_delete(true);
+                build!(s3.with_bucket_name(name), options, "aws_endpoint_url_s3")
+            }
+            "gs" => build!(GoogleCloudStorageBuilder::from_env().with_bucket_name(name), options, "base_url"),
+            "az" => build!(MicrosoftAzureBuilder::from_env().with_container_name(name), options, "endpoint"),
+            _ => return Err(InvalidBucket::Url),
+        };
+        Ok(Self { store: Arc::new(PrefixStore::new(store, folder)) })
+    }
+}
+
+/// Gives up early: the end of a job waits for an upload, and nodes can keep the copies meanwhile.
+fn retry() -> RetryConfig {
+    RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(20), ..RetryConfig::default() }
+}
+
+/// A value that was read from a file often ends with a line break.
+fn one_line<'a>(key: &'static str, value: &'a str) -> Result<&'a str, InvalidBucket> {
+    Some(value.trim())
+        .filter(|value| !value.contains(char::is_control))
+        .ok_or(InvalidBucket::ControlCharacter(key))
+}
+
+/// The library accepts any text, and panics at the first request if it is no URL.
+fn parse_endpoint(text: &str) -> Result<Url, InvalidBucket> {
+    Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or(InvalidBucket::Endpoint)
+}

@@ -1,0 +1,95 @@
+//! Copies the output of an attempt before its end is reported.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use domain::{AttemptReport, Blob, Command, FinishAttempt, Progress, ReplicaPolicy};
+use futures::{StreamExt, stream};
+use metrics::counter;
+use tokio::time::Instant;
+
+use crate::ClusterStorage;
+use crate::metrics::FINISHED_WITHOUT_COPIES;
+use crate::replicate::{MAX_CONCURRENT_COPIES, ReplicationResult};
+
+/// Pause before nodes that failed are asked again.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+impl ClusterStorage {
+    /// Seals the log of an attempt and waits for the copies of all its output. Returns the command that reports
+    /// the end, with a warning if copies are still missing after `copy_timeout`.
+    pub async fn finish(&self, end: AttemptReport) -> Command {
+        let Some(mut blobs) = self.output_blobs(&end) else { return Command::Report(end) };
+        let deadline = Instant::now() + self.copy_timeout();
+        let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
+        let log = self.seal_own_log(end.attempt).await.unwrap_or_else(|error| {
+            failures.insert(format!("cannot seal the log: {error}"));
+            None
+        });
+        blobs.extend(log.map(|log| log.blob));
+        let mut all = stream::iter(blobs)
+            .map(|blob| self.replicate_until(blob, deadline))
+            .buffer_unordered(MAX_CONCURRENT_COPIES);
+        while let Some(spread) = all.next().await {
+            copies.extend(spread.created);
+            failures.extend(spread.failures);
+        }
+        let warning = if failures.is_empty() { String::new() } else { self.warn(&end, failures) };
+        FinishAttempt { report: Box::new(end), log, copies, warning }.into()
+    }
+
+    /// The artifacts and caches of an attempt. None if its end does not wait for copies.
+    fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
+        let state = self.parts.replica.state();
+        let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
+        let attempt = state
+            .attempts
+            .get(&end.attempt)
+            .filter(|one| state.replicates_blobs() && one.outcome.is_none())?;
+        let packs = state.artifacts_of(end.attempt).flat_map(|(_, entry)| entry.pack.blobs());
+        // A cache does not name its attempt, so this includes those of the repository's other jobs on this node.
+        let repo = state.runs.get(&end.attempt.job.run).and_then(|run| run.repo);
+        let caches = repo.into_iter().flat_map(|repo| state.caches_of(repo)).map(|(_, cache)| cache);
+        let caches = caches.filter(|cache| cache.node == end.node && cache.created_at >= attempt.placed_at);
+        Some(
+            files
+                .iter()
+                .map(|file| file.blob())
+                .chain(packs)
+                .chain(caches.map(|cache| cache.blob()))
+                .collect(),
+        )
+    }
+
+    /// The result has failures only if copies are missing.
+    async fn replicate_until(&self, blob: Blob, deadline: Instant) -> ReplicationResult {
+        let mut last = ReplicationResult::default();
+        loop {
+            let Ok(spread) = tokio::time::timeout_at(deadline, self.spread(blob)).await else { break };
+            let state = self.parts.replica.state();
+            if ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&spread.places) {
+                return ReplicationResult { failures: Vec::new(), ..spread };
+            }
+            if !spread.is_transient && !spread.failures.is_empty() {
+                return spread;
+            }
+            last = spread;
+            if Instant::now() + RETRY_DELAY >= deadline {
+                break;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        let timeout = common::duration::format(self.copy_timeout().as_millis() as u64);
+        last.failures.push(format!("timed out after {timeout} (storage.copy_timeout_ms)"));
+        last
+    }
+
+    fn warn(&self, end: &AttemptReport, failures: BTreeSet<String>) -> String {
+        let why = Vec::from_iter(failures).join("; ");
+        tracing::warn!(attempt = %end.attempt, why, "an attempt ends before its output has all copies");
+        counter!(FINISHED_WITHOUT_COPIES).increment(1);
+        let state = self.parts.replica.state();
+        let job = state.jobs.get(&end.attempt.job).map_or("", |job| &job.name);
+        format!("job {job} ended before its output was copied; copying continues in the background: {why}")
+    }
+}

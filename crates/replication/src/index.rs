@@ -1,0 +1,73 @@
+//! Adds artifacts and caches to the index in the replicated state.
+
+use std::time::Duration;
+
+use domain::{CacheEntry, Command, PutArtifact, Refusal, Reply, RepoId};
+use raft_store::ProposeError;
+
+use crate::ClusterStorage;
+
+/// How long a change waits for a leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Pause before a change is proposed again.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+pub enum IndexError {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(LEADER_TIMEOUT.as_millis() as u64))]
+    TimedOut,
+}
+
+impl ClusterStorage {
+    /// Adds an artifact whose blobs are on this node. Its copies are made in the background.
+    pub async fn add_artifact(&self, artifact: PutArtifact) -> Result<(), IndexError> {
+        let blobs = artifact.pack.blobs();
+        self.change(artifact.into()).await?;
+        blobs.into_iter().for_each(|blob| self.activity.fresh.add(blob));
+        Ok(())
+    }
+
+    /// Adds a cache whose blob is on this node. Its copies are made in the background.
+    pub async fn add_cache(
+        &self,
+        repo: RepoId,
+        entry: CacheEntry,
+        most_bytes: u64,
+    ) -> Result<(), IndexError> {
+        let blob = entry.blob();
+        self.change(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
+        self.activity.fresh.add(blob);
+        Ok(())
+    }
+
+    /// Proposes a command, again if the leader changes, and waits until this node has applied it. Applying the
+    /// command twice must be harmless.
+    pub async fn change(&self, command: Command) -> Result<(), IndexError> {
+        let replica = &self.parts.replica;
+        let change = async {
+            if let Reply::Refused(refusal) = retry_without_leader(|| replica.propose(command.clone())).await?
+            {
+                return Err(refusal.into());
+            }
+            Ok(retry_without_leader(|| replica.current()).await?)
+        };
+        tokio::time::timeout(LEADER_TIMEOUT, change).await.unwrap_or(Err(IndexError::TimedOut))
+    }
+}
+
+async fn retry_without_leader<T, F>(ask: impl Fn() -> F) -> Result<T, ProposeError>
+where
+    F: Future<Output = Result<T, ProposeError>>,
+{
+    loop {
+        match ask().await {
+            Err(ProposeError::Unavailable | ProposeError::Unknown) => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}

@@ -1,0 +1,23 @@
+//! Lets one task at a time transfer a blob, so that the others can use its result.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use domain::Digest;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+#[derive(Default)]
+pub(crate) struct Locks(std::sync::Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>);
+
+impl Locks {
+    pub(crate) async fn acquire(&self, digest: Digest) -> OwnedMutexGuard<()> {
+        let acquire = {
+            let mut all = crate::lock(&self.0);
+            all.retain(|_, acquire| acquire.strong_count() > 0);
+            let acquire = all.get(&digest).and_then(Weak::upgrade).unwrap_or_default();
+            all.insert(digest, Arc::downgrade(&acquire));
+            acquire
+        };
+        acquire.lock_owned().await
+    }
+}

@@ -1,0 +1,148 @@
+//! Copies the growing logs for which this node is the second node.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use domain::{AttemptId, ClusterState, NodeId};
+use futures::StreamExt;
+use storage::blobs::ByteStream;
+use storage::logs::Cursor;
+use storage::traced::blocking;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::serve::{LogRequest, Mode};
+use crate::{ClusterStorage, lock};
+
+/// The state is checked this often. Waking for each entry would slow down a busy node.
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Pause after this node's disk has failed or was full.
+const DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A copy begins or resumes only with this much room, which is more than one write takes.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// The attempts whose copies have a writer.
+pub(super) type ActivePulls = Mutex<BTreeSet<AttemptId>>;
+
+impl ClusterStorage {
+    pub(super) async fn pull_logs(&self, pulling: &ActivePulls) -> Infallible {
+        if !self.copies_logs() {
+            return std::future::pending().await;
+        }
+        let (mut pulls, mut seen) = (JoinSet::new(), None);
+        loop {
+            while let Some(ended) = pulls.try_join_next() {
+                match ended.map_err(tokio::task::JoinError::try_into_panic) {
+                    Ok(attempt) => drop(lock(pulling).remove(&attempt)),
+                    Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                    Err(Err(_cancelled)) => {}
+                }
+                seen = None;
+            }
+            let state = self.parts.replica.state();
+            let hash = state.open_logs.content_hash();
+            if seen.replace(hash) != Some(hash) {
+                for ((first, job), ()) in state.held.iter() {
+                    if let Some(attempt) = state.jobs.get(job).map(|record| record.attempt_id(*job))
+                        && self.is_second_node(&state, attempt)
+                        && lock(pulling).insert(attempt)
+                    {
+                        pulls.spawn(Pull { storage: self.clone(), attempt, first: *first }.run());
+                    }
+                }
+            }
+            drop(state);
+            sleep(STATE_POLL_INTERVAL).await;
+        }
+    }
+
+    fn is_second_node(&self, state: &ClusterState, attempt: AttemptId) -> bool {
+        state.open_logs.get(&attempt) == Some(&Some(self.parts.node))
+            && state.attempts.get(&attempt).is_some_and(|attempt| attempt.outcome.is_none())
+    }
+}
+
+struct Pull {
+    storage: ClusterStorage,
+    attempt: AttemptId,
+    first: NodeId,
+}
+
+impl Pull {
+    async fn run(self) -> AttemptId {
+        let mut warned = false;
+        while self.is_wanted()
+            && let Err(error) = self.copy().await
+        {
+            if !std::mem::replace(&mut warned, true) {
+                tracing::warn!(attempt = %self.attempt, %error, "cannot write the copy of a log; retrying");
+            }
+            sleep(DISK_RETRY_DELAY).await;
+        }
+        self.attempt
+    }
+
+    fn is_wanted(&self) -> bool {
+        self.storage.is_second_node(&self.storage.parts.replica.state(), self.attempt)
+    }
+
+    /// Copies as long as that is wanted. An error comes from this node's disk.
+    async fn copy(&self) -> io::Result<()> {
+        let (parts, attempt) = (self.storage.parts.clone(), self.attempt);
+        let (mut writer, mut cursor) = blocking(move || {
+            parts.blobs.check_free_space(MIN_FREE_BYTES)?;
+            parts.log_copies.copy_writer(attempt)
+        })
+        .await?;
+        let mut is_synced = false;
+        while self.is_wanted() {
+            let request = LogRequest { attempt, selection: cursor.resume(), mode: Mode::Follow };
+            if let Some(mut pieces) = self.wait_for(self.storage.request_log(self.first, request)).await {
+                while let Some(frames) = self.wait_for(next_frames(&mut pieces, &mut cursor)).await.flatten()
+                {
+                    let parts = self.storage.parts.clone();
+                    writer = blocking(move || {
+                        parts.blobs.check_free_space(frames.len() as u64)?;
+                        writer.append(&frames)
+                    })
+                    .await?;
+                    is_synced = false;
+                }
+            }
+            // If the stream ended because the log is sealed, this node knows that after the pause.
+            sleep(STATE_POLL_INTERVAL).await;
+            if !is_synced && !self.storage.is_safely_sealed(&self.storage.parts.replica.state(), attempt) {
+                writer = blocking(move || writer.sync().map(|()| writer)).await?;
+                is_synced = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// None if the first node fails, or is silent while the copy is no longer wanted.
+    async fn wait_for<T>(&self, answer: impl Future<Output = io::Result<T>>) -> Option<T> {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            match timeout(STATE_POLL_INTERVAL * 2, &mut answer).await {
+                Ok(Ok(answer)) => return Some(answer),
+                Ok(Err(error)) => tracing::debug!(attempt = %self.attempt, %error, "cannot pull a log"),
+                Err(_) if self.is_wanted() => continue,
+                Err(_) => {}
+            }
+            return None;
+        }
+    }
+}
+
+async fn next_frames(pieces: &mut ByteStream, cursor: &mut Cursor) -> io::Result<Option<Vec<u8>>> {
+    while let Some(piece) = pieces.next().await {
+        let frames = cursor.push(&piece?)?;
+        if !frames.is_empty() {
+            return Ok(Some(frames));
+        }
+    }
+    Ok(None)
+}

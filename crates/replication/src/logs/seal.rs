@@ -1,0 +1,229 @@
+//! Seals the logs that were not sealed with the end of their attempts, and removes the log files that a sealed
+//! log replaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, ReplicaPolicy, SealLogs, SealedLog};
+use storage::logs::{LogFile, LogStore};
+use storage::traced::blocking;
+use tokio::time::{Instant, sleep};
+
+use super::pull::ActivePulls;
+use crate::{ClusterStorage, lock};
+
+/// Shortest pause between two sweeps.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause grows by this for each log, because a sweep looks at all of them.
+const PAUSE_PER_LOG: Duration = Duration::from_micros(50);
+/// Pause before a file that failed is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// A batch ends after this many logs or this much time.
+const BATCH_SIZE: usize = 256;
+const BATCH_TIME: Duration = Duration::from_secs(1);
+/// A sweep ends after this long, so that a new log need not wait for all old ones.
+const SWEEP_TIME: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    /// Written on this disk, or restored to it.
+    Original,
+    Copy,
+}
+
+type Key = (AttemptId, Kind);
+type Files = BTreeMap<Key, LogFile>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LogTask {
+    Seal,
+    Remove,
+}
+
+/// What earlier sweeps found out.
+#[derive(Clone, Default)]
+struct SweepHistory {
+    /// The size of each sealed file, and the sealed log made from it, which is shorter if the last frame was torn.
+    sealed: BTreeMap<Key, (u64, SealedLog)>,
+    failed_at: BTreeMap<Key, Instant>,
+}
+
+impl ClusterStorage {
+    /// Seals the complete log of an attempt that ran here. None if it has no log.
+    pub(crate) async fn seal_own_log(&self, attempt: AttemptId) -> io::Result<Option<SealedLog>> {
+        self.seal_file((attempt, Kind::Original)).await
+    }
+
+    pub(super) fn is_safely_sealed(&self, state: &ClusterState, attempt: AttemptId) -> bool {
+        let places = state.logs.get(&attempt).map(|log| state.copy_locations(&log.blob.digest));
+        places.is_some_and(|places| ReplicaPolicy::new(state, self.replicas(state)).are_enough(places))
+    }
+
+    pub(super) async fn seal_logs(&self, pulling: &ActivePulls) -> Infallible {
+        let mut history = SweepHistory::default();
+        loop {
+            let logs = self.sweep(pulling, &mut history).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot seal or remove logs now");
+                0
+            });
+            sleep(SWEEP_INTERVAL + PAUSE_PER_LOG * logs as u32).await;
+        }
+    }
+
+    /// Returns the number of logs that it looked at.
+    async fn sweep(&self, pulling: &ActivePulls, history: &mut SweepHistory) -> io::Result<usize> {
+        if !self.parts.replica.state().replicates_blobs() {
+            return Ok(0);
+        }
+        history.failed_at.retain(|_, at| at.elapsed() < RETRY_AFTER);
+        let (storage, pulling, known) = (self.clone(), lock(pulling).clone(), history.clone());
+        let (files, mut duties) = blocking(move || {
+            // The state is older than the list, so the files of attempts that have ended in it are listed.
+            let (state, files) = (storage.parts.replica.state(), storage.log_files(&pulling)?);
+            let duties = storage.log_duties(&state, &files, &known);
+            Ok((files, duties))
+        })
+        .await?;
+        history.sealed.retain(|key, _| files.contains_key(key));
+        if !duties.is_empty() {
+            // An old state lacks new attempts, and lists copies that are gone.
+            self.parts.replica.current().await.map_err(io::Error::other)?;
+        }
+        let began = Instant::now();
+        while !duties.is_empty() && began.elapsed() < SWEEP_TIME {
+            self.process_batch(&mut duties, &files, history).await?;
+        }
+        Ok(files.len().max(self.parts.replica.state().open_logs.len()))
+    }
+
+    /// Does one batch of duties, newest first.
+    async fn process_batch(
+        &self,
+        duties: &mut BTreeMap<Key, LogTask>,
+        files: &Files,
+        history: &mut SweepHistory,
+    ) -> io::Result<()> {
+        let (began, mut logs) = (Instant::now(), Vec::new());
+        while logs.len() < BATCH_SIZE
+            && began.elapsed() < BATCH_TIME
+            && let Some((key @ (attempt, kind), duty)) = duties.pop_last()
+        {
+            let (file, store) = (files.get(&key), self.store(kind).clone());
+            if file
+                .is_some_and(|file| self.duty(&self.parts.replica.state(), kind, file, history) != Some(duty))
+            {
+                continue;
+            }
+            let done = match duty {
+                LogTask::Remove => blocking(move || store.remove(attempt)).await,
+                LogTask::Seal => self.seal_file(key).await.map(|log| {
+                    history.sealed.extend(file.zip(log).map(|(file, log)| (key, (file.bytes, log))));
+                    logs.push((attempt, log));
+                }),
+            };
+            if let Err(error) = done {
+                tracing::warn!(%attempt, ?duty, %error, "cannot seal or remove a log; trying again later");
+                history.failed_at.insert(key, Instant::now());
+                if error.kind() == io::ErrorKind::StorageFull {
+                    let waiting = duties.extract_if(.., |_, duty| *duty == LogTask::Seal);
+                    history.failed_at.extend(waiting.map(|(key, _)| (key, Instant::now())));
+                }
+            }
+        }
+        if logs.is_empty() { Ok(()) } else { self.report_sealed(logs).await }
+    }
+
+    async fn report_sealed(&self, logs: Vec<(AttemptId, Option<SealedLog>)>) -> io::Result<()> {
+        let blobs: Vec<_> = logs.iter().filter_map(|(_, log)| log.map(|log| log.blob)).collect();
+        self.change(SealLogs { node: self.parts.node, logs }.into()).await.map_err(io::Error::other)?;
+        // If another node has sealed the same frames, this node has one more copy of its blob.
+        let (state, local_place) = (self.parts.replica.state(), self.local_place());
+        let mut copies: Vec<_> = blobs.iter().map(|blob| (blob.digest, local_place)).collect();
+        copies.retain(|(digest, _)| {
+            state.copies.get(digest).is_some_and(|known| !known.places.contains(&local_place))
+        });
+        if !copies.is_empty() {
+            self.change(AddCopies { copies }.into()).await.map_err(io::Error::other)?;
+        }
+        blobs.into_iter().for_each(|blob| self.activity.fresh.add(blob));
+        Ok(())
+    }
+
+    fn log_duties(
+        &self,
+        state: &ClusterState,
+        files: &Files,
+        history: &SweepHistory,
+    ) -> BTreeMap<Key, LogTask> {
+        let ended_here = |id: &AttemptId| {
+            state.attempts.get(id).is_some_and(|one| one.node == self.parts.node && one.outcome.is_some())
+        };
+        let open = state.open_logs.iter().map(|(id, _)| (*id, Kind::Original));
+        let absent =
+            open.filter(|key| ended_here(&key.0) && !files.contains_key(key)).map(|key| (key, LogTask::Seal));
+        let present =
+            files.iter().filter_map(|(key, file)| Some((*key, self.duty(state, key.1, file, history)?)));
+        present.chain(absent).filter(|(key, _)| !history.failed_at.contains_key(key)).collect()
+    }
+
+    fn duty(
+        &self,
+        state: &ClusterState,
+        kind: Kind,
+        file: &LogFile,
+        history: &SweepHistory,
+    ) -> Option<LogTask> {
+        let id = file.attempt;
+        let first = match state.attempts.get(&id) {
+            _ if file.is_growing => return None,
+            // The reaper removes the original, with all else that the attempt has left.
+            None => return (kind == Kind::Copy).then_some(LogTask::Remove),
+            Some(attempt) => attempt.outcome.map(|_| attempt.node)?,
+        };
+        let is_open = state.open_logs.contains(&id);
+        if is_open && (first == self.parts.node || !state.nodes.contains(&first)) {
+            return Some(LogTask::Seal);
+        }
+        if is_open && state.is_live(CopyLocation::Node(first)) {
+            return None;
+        }
+        let sealed_as =
+            history.sealed.get(&(id, kind)).filter(|(size, _)| *size == file.bytes).map(|(_, log)| log);
+        let frame_bytes = sealed_as.map_or(file.bytes, |log| log.frame_bytes);
+        let Some(sealed) = state.logs.get(&id).filter(|sealed| sealed.frame_bytes >= frame_bytes) else {
+            return Some(LogTask::Seal);
+        };
+        if self.is_safely_sealed(state, id) {
+            return (!file.has_replay_log).then_some(LogTask::Remove);
+        }
+        // Equal frames give the same blob again.
+        let is_gone = !state.copy_locations(&sealed.blob.digest).iter().any(|place| state.is_live(*place));
+        (is_gone && sealed_as.is_none() && sealed.frame_bytes == frame_bytes).then_some(LogTask::Seal)
+    }
+
+    /// Blocking.
+    fn log_files(&self, pulling: &BTreeSet<AttemptId>) -> io::Result<Files> {
+        let mut files = Files::new();
+        for kind in [Kind::Original, Kind::Copy] {
+            for mut file in self.store(kind).list()? {
+                file.is_growing |= pulling.contains(&file.attempt);
+                files.insert((file.attempt, kind), file);
+            }
+        }
+        Ok(files)
+    }
+
+    async fn seal_file(&self, (attempt, kind): Key) -> io::Result<Option<SealedLog>> {
+        let storage = self.clone();
+        blocking(move || storage.store(kind).seal(attempt, &storage.parts.blobs)).await
+    }
+
+    fn store(&self, kind: Kind) -> &LogStore {
+        match kind {
+            Kind::Original => &self.parts.logs,
+            Kind::Copy => &self.parts.log_copies,
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Background maintenance of blobs: creates missing copies, repairs bad ones, and drops surplus ones.
+
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use domain::{AddCopies, Blob, Command, CopyLocation, DropCopies};
+use futures::{StreamExt, stream};
+use metrics::{counter, gauge};
+use storage::blobs::is_old;
+use storage::traced::blocking;
+use tokio::time::sleep;
+
+use crate::ClusterStorage;
+use crate::metrics::{BAD_COPIES, BLOBS, STORED_BYTES};
+use crate::replicate::MAX_CONCURRENT_COPIES;
+
+/// Time between two surveys while the nodes stay the same.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
+/// The state is checked for changes of nodes this often. Waking for each entry would slow down a busy node.
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// No further copy begins after this long, so that the next survey sees what has changed. It finds the rest.
+const MAX_REPLICATION_TIME: Duration = Duration::from_secs(60);
+/// Copies in one command.
+const BATCH_SIZE: usize = 1024;
+/// A node keeps what it uploaded for this long. That outlasts a deletion of the same object as garbage.
+const KEEP_UPLOADED: Duration = Duration::from_secs(600);
+/// Time between two collections of garbage in the bucket, and the age from which an unused object is garbage.
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(3600);
+/// Pause between two checks of all copies on this disk.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The average speed of a scrub. Each blob counts as at least `SCRUB_MIN_BYTES`.
+const SCRUB_BYTES_PER_SECOND: f64 = 16e6;
+const SCRUB_MIN_BYTES: u64 = 64 * 1024;
+
+impl ClusterStorage {
+    /// Does the background work for blobs until the future is dropped.
+    pub async fn maintain_blobs(&self) -> Infallible {
+        tokio::select! {
+            never = self.survey_regularly() => never,
+            never = self.replicate_new() => never,
+            never = self.repair_bad_copies() => never,
+            never = self.scrub_regularly() => never,
+            never = self.collect_regularly() => never,
+        }
+    }
+
+    async fn survey_regularly(&self) -> Infallible {
+        let nodes = || {
+            let state = self.parts.replica.state();
+            (state.nodes.content_hash(), state.settings.content_hash(), state.release)
+        };
+        loop {
+            let before = nodes();
+            if let Err(error) = self.survey().await {
+                tracing::debug!(%error, "cannot survey the copies now");
+            }
+            let changed = async {
+                while nodes() == before {
+                    sleep(STATE_POLL_INTERVAL).await;
+                }
+            };
+            let _unchanged = tokio::time::timeout(SURVEY_INTERVAL, changed).await;
+        }
+    }
+
+    /// Does this node's part to give each blob the right number of copies.
+    pub async fn survey(&self) -> io::Result<()> {
+        // Catch up first: a node that has just started has stale state.
+        if !self.parts.replica.state().copies.is_empty() {
+            self.parts.replica.current().await.map_err(io::Error::other)?;
+        }
+        crate::lock(&self.activity.refused).clear();
+        let storage = self.clone();
+        let (health, duties) = blocking(move || {
+            let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
+            let mut duties = storage.duties(&state);
+            duties.unavailable.retain(|blob| storage.has_unlisted(*blob));
+            duties.surplus.retain(|blob| {
+                !state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)
+                    || is_old(&blobs.path(&blob.digest), KEEP_UPLOADED).unwrap_or(false)
+            });
+            Ok((storage.health(&state), duties))
+        })
+        .await?;
+        *crate::lock(&self.activity.surveyed) = health;
+        gauge!(STORED_BYTES).set(duties.stored_bytes as f64);
+        gauge!(BLOBS, "state" => "replicated")
+            .set((health.blobs - health.under_replicated - health.unavailable) as f64);
+        gauge!(BLOBS, "state" => "under_replicated").set(health.under_replicated as f64);
+        gauge!(BLOBS, "state" => "unavailable").set(health.unavailable as f64);
+        for found in duties.unavailable.chunks(BATCH_SIZE) {
+            self.record(AddCopies {
+                copies: found.iter().map(|blob| (blob.digest, self.local_place())).collect(),
+            })
+            .await?;
+        }
+        self.replicate_all(duties.unavailable.into_iter().chain(duties.spread).collect()).await;
+        for surplus in duties.surplus.chunks(BATCH_SIZE) {
+            self.drop_surplus(surplus).await?;
+        }
+        Ok(())
+    }
+
+    /// Blocking.
+    fn has_unlisted(&self, blob: Blob) -> bool {
+        let (blobs, beyond_repair) = (&self.parts.blobs, &self.activity.beyond_repair);
+        if crate::lock(beyond_repair).contains(&blob) || !blobs.path(&blob.digest).exists() {
+            return false;
+        }
+        let is_good = blobs.has(blob);
+        if matches!(is_good, Ok(false)) {
+            crate::lock(beyond_repair).insert(blob);
+        }
+        is_good.unwrap_or(false)
+    }
+
+    async fn drop_surplus(&self, surplus: &[Blob]) -> io::Result<()> {
+        let Some(keep) = self.replicas_to_keep(&self.parts.replica.state()) else { return Ok(()) };
+        let mut digests = Vec::new();
+        for blob in surplus {
+            let relies_on_bucket =
+                self.parts.replica.state().copy_locations(&blob.digest).contains(&CopyLocation::Bucket);
+            match if relies_on_bucket { self.check_bucket(*blob).await } else { Ok(()) } {
+                Ok(()) => digests.push(blob.digest),
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
+                    self.activity.bad.add((*blob, CopyLocation::Bucket));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        self.record(DropCopies { node: self.parts.node, digests, keep: Some(keep) }).await
+    }
+
+    async fn replicate_new(&self) -> Infallible {
+        loop {
+            self.replicate_all(self.activity.fresh.take().await.into_iter().collect()).await;
+        }
+    }
+
+    async fn replicate_all(&self, blobs: Vec<Blob>) {
+        let spread = |blob: Blob| async move {
+            if self.parts.replica.state().copies.contains(&blob.digest) {
+                let failures = self.spread(blob).await.failures;
+                tracing::debug!(blob = hex::encode(blob.digest), ?failures, "asked for copies of a blob");
+            }
+        };
+        stream::iter(blobs)
+            .take_until(sleep(MAX_REPLICATION_TIME))
+            .for_each_concurrent(MAX_CONCURRENT_COPIES, spread)
+            .await;
+    }
+
+    async fn repair_bad_copies(&self) -> Infallible {
+        loop {
+            for (blob, place) in self.activity.bad.take().await {
+                self.repair(blob, place).await;
+            }
+        }
+    }
+
+    /// Replaces the copy on this node or in the bucket with a good one.
+    async fn repair(&self, blob: Blob, place: CopyLocation) {
+        let is_listed = self.parts.replica.state().copy_locations(&blob.digest).contains(&place);
+        if !is_listed || place == self.local_place() && self.has(blob).await {
+            return;
+        }
+        counter!(BAD_COPIES).increment(1);
+        let (name, at) = (hex::encode(blob.digest), self.name(place));
+        let repaired = match self.fetch(blob, None).await {
+            Ok(()) if place == CopyLocation::Bucket => self.upload(blob).await,
+            fetched => fetched,
+        };
+        // The fetch may have found the same copy bad again.
+        crate::lock(&self.activity.bad.items).remove(&(blob, place));
+        let Err(error) = repaired else {
+            return tracing::warn!(blob = name, at, "replaced a damaged or missing copy");
+        };
+        tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy; `troupe cluster forget-lost` lists what has no other");
+        // The bucket stays listed: a wrong setting on this node also makes its objects look missing.
+        if place != CopyLocation::Bucket
+            && let Err(error) = self
+                .record(DropCopies { node: self.parts.node, digests: vec![blob.digest], keep: None })
+                .await
+        {
+            tracing::warn!(blob = name, %error, "cannot record that a copy is gone");
+        }
+    }
+
+    /// Finds damage in copies that nobody reads, while there still is a good one.
+    async fn scrub_regularly(&self) -> Infallible {
+        loop {
+            sleep(SURVEY_INTERVAL).await;
+            let storage = self.clone();
+            let own = blocking(move || Ok(storage.own_blobs(&storage.parts.replica.state()))).await;
+            for blob in own.unwrap_or_default() {
+                self.repair(blob, self.local_place()).await;
+                sleep(Duration::from_secs_f64(
+                    blob.size.max(SCRUB_MIN_BYTES) as f64 / SCRUB_BYTES_PER_SECOND,
+                ))
+                .await;
+            }
+            sleep(SCRUB_INTERVAL).await;
+        }
+    }
+
+    async fn collect_regularly(&self) -> Infallible {
+        loop {
+            sleep(COLLECTION_INTERVAL).await;
+            if !self.uses_bucket(&self.parts.replica.state())
+                || !self.parts.replica.leadership().borrow().is_me
+            {
+                continue;
+            }
+            match self.collect_bucket(COLLECTION_INTERVAL).await {
+                Ok(0) => {}
+                Ok(objects) => tracing::info!(objects, "deleted unused objects in the bucket"),
+                Err(error) => tracing::warn!(%error, "cannot delete unused objects in the bucket"),
+            }
+        }
+    }
+
+    async fn record(&self, command: impl Into<Command>) -> io::Result<()> {
+        self.change(command.into()).await.map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,231 @@
+//! Reads a blob from whichever place has it. If a copy fails, the next one continues at the same byte.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+
+use bytes::Bytes;
+use domain::{Blob, CopyLocation, NodeId};
+use futures::future::BoxFuture;
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use sha2::{Digest as _, Sha256};
+use storage::blobs::{ByteStream, Source, damaged_blob_error};
+use storage::traced::blocking;
+
+use crate::bulk::{BulkRequest, FetchError};
+use crate::{ClusterStorage, FAILOVER_TIMEOUT};
+
+impl Source for ClusterStorage {
+    /// Returns once the first bytes have arrived. A whole blob is also checked against its digest.
+    fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
+        async move {
+            let range = range.start..range.end.min(blob.size);
+            let digest = (range == (0..blob.size)).then(Sha256::new);
+            let mut places = self.remote_places(blob);
+            places.push_front(self.local_place());
+            BlobReader { digest, ..BlobReader::new(self, blob, range, places) }.start().await
+        }
+        .boxed()
+    }
+}
+
+impl ClusterStorage {
+    /// Makes sure that an undamaged copy of a blob is on this node, and opens it.
+    pub async fn obtain(&self, blob: Blob) -> io::Result<File> {
+        self.fetch(blob, None).await?;
+        let path = self.parts.blobs.path(&blob.digest);
+        blocking(move || File::open(path)).await
+    }
+
+    /// Copies a blob to this node unless it is here and undamaged. Asks `first` before the listed places.
+    pub(crate) async fn fetch(&self, blob: Blob, first: Option<NodeId>) -> io::Result<()> {
+        let _guard = self.activity.fetching.acquire(blob.digest).await;
+        if self.has(blob).await {
+            return Ok(());
+        }
+        let mut places = self.remote_places(blob);
+        if let Some(first) = first.map(CopyLocation::Node) {
+            places.retain(|place| *place != first);
+            places.push_front(first);
+        }
+        let bytes = BlobReader::new(self, blob, 0..blob.size, places).start().await?;
+        self.parts.blobs.receive(blob, bytes).await
+    }
+
+    /// Whether this node's copy is there, readable and undamaged.
+    pub(crate) async fn has(&self, blob: Blob) -> bool {
+        let blobs = self.parts.blobs.clone();
+        blocking(move || blobs.has(blob)).await.unwrap_or(false)
+    }
+
+    /// The other places to ask for a blob, best first.
+    fn remote_places(&self, blob: Blob) -> VecDeque<CopyLocation> {
+        let state = self.parts.replica.state();
+        let mut places = state.copy_locations(&blob.digest).to_vec();
+        if !state.replicates_blobs() {
+            let created =
+                state.legacy_blobs().filter(|(created, node)| *created == blob && state.nodes.contains(node));
+            places.extend(created.map(|(_, node)| CopyLocation::Node(node)));
+        }
+        if places.is_empty() {
+            // After a reseed or a restore, any node may have the disk of a removed one.
+            places.extend(state.nodes.iter().map(|(id, _)| CopyLocation::Node(*id)));
+        }
+        places.retain(|place| *place != self.local_place());
+        places.sort_by_cached_key(|place| (!state.is_live(*place), self.is_suspect(*place), *place));
+        places.dedup();
+        places.into()
+    }
+
+    /// Reads this node's copy, and has it mended if it is bad.
+    pub(crate) async fn read_local(&self, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
+        self.track_failures(blob, self.local_place(), self.parts.blobs.read(blob, range).await)
+    }
+
+    fn track_failures(
+        &self,
+        blob: Blob,
+        place: CopyLocation,
+        read: io::Result<ByteStream>,
+    ) -> io::Result<ByteStream> {
+        let storage = self.clone();
+        let failed = move |error: &io::Error| {
+            if place == CopyLocation::Bucket
+                && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
+            {
+                storage.suspect(place);
+            } else if storage.parts.replica.state().copy_locations(&blob.digest).contains(&place) {
+                storage.activity.bad.add((blob, place));
+            }
+        };
+        Ok(yielding(read.inspect_err(&failed)?.inspect_err(failed)))
+    }
+
+    async fn read_at(&self, place: CopyLocation, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
+        let node = match place {
+            CopyLocation::Bucket => {
+                return self.track_failures(blob, place, self.read_bucket(blob, range).await);
+            }
+            CopyLocation::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
+            CopyLocation::Node(node) => node,
+        };
+        if self.parts.replica.state().replicates_blobs() {
+            return Ok(self
+                .ask(node, BulkRequest::Range { blob, start: range.start, end: range.end })
+                .await?);
+        }
+        // Nodes of the first release serve only whole blobs.
+        let (whole, mut offset) = (self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?, 0);
+        let cut = whole.map_ok(move |piece| {
+            let part = storage::blobs::slice_to_range(&piece, offset, &range);
+            offset += piece.len() as u64;
+            part
+        });
+        Ok(cut.boxed())
+    }
+
+    /// Fetches from another node, and remembers if it does not answer.
+    pub(crate) async fn ask(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
+        let answer = self.parts.peers.fetch(node, wanted).await;
+        if answer.as_ref().is_err_and(|error| !matches!(error, FetchError::NotFound | FetchError::DiskFull)) {
+            self.suspect(CopyLocation::Node(node));
+        }
+        answer
+    }
+}
+
+/// Lets other tasks run after each piece. A stream that is always ready would keep its thread for many megabytes,
+/// and a few of them would delay Raft's heartbeats until an election begins.
+pub(crate) fn yielding(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ByteStream {
+    pieces.then(|piece| tokio::task::yield_now().map(|()| piece)).boxed()
+}
+
+struct BlobReader {
+    storage: ClusterStorage,
+    blob: Blob,
+    /// What is not read yet.
+    rest: Range<u64>,
+    /// The place being read, followed by those not asked yet.
+    places: VecDeque<CopyLocation>,
+    open: Option<ByteStream>,
+    digest: Option<Sha256>,
+    /// What went wrong at places that may have the blob.
+    failures: Vec<String>,
+}
+
+impl BlobReader {
+    fn new(storage: &ClusterStorage, blob: Blob, rest: Range<u64>, places: VecDeque<CopyLocation>) -> Self {
+        Self { storage: storage.clone(), blob, rest, places, open: None, digest: None, failures: Vec::new() }
+    }
+
+    async fn start(mut self) -> io::Result<ByteStream> {
+        let first = self.next().await?;
+        let rest = stream::try_unfold(self, |mut reader| async move {
+            Ok(reader.next().await?.map(|piece| (piece, reader)))
+        });
+        Ok(yielding(stream::iter(first.map(Ok)).chain(rest)))
+    }
+
+    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        while !self.rest.is_empty() {
+            let Some(place) = self.places.front().copied() else { return Err(self.not_found_error()) };
+            match self.next_at(place).await {
+                Ok(piece) if piece.is_empty() => {}
+                Ok(piece) => return self.accept(piece).await.map(Some),
+                Err(error) => {
+                    self.places.pop_front();
+                    if error.kind() != ErrorKind::NotFound {
+                        self.failures.push(format!("{}: {error}", self.storage.name(place)));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn next_at(&mut self, place: CopyLocation) -> io::Result<Bytes> {
+        let mut open = match self.open.take() {
+            Some(open) => open,
+            None => self.open_at(place).await?,
+        };
+        let fits = |piece: &Bytes| piece.len() as u64 <= self.rest.end - self.rest.start;
+        let piece = open.try_next().await?.filter(fits).ok_or_else(|| damaged_blob_error(self.blob))?;
+        self.open = Some(open);
+        Ok(piece)
+    }
+
+    /// A node that hangs is asked again after the others, and then gets the full time.
+    async fn open_at(&mut self, place: CopyLocation) -> io::Result<ByteStream> {
+        let can_fail_over =
+            self.places.len() > 1 && place != self.storage.local_place() && !self.storage.is_suspect(place);
+        tokio::select! {
+            open = self.storage.read_at(place, self.blob, self.rest.clone()) => open,
+            () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
+                self.storage.suspect(place);
+                self.places.push_back(place);
+                Err(FetchError::TimedOut(FAILOVER_TIMEOUT).into())
+            }
+        }
+    }
+
+    /// An error replaces the last piece if the digest is wrong.
+    async fn accept(&mut self, piece: Bytes) -> io::Result<Bytes> {
+        self.rest.start += piece.len() as u64;
+        if let Some(digest) = self.digest.take() {
+            let bytes = piece.clone();
+            let digest = self.digest.insert(blocking(move || Ok(digest.chain_update(bytes))).await?);
+            if self.rest.is_empty() && digest.finalize_reset()[..] != self.blob.digest {
+                return Err(damaged_blob_error(self.blob));
+            }
+        }
+        Ok(piece)
+    }
+
+    fn not_found_error(&self) -> io::Error {
+        match self.failures.is_empty() {
+            true => io::Error::new(ErrorKind::NotFound, "no node has a copy any more"),
+            false => io::Error::other(format!("cannot read any copy ({})", self.failures.join("; "))),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Makes the missing copies of a blob that this node has.
+
+use std::time::Duration;
+
+use domain::{AddCopies, Blob, CopyLocation, Digest, NodeId, ReplicaPolicy};
+use futures::TryStreamExt;
+use metrics::counter;
+
+use crate::bulk::{BulkRequest, COPIED, FetchError};
+use crate::metrics::COPIED_BYTES;
+use crate::{ClusterStorage, FAILOVER_TIMEOUT, lock};
+
+/// A copy may take this long, plus its size at this speed. A node whose disk hangs still answers pings.
+const COPY_BASE_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_BYTES_PER_SECOND: u64 = 250_000;
+/// Blobs that one task copies at the same time.
+pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
+
+/// The result of one try.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicationResult {
+    /// The places that have the blob now.
+    pub(crate) places: Vec<CopyLocation>,
+    /// Those of them that got it in this try.
+    pub(crate) created: Vec<(Digest, CopyLocation)>,
+    /// Why the others did not take it.
+    pub(crate) failures: Vec<String>,
+    /// Whether one of them may take it soon. A full disk takes longer than a job should wait.
+    pub(crate) is_transient: bool,
+}
+
+impl ClusterStorage {
+    /// Makes the copies of a blob, and records them if the state lists the blob already.
+    pub(crate) async fn spread(&self, blob: Blob) -> ReplicationResult {
+        let _guard = self.activity.spreading.acquire(blob.digest).await;
+        let spread = self.make_copies(blob).await;
+        if !spread.created.is_empty()
+            && self.parts.replica.state().copies.contains(&blob.digest)
+            && let Err(error) = self.change(AddCopies { copies: spread.created.clone() }.into()).await
+        {
+            tracing::debug!(%error, "cannot record new copies; the next survey finds them again");
+        }
+        spread
+    }
+
+    /// While the bucket fails, nodes take the copies.
+    async fn make_copies(&self, blob: Blob) -> ReplicationResult {
+        let places = self.parts.replica.state().copy_locations(&blob.digest).to_vec();
+        let mut spread = ReplicationResult { places, ..ReplicationResult::default() };
+        if spread.places.is_empty() {
+            spread.places.push(self.local_place());
+        }
+        if self.uses_bucket(&self.parts.replica.state())
+            && !spread.places.contains(&CopyLocation::Bucket)
+            && !self.is_suspect(CopyLocation::Bucket)
+        {
+            let uploaded = self.upload(blob).await.map_err(|error| {
+                tracing::warn!(%error, "cannot store a blob in the bucket; nodes keep it for now");
+                self.suspect(CopyLocation::Bucket);
+                FetchError::Broken(error.to_string())
+            });
+            self.record_copy(&mut spread, blob, CopyLocation::Bucket, uploaded);
+        }
+        let mut asked = Vec::new();
+        while let [node, others @ ..] = &self.candidates(blob, &spread.places, &asked)[..] {
+            asked.push(*node);
+            let copied = self.copy_to(*node, blob, !others.is_empty()).await;
+            self.record_copy(&mut spread, blob, CopyLocation::Node(*node), copied);
+        }
+        spread
+    }
+
+    /// Empty if the places are enough.
+    fn candidates(&self, blob: Blob, places: &[CopyLocation], asked: &[NodeId]) -> Vec<NodeId> {
+        let state = self.parts.replica.state();
+        let replicas = ReplicaPolicy::new(&state, self.replicas(&state));
+        if replicas.are_enough(places) {
+            return Vec::new();
+        }
+        let mut nodes = replicas.candidates(&blob.digest, places);
+        nodes.retain(|node| !asked.contains(node));
+        nodes.sort_by_cached_key(|node| self.is_suspect(CopyLocation::Node(*node)));
+        nodes
+    }
+
+    fn record_copy(
+        &self,
+        spread: &mut ReplicationResult,
+        blob: Blob,
+        place: CopyLocation,
+        copied: Result<(), FetchError>,
+    ) {
+        match copied {
+            Ok(()) => {
+                counter!(COPIED_BYTES).increment(blob.size);
+                spread.places.push(place);
+                spread.created.push((blob.digest, place));
+            }
+            Err(error) => {
+                spread.is_transient |= !matches!(error, FetchError::DiskFull);
+                spread.failures.push(format!("{}: {error}", self.name(place)));
+            }
+        }
+    }
+
+    async fn copy_to(&self, node: NodeId, blob: Blob, has_alternatives: bool) -> Result<(), FetchError> {
+        let broken = |error: std::io::Error| FetchError::Broken(error.to_string());
+        if node == self.parts.node {
+            return self.fetch(blob, None).await.map_err(broken);
+        }
+        if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
+            return Err(FetchError::DiskFull);
+        }
+        let can_fail_over = has_alternatives && !self.is_suspect(CopyLocation::Node(node));
+        let answer = tokio::select! {
+            answer = self.ask(node, BulkRequest::Copy { blob, from: self.parts.node }) => answer,
+            () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
+                self.suspect(CopyLocation::Node(node));
+                return Err(FetchError::TimedOut(FAILOVER_TIMEOUT));
+            }
+        };
+        if matches!(answer, Err(FetchError::DiskFull)) {
+            lock(&self.activity.refused).insert(node, blob.size);
+        }
+        let limit = COPY_BASE_TIMEOUT + Duration::from_secs(blob.size / MIN_BYTES_PER_SECOND);
+        let result =
+            tokio::time::timeout(limit, answer?.map_ok(Vec::from).try_concat()).await.map_err(|_| {
+                self.suspect(CopyLocation::Node(node));
+                FetchError::TimedOut(limit)
+            })?;
+        let result = result.map_err(broken)?;
+        match result == COPIED.as_bytes() {
+            true => Ok(()),
+            false => Err(FetchError::Broken(String::from_utf8_lossy(&result).into_owned())),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Reloads key files while the node runs. A file is used once it has changed, is no longer being written, and
+//! is valid.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::KeyId;
+use tokio::sync::Notify;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::{Keys, Vault, key_ids, read_key_file};
+
+/// The ids of the keys in a file, or why the file cannot be used.
+type KeyFileState = Result<Arc<[KeyId]>, String>;
+
+/// Results of earlier reads of a file.
+struct ReloadHistory {
+    /// The last content that was applied or rejected.
+    last_applied: KeyFileState,
+    last_read: KeyFileState,
+}
+
+impl Vault {
+    /// Reads the file at the interval `every` until `stop`. New content is used when two reads in a row
+    /// return the same, because the file may be only partly written. A notification of `now`
+    /// uses it at once. An invalid file is reported in the log, and the old keys stay in use.
+    pub async fn watch(&self, path: &Path, every: Duration, now: &Notify, stop: &CancellationToken) {
+        let mut tick = tokio::time::interval(every);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut looks = ReloadHistory { last_applied: Ok(self.ids()), last_read: Ok(self.ids()) };
+        loop {
+            let at_once = tokio::select! {
+                () = stop.cancelled() => return,
+                () = now.notified() => true,
+                _ = tick.tick() => false,
+            };
+            let path = path.to_owned();
+            let read =
+                tokio::task::spawn_blocking(move || read_key_file(&path).map_err(|error| error.to_string()));
+            // An error means that the runtime is shutting down.
+            if let Ok(read) = read.await {
+                self.reload_if_stable(read, at_once, &mut looks);
+            }
+        }
+    }
+
+    fn reload_if_stable(&self, read: Result<Keys, String>, at_once: bool, looks: &mut ReloadHistory) {
+        let found = read.as_ref().map(|keys| key_ids(keys)).map_err(Clone::clone);
+        let settled = found == looks.last_read;
+        looks.last_read.clone_from(&found);
+        if !at_once && (!settled || found == looks.last_applied) {
+            return;
+        }
+        looks.last_applied = found;
+        match read {
+            Ok(keys) => {
+                tracing::info!(keys = ?key_ids(&keys), "reloaded the keys for secrets");
+                self.keys.send_replace(keys);
+            }
+            Err(error) => {
+                tracing::error!(%error, "failed to reload the keys for secrets; keeping the old ones")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::{OpenError, Purpose};
+
+    type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+    #[test]
+    fn changed_key_file_is_used_by_all_clones_and_a_bad_one_is_refused() -> Result {
+        let (a, b) = ("a".repeat(64), "b".repeat(64));
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(file.path(), &a)?;
+        let vault = Vault::read(file.path())?;
+        let (clone, old) = (vault.clone(), vault.seal("r", Purpose::Webhooks, "x")?);
+        let mut looks = ReloadHistory { last_applied: Ok(vault.ids()), last_read: Ok(vault.ids()) };
+        let mut look = |text: &str, at_once| -> Result<usize> {
+            fs::write(file.path(), text)?;
+            vault.reload_if_stable(
+                read_key_file(file.path()).map_err(|error| error.to_string()),
+                at_once,
+                &mut looks,
+            );
+            Ok(clone.ids().len())
+        };
+        let both = format!("{b}\n{a}");
+        assert_eq!((look(&both, false)?, look(&both, false)?), (1, 2), "used at the second read");
+        for at_once in [false, false, true] {
+            assert_eq!(look("no key", at_once)?, 2, "a bad file changes nothing");
+        }
+        assert_eq!(clone.open("r", Purpose::Webhooks, &old)?, "x");
+        let new = clone.seal("r", Purpose::Webhooks, "y")?;
+        assert_eq!(look(&b, true)?, 1, "used at once when requested");
+        assert_eq!(clone.open("r", Purpose::Webhooks, &old), Err(OpenError::UnknownKey));
+        assert_eq!(clone.open("r", Purpose::Webhooks, &new)?, "y");
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! Opens a job's files by the paths that the job sees. Blocking.
+//!
+//! Links are resolved here and never by the kernel, which would look up their targets on the node's machine.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{AtFlags, FileType, OFlags, Stat, readlinkat, statat};
+use rustix::io::Errno;
+
+use super::{Error, Layout, StagingDirectory, io_error};
+
+/// The most links to follow for one path, as in Linux.
+pub(super) const MAX_LINKS: usize = 40;
+
+pub struct JobFileSystem {
+    pub(super) layout: Layout,
+    pub(super) stage: Option<StagingDirectory>,
+    /// The shared directories by their paths in the job.
+    shared: Vec<(PathBuf, OwnedFd)>,
+}
+
+/// Where a path leads.
+pub(super) enum Target {
+    /// The path has no links in it.
+    Found(PathBuf, Stat),
+    /// The flag says whether a link led there.
+    Missing(PathBuf, bool),
+    Outside,
+    Loop,
+}
+
+impl JobFileSystem {
+    pub fn open(layout: Layout, stage: Option<StagingDirectory>) -> Result<Self, Error> {
+        let shared = [&layout.workspace, &layout.temp].into_iter().map(|one| {
+            let root = safe_fs::open_root(&one.on_node).map_err(|e| io_error(&one.in_job, "open", e))?;
+            Ok((one.in_job.clone(), root))
+        });
+        Ok(Self { shared: shared.collect::<Result<_, Error>>()?, layout, stage })
+    }
+
+    fn locate<'a>(&self, path: &'a Path) -> Option<(BorrowedFd<'_>, &'a Path)> {
+        let shared = self.shared.iter().map(|(at, root)| (at.as_path(), root.as_fd()));
+        let staged = self.stage.as_ref().map(|stage| (Path::new("/"), stage.root()));
+        shared.chain(staged).find_map(|(at, root)| Some((root, path.strip_prefix(at).ok()?)))
+    }
+
+    /// Fails if a part of the path is a link.
+    pub(super) fn open_path(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+        let (root, rest) = self.locate(path).ok_or(Errno::XDEV)?;
+        safe_fs::open_beneath(root, if rest.as_os_str().is_empty() { Path::new(".") } else { rest }, flags)
+    }
+
+    /// Fails if something else has taken the file's place since it was listed.
+    pub(super) fn open_file(&self, path: &Path) -> io::Result<File> {
+        // Opening must not wait for the other end of a FIFO.
+        let file = File::from(self.open_path(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?);
+        match file.metadata()?.is_file() {
+            true => Ok(file),
+            false => Err(io::Error::other("it is no longer a regular file")),
+        }
+    }
+
+    /// Follows the links in an absolute path. A link in a shared directory must lead to a shared directory.
+    pub(super) fn resolve(&self, path: &Path) -> io::Result<Target> {
+        let (mut at, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
+        let (mut found, mut may_leave) = (None, self.stage.is_some());
+        loop {
+            let mut parts = rest.components();
+            match parts.next() {
+                None => return Ok(found.map_or(Target::Outside, |stat| Target::Found(at, stat))),
+                Some(Component::CurDir) => {}
+                Some(Component::ParentDir) => _ = at.pop(),
+                Some(part) => at.push(part),
+            }
+            (rest, found) = (parts.as_path().to_owned(), None);
+            if self.layout.shared(&at).is_some() {
+                may_leave = false;
+            } else if self.shared.iter().any(|(shared, _)| shared.starts_with(&at)) {
+                continue;
+            } else if !may_leave {
+                return Ok(Target::Outside);
+            }
+            match self.stat_and_read_link(&at) {
+                Ok((stat, None)) => found = Some(stat),
+                Ok(_) if links == MAX_LINKS => return Ok(Target::Loop),
+                Ok((_, Some(target))) => {
+                    at.pop();
+                    (rest, links) = (target.join(rest), links + 1);
+                }
+                Err(error) if is_absent(&error) => {
+                    at.extend(&rest);
+                    return Ok(Target::Missing(at, links > 0));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// What is at a path, and its target if it is a link.
+    fn stat_and_read_link(&self, path: &Path) -> io::Result<(Stat, Option<PathBuf>)> {
+        let it = self.open_path(path, OFlags::PATH | OFlags::NOFOLLOW)?;
+        let stat = statat(&it, "", AtFlags::EMPTY_PATH | AtFlags::SYMLINK_NOFOLLOW)?;
+        if FileType::from_raw_mode(stat.st_mode) != FileType::Symlink {
+            return Ok((stat, None));
+        }
+        Ok((stat, Some(OsString::from_vec(readlinkat(&it, "", Vec::new())?.into_bytes()).into())))
+    }
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::NOTDIR | Errno::NAMETOOLONG))
+}

@@ -1,0 +1,315 @@
+//! Which caches a job may restore, and where it may save. Pure.
+
+use std::cmp::Reverse;
+
+use domain::{
+    Blob, CacheEntry, CacheId, CacheMode, ClusterState, Event, EventKind, NodeId, Release, RepoId, Resource,
+    Timestamp, TrustLevel,
+};
+
+/// Why a job may not save caches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SaveDenied {
+    #[error("the job's cache-mode is {}", .0.as_str())]
+    Mode(CacheMode),
+    #[error("runs of the trust level `{0}` only read caches")]
+    Level(TrustLevel),
+    #[error("a job started by workflow_run needs `cache-mode: write` to save caches")]
+    WorkflowRun,
+    #[error("a run without a ref cannot save caches")]
+    NoRef,
+}
+
+/// One job's view of its repository's caches, the build cache included.
+#[derive(Debug, Clone)]
+pub struct CacheAccess {
+    repo: RepoId,
+    level: TrustLevel,
+    /// The trust level stored with new caches. None until all nodes can read it.
+    stored_level: Option<TrustLevel>,
+    own_scope: String,
+    /// The refs whose caches it may restore, nearest first.
+    scopes: Vec<String>,
+    save: Result<(), SaveDenied>,
+    mode: CacheMode,
+}
+
+impl CacheAccess {
+    /// `stated` is the job's `cache-mode`.
+    #[must_use]
+    pub fn new(state: &ClusterState, repo: RepoId, event: &Event, stated: Option<CacheMode>) -> Self {
+        let level = event.trust();
+        let own_scope = event.git_ref.as_str();
+        let save = match stated {
+            Some(mode) if !mode.saves() => Err(SaveDenied::Mode(mode)),
+            _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
+            // As on GitHub. This is safe because runs of higher levels never restore these caches.
+            Some(_) if level != TrustLevel::Fork && state.release >= Release::THIRD => Ok(()),
+            _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
+            _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
+            _ => Ok(()),
+        };
+        let limit = if save.is_ok() { CacheMode::Write } else { CacheMode::Read };
+        let mode = stated.unwrap_or(limit).intersect(limit);
+        let default_ref = match &*event.verified {
+            Some(verified) => &verified.default_ref,
+            None => state.triggers.get(&repo).map_or("", |triggers| &triggers.git_ref),
+        };
+        let scopes = [own_scope, &event.base_ref, default_ref].into_iter();
+        let scopes = scopes.filter(|scope| mode.restores() && !scope.is_empty()).map(str::to_owned).collect();
+        let stored_level = (state.release >= Release::THIRD).then_some(level);
+        Self { repo, level, stored_level, own_scope: own_scope.to_owned(), scopes, save, mode }
+    }
+
+    #[must_use]
+    pub fn repo(&self) -> RepoId {
+        self.repo
+    }
+
+    /// The effective cache mode.
+    #[must_use]
+    pub fn mode(&self) -> CacheMode {
+        self.mode
+    }
+
+    /// The ref under which the job saves caches.
+    #[must_use]
+    pub fn own_scope(&self) -> &str {
+        &self.own_scope
+    }
+
+    /// # Errors
+    /// [`SaveDenied`].
+    pub fn check_save(&self) -> Result<(), SaveDenied> {
+        self.save
+    }
+
+    /// The caches that it may restore: those of the nearest scope first, and there the newest. Caches on lost nodes are
+    /// left out.
+    #[must_use]
+    pub fn restorable<'a>(&self, state: &'a ClusterState) -> Vec<&'a CacheEntry> {
+        let distance = |entry: &CacheEntry| self.scopes.iter().position(|scope| *scope == entry.scope);
+        let is_restorable = |entry: &&CacheEntry| {
+            let is_trusted = entry.trust.is_none_or(|writer| self.level.restores_from(writer));
+            is_trusted && distance(entry).is_some() && state.is_cache_available(entry)
+        };
+        let mut found: Vec<_> =
+            state.caches_of(self.repo).map(|(_, entry)| entry).filter(is_restorable).collect();
+        found.sort_by_key(|entry| (distance(entry), Reverse((entry.created_at, &entry.key))));
+        found
+    }
+
+    /// Finds the cache for these keys. In each scope, every key is tried in turn: first for an exact match, then as a
+    /// prefix. The flag says whether the first key matched exactly.
+    #[must_use]
+    pub fn find<'a>(
+        &self,
+        state: &'a ClusterState,
+        version: [u8; 32],
+        keys: &[String],
+    ) -> Option<(&'a CacheEntry, bool)> {
+        let mut fitting = self.restorable(state);
+        fitting.retain(|entry| entry.version == version);
+        for of_scope in fitting.chunk_by(|one, other| one.scope == other.scope) {
+            for key in keys {
+                let exact = of_scope.iter().find(|entry| entry.key == *key);
+                let found =
+                    exact.or_else(|| of_scope.iter().find(|entry| entry.key.starts_with(key.as_str())));
+                if let Some(entry) = found {
+                    return Some((entry, Some(&entry.key) == keys.first()));
+                }
+            }
+        }
+        None
+    }
+
+    /// Identifies the cache that it would save with this key.
+    #[must_use]
+    pub fn id(&self, key: &str, version: [u8; 32]) -> CacheId {
+        (self.repo, self.own_scope.as_str().into(), key.into(), version)
+    }
+
+    /// Whether saving with this key would change nothing.
+    #[must_use]
+    pub fn is_saved(&self, state: &ClusterState, key: &str, version: [u8; 32]) -> bool {
+        state.has_cache(&self.id(key, version), self.stored_level)
+    }
+
+    /// The entry for a cache that it has saved on `node`.
+    #[must_use]
+    pub fn entry(
+        &self,
+        key: String,
+        version: [u8; 32],
+        Blob { digest, size }: Blob,
+        node: NodeId,
+    ) -> CacheEntry {
+        let (scope, trust) = (self.own_scope.clone(), self.stored_level.into());
+        CacheEntry {
+            scope,
+            key,
+            version,
+            size,
+            digest,
+            node,
+            created_at: Timestamp(0),
+            used_at: Timestamp(0),
+            trust,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use domain::{
+        BootId, Capacity, Command, Entry, Labels, LogIndex, NodeId, NodeRegistration, Resources, Timestamp,
+    };
+
+    const REPO: RepoId = RepoId(1);
+
+    fn entry(scope: &str, key: &str, at: u64) -> CacheEntry {
+        CacheEntry {
+            scope: scope.to_owned(),
+            key: key.to_owned(),
+            version: [1; 32],
+            size: 1,
+            digest: [0; 32],
+            node: NodeId(1),
+            created_at: Timestamp(at),
+            used_at: Timestamp(at),
+            trust: None.into(),
+        }
+    }
+
+    fn state(entries: &[CacheEntry]) -> ClusterState {
+        let mut state = ClusterState::default();
+        for node in [1, 2] {
+            let facts = NodeRegistration {
+                node: NodeId(node),
+                name: format!("n{node}").parse().expect("a good name"),
+                boot: BootId(1),
+                cluster_addr: String::new(),
+                http_addr: String::new(),
+                labels: Labels::default(),
+                capacity: Capacity { resources: Resources { cpu_millis: 1, memory_mib: 1 }, slots: 1 },
+                version: String::new(),
+            };
+            apply(&mut state, node, Command::RegisterNode(facts));
+        }
+        for entry in entries {
+            state.caches.insert(entry.id(REPO), entry.clone());
+        }
+        state
+    }
+
+    fn apply(state: &mut ClusterState, index: LogIndex, command: Command) {
+        state.apply(index, &Entry::new(Timestamp(index), command));
+    }
+
+    const MAIN: &str = "refs/heads/main";
+
+    fn event(kind: EventKind, git_ref: &str, base_ref: &str) -> Event {
+        let event = Event { git_ref: git_ref.to_owned(), base_ref: base_ref.to_owned(), ..Event::new(kind) };
+        let is_protected = git_ref == MAIN;
+        let level = TrustLevel::decide(&event, is_protected, Some(TrustLevel::ProtectedRef));
+        let verified = domain::VerifiedFacts {
+            level,
+            is_protected,
+            default_ref: MAIN.to_owned(),
+            pull_request_head: String::new(),
+        };
+        Event { verified: Some(verified.into()).into(), ..event }
+    }
+
+    fn find(state: &ClusterState, event: &Event, keys: &[&str]) -> Option<(String, bool)> {
+        let keys = Vec::from_iter(keys.iter().map(|key| (*key).to_owned()));
+        let found = CacheAccess::new(state, REPO, event, None).find(state, [1; 32], &keys);
+        found.map(|(entry, hit)| (entry.key.clone(), hit))
+    }
+
+    fn found(key: &str, hit: bool) -> Option<(String, bool)> {
+        Some((key.to_owned(), hit))
+    }
+
+    #[test]
+    fn cache_is_found_by_nearest_scope_then_exact_key_then_prefix() {
+        let state = state(&[
+            entry(MAIN, "cargo-1", 1),
+            entry(MAIN, "cargo-2", 2),
+            entry("refs/heads/feature", "cargo-0", 9),
+            entry(MAIN, "cargo-1-more", 3),
+        ]);
+        let [main, feature] = [MAIN, "refs/heads/feature"].map(|name| event(EventKind::Push, name, ""));
+        assert_eq!(find(&state, &feature, &["cargo-1"]), found("cargo-1", true));
+        assert_eq!(
+            find(&state, &feature, &["cargo-9", "cargo-"]),
+            found("cargo-0", false),
+            "the nearer scope"
+        );
+        assert_eq!(find(&state, &main, &["cargo-9", "cargo-"]), found("cargo-1-more", false), "the newest");
+        assert_eq!(find(&state, &main, &["cargo-1-"]), found("cargo-1-more", false));
+        assert_eq!(find(&state, &main, &["cargo-9"]), None);
+    }
+
+    #[test]
+    fn another_repositorys_and_another_versions_are_not_found() {
+        let (state, push, keys) =
+            (state(&[entry(MAIN, "a", 1)]), event(EventKind::Push, MAIN, ""), ["a".to_owned()]);
+        let finds = |repo, version| {
+            CacheAccess::new(&state, repo, &push, None).find(&state, version, &keys).is_some()
+        };
+        assert_eq!(
+            [finds(RepoId(2), [1; 32]), finds(REPO, [2; 32]), finds(REPO, [1; 32])],
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn caches_on_lost_nodes_are_ignored() {
+        let newest = CacheEntry { node: NodeId(2), ..entry(MAIN, "a-2", 2) };
+        let (mut state, push) = (state(&[entry(MAIN, "a-1", 1), newest]), event(EventKind::Push, MAIN, ""));
+        assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-2", true));
+        apply(&mut state, 3, Command::from(domain::LoseNode { node: NodeId(2), boot: BootId(1) }));
+        assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-1", false));
+        apply(&mut state, 4, Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(1) }));
+        assert_eq!(find(&state, &push, &["a-2", "a-"]), None);
+    }
+
+    /// Row 29.
+    #[test]
+    fn pull_request_sees_caches_of_its_base_but_saves_only_its_own() {
+        let (own, base) = ("refs/pull/7/head", "refs/heads/next");
+        let request = event(EventKind::PullRequest, own, base);
+        let state = state(&[entry(MAIN, "a", 1), entry(base, "b", 1), entry(own, "c", 1)]);
+        assert!(["a", "b", "c"].iter().all(|key| find(&state, &request, &[key]).is_some()));
+        assert_eq!(CacheAccess::new(&state, REPO, &request, None).own_scope(), own);
+        assert_eq!(find(&state, &event(EventKind::Push, base, ""), &["c"]), None);
+    }
+
+    #[test]
+    fn stated_mode_narrows_every_level_and_widens_all_but_forks() {
+        let mut state = state(&[entry(MAIN, "a", 1)]);
+        state.release = Release::THIRD;
+        let fork = Event {
+            from_fork: true,
+            git_ref: "refs/pull/1/head".to_owned(),
+            ..Event::new(EventKind::PullRequest)
+        };
+        for (event, wanted) in [
+            (event(EventKind::Push, MAIN, ""), "write none read write-only write"),
+            (event(EventKind::WorkflowRun, MAIN, ""), "read none read write-only write"),
+            (event(EventKind::IssueComment, MAIN, ""), "read none read write-only write"),
+            (event(EventKind::Deployment, "", ""), "read none read none read"),
+            (fork, "read none read none read"),
+        ] {
+            let modes = ["", "none", "read", "write-only", "write"].map(|stated| {
+                let access = CacheAccess::new(&state, REPO, &event, CacheMode::from_name(stated));
+                assert_eq!(access.check_save().is_ok(), access.mode().saves());
+                assert!(access.mode().restores() || access.restorable(&state).is_empty());
+                access.mode().as_str()
+            });
+            assert_eq!(modes.join(" "), wanted, "{:?}", event.kind);
+        }
+    }
+}

@@ -1,0 +1,506 @@
+//! Copies output from a container's spool to the attempt's log, exactly once.
+//!
+//! Each frame of the log also has the spool position behind it, written in the same write. So after a
+//! restart, the node reads from the log where to continue. The job can write into its spool, so the log's
+//! size must not depend on it: output is capped, and so is the number of step events.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use domain::Timestamp;
+use init::wire;
+use tokio::sync::watch;
+use workflow::steps::commands::Command;
+
+use super::disk::fill;
+use super::filter::{Filter, Group, Piece, PositionedCommand};
+use super::frame::{Content, Frame, MAX_FRAME_BYTES, Stream};
+use super::replay_log::{self, Event, ReplayLog};
+use super::spool::Spool;
+use super::{Error, Limits, WriteProgress, newer_release_error};
+
+/// Bytes read from the log at a time when it is reopened. Larger than any frame.
+const REPLAY_BYTES: usize = 4 * MAX_FRAME_BYTES;
+/// Past the output cap, one marker is written to the log for this many bytes of spool, because the spool can
+/// only be freed up to the last marker.
+const MARKER_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
+/// The log file may have twice the cap of output plus this many bytes, because each small piece of output
+/// adds a frame header.
+const FILE_OVERHEAD_BYTES: u64 = 1024 * 1024;
+/// Set in a frame's spool position if the next frame belongs to the same group, because a secret spans both.
+const GROUP_CONTINUES: u64 = 1 << 63;
+
+/// Result of one [`SpoolCopier::pump`].
+#[derive(Debug, Default)]
+pub struct PumpResult {
+    /// Everything except output, in order.
+    pub events: Vec<Event>,
+    /// Whether anything was copied. If so, call again at once.
+    pub progressed: bool,
+}
+
+/// Progress of copying.
+#[derive(Debug, Clone, Copy, Default)]
+struct CopyProgress {
+    /// Spool bytes read. The filter may still hold the last of them.
+    read: u64,
+    /// Spool bytes read and fully processed.
+    spool: u64,
+    /// Spool bytes that the log records as read.
+    recorded: u64,
+    /// Output bytes in the log.
+    output: u64,
+    /// Size of the log in bytes.
+    file: u64,
+    /// Output bytes dropped since the last marker.
+    dropped: u64,
+    /// Whether the log has a marker.
+    marked: bool,
+    /// Number of events from the init.
+    events: usize,
+}
+
+/// The only writer of an attempt's log.
+#[derive(Debug)]
+pub struct SpoolCopier {
+    log: File,
+    log_path: PathBuf,
+    spool: Spool,
+    limits: Limits,
+    /// None for a job without secrets whose output is not searched for commands.
+    filter: Option<Filter>,
+    replay_log: ReplayLog,
+    /// Number of frames in the log that are not output: steps that started or ended.
+    notes: usize,
+    written: watch::Sender<WriteProgress>,
+    progress: CopyProgress,
+    /// Time and step of the last frame, used for markers.
+    last: (Timestamp, u16),
+}
+
+impl SpoolCopier {
+    /// Opens the log where an earlier process left it. Passes all earlier events to `seen`.
+    pub(super) fn open(
+        log_path: PathBuf,
+        replay_log_path: PathBuf,
+        spool_path: PathBuf,
+        limits: Limits,
+        filter: Option<Filter>,
+        written: watch::Sender<WriteProgress>,
+        seen: &mut dyn FnMut(Event),
+    ) -> Result<Self, Error> {
+        let opened = OpenOptions::new().read(true).append(true).create(true).open(&log_path);
+        let log = opened.map_err(|source| Error::Io { path: log_path.clone(), action: "open", source })?;
+        let failed = |source| Error::Io { path: replay_log_path.clone(), action: "open", source };
+        let (mut progress, mut within, mut notes) = (CopyProgress::default(), [false; 2], 0);
+        let last = replay(&log, &log_path, &mut progress, &mut |frame| match &frame.content {
+            Content::Output(stream, bytes) => {
+                within[usize::from(*stream == Stream::Stderr)] = bytes.last().is_some_and(|b| *b != b'\n');
+            }
+            Content::Dropped(_) => {}
+            _ => (within, notes) = ([false; 2], notes + 1),
+        })?;
+        written.send_modify(|written| written.file_bytes = progress.file);
+        let (replay_log, events, resume_at) =
+            ReplayLog::open(&replay_log_path, progress.spool).map_err(failed)?;
+        (progress.read, progress.spool, progress.recorded) = (resume_at, resume_at, resume_at);
+        let mut copier = Self {
+            log,
+            log_path,
+            spool: Spool::new(spool_path),
+            limits,
+            filter,
+            replay_log,
+            notes,
+            written,
+            progress,
+            last,
+        };
+        if let Some(filter) = &mut copier.filter {
+            for (stream, _) in [Stream::Stdout, Stream::Stderr].into_iter().zip(within).filter(|(_, is)| *is)
+            {
+                filter.resume_mid_line(stream);
+            }
+        }
+        for event in events {
+            match &event {
+                Event::InitFrame(frame) => {
+                    copier.progress.events += usize::from(!is_file_chunk(&frame.kind));
+                    copier
+                        .filter
+                        .iter_mut()
+                        .filter(|_| is_order_end(&frame.kind))
+                        .for_each(Filter::end_order);
+                }
+                Event::Command(command) => {
+                    copier.filter.iter_mut().for_each(|filter| filter.replay_command(command));
+                }
+                Event::NodeData(_) => {}
+            }
+            seen(event);
+        }
+        copier.check_masking()?;
+        Ok(copier)
+    }
+
+    fn check_masking(&self) -> Result<(), Error> {
+        match self.filter.as_ref().and_then(Filter::unmasked) {
+            Some(why) => Err(Error::Unmasked { why: why.to_owned() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Number of frames in the log that are not output, including those written before a restart.
+    #[must_use]
+    pub fn notes(&self) -> usize {
+        self.notes
+    }
+
+    #[must_use]
+    pub fn output_bytes(&self) -> u64 {
+        self.progress.output
+    }
+
+    /// Copies new data from the spool, at most about one MiB. Valid data before an invalid frame is copied
+    /// first. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::BadSpool`] if the spool has invalid data, [`Error::Io`] if a file fails, [`Error::Unmasked`]
+    /// from the moment the job asks to mask more than is possible.
+    pub fn pump(&mut self) -> Result<PumpResult, Error> {
+        self.check_masking()?;
+        let bytes = self.spool.read(self.progress.read)?;
+        let (mut used, mut out, mut pumped, mut progress) =
+            (0, Vec::new(), PumpResult::default(), self.progress);
+        let mut found_commands = Vec::new();
+        loop {
+            let (frame, len) = match self.decode_frame(&bytes[used..], &progress) {
+                Ok(Some(next)) => next,
+                Ok(None) => break,
+                Err(why) if used == 0 => return Err(self.spool.bad(why)),
+                Err(_) => break,
+            };
+            used += len;
+            progress.read += len as u64;
+            let (at, step) = (Timestamp(frame.at_ms), frame.step);
+            match into_output(frame) {
+                Ok((stream, bytes)) => {
+                    let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
+                    let groups = self.filter_piece(piece, &mut found_commands)?;
+                    groups.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
+                }
+                Err(frame) => {
+                    let rest = self.filter.as_mut().and_then(|f| f.flush(progress.read, &mut found_commands));
+                    self.check_masking()?;
+                    self.filter.iter_mut().filter(|_| is_order_end(&frame.kind)).for_each(Filter::end_order);
+                    rest.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
+                    self.last = (at, step);
+                    self.encode_drop_marker(&mut progress, &mut out);
+                    self.record_commands(&mut found_commands, &mut pumped.events)?;
+                    self.commit(&out, progress)?;
+                    out.clear();
+                    progress.spool = progress.read;
+                    progress.events += usize::from(!is_file_chunk(&frame.kind));
+                    let begins = matches!(frame.kind, wire::FrameKind::OrderStarted { .. });
+                    self.record_events(vec![(progress.spool, Event::InitFrame(frame))], &mut pumped.events)?;
+                    (progress.recorded, self.progress) = (progress.spool, progress);
+                    if begins {
+                        // Report the start of a step before its output.
+                        break;
+                    }
+                }
+            }
+        }
+        if used > 0 {
+            self.record_commands(&mut found_commands, &mut pumped.events)?;
+            self.commit(&out, progress)?;
+            self.spool.free(self.progress.recorded);
+            pumped.progressed = true;
+        }
+        Ok(pumped)
+    }
+
+    /// Passes a piece of output through the filter and returns what can be written now.
+    fn filter_piece(
+        &mut self,
+        piece: Piece,
+        found_commands: &mut Vec<PositionedCommand>,
+    ) -> Result<Vec<Group>, Error> {
+        let Some(filter) = &mut self.filter else { return Ok(vec![vec![piece]]) };
+        filter.push(piece, found_commands);
+        let groups = filter.take_ready_groups();
+        self.check_masking()?;
+        Ok(groups)
+    }
+
+    /// Writes commands to the replay log before the output that contained them.
+    fn record_commands(
+        &mut self,
+        found_commands: &mut Vec<PositionedCommand>,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Error> {
+        let found_commands: Vec<_> = found_commands
+            .drain(..)
+            .map(|(progress, command)| (progress, Event::Command(self.mask_annotation(command))))
+            .collect();
+        if found_commands.is_empty() { Ok(()) } else { self.record_events(found_commands, events) }
+    }
+
+    /// Masks secrets in annotations, because people see them.
+    fn mask_annotation(&self, mut command: Command) -> Command {
+        if let Command::Annotate(annotation) = &mut command {
+            for text in [&mut annotation.message, &mut annotation.title, &mut annotation.file] {
+                *text = self.masked(text);
+            }
+        }
+        command
+    }
+
+    fn record_events(&mut self, entries: Vec<(u64, Event)>, events: &mut Vec<Event>) -> Result<(), Error> {
+        let added =
+            self.replay_log.add(&entries).map_err(|source| self.log_error("write the journal of", source))?;
+        if !added {
+            let limit = replay_log::MAX_BYTES;
+            return Err(self.spool.bad(format!("events and commands exceed {limit} bytes in total")));
+        }
+        events.extend(entries.into_iter().map(|(_, event)| event));
+        Ok(())
+    }
+
+    /// Stores data in the replay log for this node after a restart. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Io`], or [`Error::BadSpool`] if the replay log is full.
+    pub fn record_node_data(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
+        self.record_events(vec![(self.progress.spool, Event::NodeData(bytes))], &mut Vec::new())
+    }
+
+    /// Decodes the next complete frame. The error is a message for people.
+    fn decode_frame(
+        &self,
+        bytes: &[u8],
+        progress: &CopyProgress,
+    ) -> Result<Option<(wire::Frame, usize)>, String> {
+        let Some((frame, len)) = wire::Frame::decode(bytes).map_err(|error| error.to_string())? else {
+            return Ok(None);
+        };
+        let output = matches!(frame.kind, wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_));
+        let max_events = self.limits.events;
+        if !output && !is_file_chunk(&frame.kind) && progress.events >= max_events {
+            return Err(format!("more than {max_events} events, the limit"));
+        }
+        Ok(Some((frame, len)))
+    }
+
+    /// Replaces secrets in a text by `***`.
+    #[must_use]
+    pub fn masked(&self, words: &str) -> String {
+        self.filter.as_ref().map_or_else(|| words.to_owned(), |filter| filter.mask_text(words))
+    }
+
+    /// Writes a message of the node to a step's standard error, within the output cap, followed by `note`.
+    /// Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn write_message(
+        &mut self,
+        at: Timestamp,
+        step: u16,
+        words: &str,
+        note: Option<Content>,
+    ) -> Result<(), Error> {
+        let (mut out, mut progress) = (Vec::new(), self.progress);
+        self.last = (at, step);
+        self.encode_drop_marker(&mut progress, &mut out);
+        for piece in self.masked(words).as_bytes().chunks(MAX_FRAME_BYTES) {
+            let bytes = piece[..piece.len().min(self.remaining_output_bytes(&progress))].to_vec();
+            if !bytes.is_empty() {
+                self.encode_frame(Content::Output(Stream::Stderr, bytes), &mut progress, &mut out);
+            }
+        }
+        let added_notes = usize::from(note.is_some());
+        if let Some(note) = note {
+            self.encode_frame(note, &mut progress, &mut out);
+        }
+        self.commit(&out, progress)?;
+        self.notes += added_notes;
+        Ok(())
+    }
+
+    /// Writes output of a step that the node itself runs. Commands in it take effect. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Io`], [`Error::BadSpool`] if there are too many commands, and [`Error::Unmasked`] as in
+    /// [`SpoolCopier::pump`].
+    pub fn output(
+        &mut self,
+        at: Timestamp,
+        step: u16,
+        stream: Stream,
+        bytes: Vec<u8>,
+    ) -> Result<Vec<Event>, Error> {
+        let (mut out, mut progress, mut found_commands) = (Vec::new(), self.progress, Vec::new());
+        for bytes in bytes.chunks(MAX_FRAME_BYTES / 2).map(<[u8]>::to_vec) {
+            let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
+            let groups = self.filter_piece(piece, &mut found_commands)?;
+            groups.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
+        }
+        let mut events = Vec::new();
+        self.record_commands(&mut found_commands, &mut events)?;
+        self.commit(&out, progress)?;
+        Ok(events)
+    }
+
+    /// Syncs everything copied so far to disk. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn sync(&mut self) -> Result<(), Error> {
+        let (mut out, mut progress) = (Vec::new(), self.progress);
+        self.encode_drop_marker(&mut progress, &mut out);
+        self.commit(&out, progress)?;
+        self.log.sync_data().map_err(|source| self.log_error("sync", source))
+    }
+
+    /// Encodes output for the log, up to the cap. All frames of a group but the last are marked as continued:
+    /// without the last one, the group does not count.
+    fn encode_group(&mut self, group: Group, progress: &mut CopyProgress, out: &mut Vec<u8>) {
+        let end = group.last().map_or(progress.spool, |piece| piece.spool_end);
+        let shown = group.iter().rposition(|piece| !piece.bytes.is_empty());
+        for (at, piece) in group.into_iter().enumerate() {
+            self.last = (piece.at, piece.step);
+            let mut bytes = piece.bytes;
+            let kept = bytes.len().min(self.remaining_output_bytes(progress));
+            progress.dropped += (bytes.len() - kept) as u64;
+            bytes.truncate(kept);
+            // Masking a very short secret makes output longer.
+            while bytes.len() > MAX_FRAME_BYTES {
+                progress.spool = end | GROUP_CONTINUES;
+                self.encode_frame(
+                    Content::Output(piece.stream, bytes.drain(..MAX_FRAME_BYTES).collect()),
+                    progress,
+                    out,
+                );
+            }
+            progress.spool = if shown.is_some_and(|last| at < last) { end | GROUP_CONTINUES } else { end };
+            if !bytes.is_empty() {
+                self.encode_frame(Content::Output(piece.stream, bytes), progress, out);
+            }
+        }
+        progress.spool = end;
+        progress.recorded &= !GROUP_CONTINUES;
+        if !progress.marked || progress.spool - progress.recorded >= MARKER_INTERVAL_BYTES {
+            self.encode_drop_marker(progress, out);
+        }
+    }
+
+    /// Adds a marker with the number of bytes dropped since the last one.
+    fn encode_drop_marker(&self, progress: &mut CopyProgress, out: &mut Vec<u8>) {
+        if progress.dropped > 0 {
+            progress.marked = true;
+            let dropped = std::mem::take(&mut progress.dropped);
+            self.encode_frame(Content::Dropped(dropped), progress, out);
+        }
+    }
+
+    fn encode_frame(&self, content: Content, progress: &mut CopyProgress, out: &mut Vec<u8>) {
+        let ((at, step), before) = (self.last, out.len());
+        let frame = Frame { at, step, spool_end: progress.spool, offset: progress.output, content };
+        frame.encode(out);
+        progress.output += frame.output_len();
+        progress.file += (out.len() - before) as u64;
+        progress.recorded = progress.spool;
+    }
+
+    /// How many more bytes of output the log may have.
+    fn remaining_output_bytes(&self, progress: &CopyProgress) -> usize {
+        if progress.file >= self.limits.output.saturating_mul(2).saturating_add(FILE_OVERHEAD_BYTES) {
+            return 0;
+        }
+        self.limits.output.saturating_sub(progress.output) as usize
+    }
+
+    /// Writes frames to the log and updates the progress.
+    fn commit(&mut self, out: &[u8], progress: CopyProgress) -> Result<(), Error> {
+        if !out.is_empty() {
+            if let Err(source) = self.log.write_all(out) {
+                // A partial frame would make everything after it unreadable.
+                if let Err(error) = self.log.set_len(self.progress.file) {
+                    tracing::warn!(path = %self.log_path.display(), %error, "cannot remove a partial frame from a log");
+                }
+                return Err(self.log_error("write", source));
+            }
+            self.written.send_modify(|written| written.file_bytes = progress.file);
+        }
+        self.progress = progress;
+        Ok(())
+    }
+
+    fn log_error(&self, action: &'static str, source: io::Error) -> Error {
+        Error::Io { path: self.log_path.clone(), action, source }
+    }
+}
+
+/// Reads an existing log in parts and truncates an incomplete frame or group at its end, which will be copied
+/// from the spool again. Returns the time and step of the last frame.
+fn replay(
+    log: &File,
+    path: &Path,
+    progress: &mut CopyProgress,
+    seen: &mut dyn FnMut(&Frame),
+) -> Result<(Timestamp, u16), Error> {
+    let failed = |action| move |source| Error::Io { path: path.to_owned(), action, source };
+    let (mut bytes, mut last) = (vec![0; REPLAY_BYTES], (Timestamp(0), 0));
+    // Frames of a group are passed on only when the group is complete.
+    let (mut group, mut whole) = (Vec::new(), 0);
+    loop {
+        let filled = fill(log, &mut bytes, progress.file).map_err(failed("read"))?;
+        let mut used = 0;
+        while let Some((frame, len)) = Frame::decode(&bytes[used..filled]) {
+            used += len;
+            let continues = frame.spool_end & GROUP_CONTINUES != 0;
+            group.push(frame);
+            if continues {
+                continue;
+            }
+            whole = progress.file + used as u64;
+            for frame in group.drain(..) {
+                last = (frame.at, frame.step);
+                progress.output += frame.output_len();
+                progress.spool = frame.spool_end & !GROUP_CONTINUES;
+                progress.marked |= matches!(frame.content, Content::Dropped(_));
+                seen(&frame);
+            }
+        }
+        if used == 0 {
+            if Frame::is_from_newer_release(&bytes[..filled]) {
+                return Err(failed("read")(newer_release_error()));
+            }
+            break;
+        }
+        progress.file += used as u64;
+    }
+    progress.file = whole;
+    log.set_len(whole).map_err(failed("truncate"))?;
+    Ok(last)
+}
+
+/// Parts of a file are not counted as events.
+fn is_file_chunk(kind: &wire::FrameKind) -> bool {
+    matches!(kind, wire::FrameKind::File { .. })
+}
+
+fn is_order_end(kind: &wire::FrameKind) -> bool {
+    matches!(kind, wire::FrameKind::OrderOver { .. })
+}
+
+/// Returns the output in a frame of the init, or the frame itself.
+fn into_output(frame: wire::Frame) -> Result<(Stream, Vec<u8>), wire::Frame> {
+    match frame.kind {
+        wire::FrameKind::Stdout(bytes) => Ok((Stream::Stdout, bytes)),
+        wire::FrameKind::Stderr(bytes) => Ok((Stream::Stderr, bytes)),
+        _ => Err(frame),
+    }
+}

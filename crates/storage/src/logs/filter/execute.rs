@@ -1,0 +1,138 @@
+//! Executes the workflow commands that the filter finds in a step's output.
+
+use domain::{Annotation, Release};
+use workflow::steps::commands::{self, Command};
+
+use super::{Filter, PositionedCommand};
+use crate::logs::mask::{self, State};
+use crate::logs::problem_matchers::warning;
+use crate::logs::scan::{HiddenRange, LineKind};
+
+/// Maximum number of masks that a job may add, because each one rebuilds the automaton.
+pub(super) const MAX_ADDED_MASKS: usize = 500;
+
+/// Maximum number of annotations per level and order. No more are stored for a step.
+const MAX_ANNOTATIONS_PER_LEVEL: usize = 10;
+
+impl Filter {
+    /// Applies a command that was found before a restart.
+    pub(in crate::logs) fn replay_command(&mut self, command: &Command) {
+        match command {
+            Command::Mask(secret) => self.register_secret(secret),
+            Command::Stop(token) => self.stop_token = Some(token.clone()).filter(|token| !token.is_empty()),
+            // Cannot fail: the same change succeeded before the restart.
+            Command::Matchers { add, remove } => drop(self.problems.change(add, remove)),
+            _ => {}
+        }
+    }
+
+    /// Ends an order. `::stop-commands::` does not apply to the next one.
+    pub(in crate::logs) fn end_order(&mut self) {
+        self.stop_token = None;
+    }
+
+    /// Handles a complete line that starts like a command. `ending` is the length of its line end. Returns false if
+    /// it is plain text after all.
+    pub(super) fn execute_line(
+        &mut self,
+        stream_at: usize,
+        ending: u64,
+        spool_end: u64,
+        found_commands: &mut Vec<PositionedCommand>,
+    ) -> bool {
+        let scan = &mut self.streams[stream_at];
+        let text = std::mem::take(&mut scan.text);
+        scan.line = LineKind::Head;
+        let (to, from) = (scan.pos - ending, scan.pos - ending - text.len() as u64);
+        let line = String::from_utf8_lossy(&text);
+        let line = line.trim_end_matches('\r');
+        if let Some(token) = &self.stop_token {
+            let resumes = commands::is_resume_token(line, token);
+            if resumes {
+                scan.commands.push_back((from, scan.pos));
+                self.stop_token = None;
+                found_commands.push((spool_end, Command::Stop(String::new())));
+            }
+            return resumes;
+        }
+        let Some(command) = commands::parse(line) else { return false };
+        scan.commands.push_back((from, scan.pos));
+        match &command {
+            Command::Debug if !self.debug => scan.hide(HiddenRange { from, to: scan.pos, is_removed: true }),
+            Command::Mask(secret) => {
+                // With properties, the value is somewhere in the line.
+                let value = commands::masked_bytes(&text).unwrap_or(text.len()) as u64;
+                if value > 0 {
+                    scan.hide(HiddenRange { from: to - value, to, is_removed: false });
+                }
+                self.add_mask(secret);
+            }
+            Command::Stop(token) => self.stop_token = Some(token.clone()).filter(|token| !token.is_empty()),
+            _ => {}
+        }
+        found_commands.extend(self.prepare_for_storage(command).map(|command| (spool_end, command)));
+        true
+    }
+
+    /// The form of a command for the replay log. Uses only forms that release 0.2 reads while a downgrade is possible.
+    fn prepare_for_storage(&mut self, command: Command) -> Option<Command> {
+        let is_old = self.release < Release::THIRD;
+        let changed = match command {
+            Command::Debug | Command::DisplayOnly => return None,
+            Command::Annotate(reported) => return self.annotate(reported),
+            Command::Env(..) if is_old => return Some(Command::Refused("set-env")),
+            Command::Path(_) if is_old => return Some(Command::Refused("add-path")),
+            Command::AddMatcher(_) | Command::RemoveMatcher { .. } if is_old => return None,
+            Command::AddMatcher(file) => self
+                .problems
+                .add(&file)
+                .map_err(|why| format!("cannot use the problem matchers in {file}: {why}")),
+            Command::RemoveMatcher { owner, file } => self
+                .problems
+                .remove(&owner, &file)
+                .map_err(|why| format!("cannot remove problem matchers: {why}")),
+            other => return Some(other),
+        };
+        changed.map_or_else(|why| self.annotate(warning(format!("{:.1000}", self.mask_text(&why)))), Some)
+    }
+
+    /// None if the order has enough annotations of this level.
+    pub(super) fn annotate(&mut self, annotation: Annotation) -> Option<Command> {
+        let count = &mut self.annotation_counts[annotation.level as usize];
+        *count += 1;
+        (*count <= MAX_ANNOTATIONS_PER_LEVEL).then_some(Command::Annotate(annotation))
+    }
+
+    fn register_secret(&mut self, secret: &str) {
+        let why = match self.mask.add(secret) {
+            Ok(new) => {
+                self.added_masks += usize::from(new);
+                (self.added_masks > MAX_ADDED_MASKS)
+                    .then(|| format!("the job asks to mask more than {MAX_ADDED_MASKS} values (add-mask)"))
+            }
+            Err(mask::CapacityExceeded) => Some(format!(
+                "the secrets and the values to mask (add-mask) take more than {} bytes in all encodings that are masked",
+                mask::MAX_BYTES
+            )),
+        };
+        self.unmasked = self.unmasked.take().or(why);
+    }
+
+    fn add_mask(&mut self, secret: &str) {
+        self.register_secret(secret);
+        for scan in &mut self.streams {
+            // The automaton has changed, so bytes that may start a secret are read again.
+            let recent = std::mem::take(&mut scan.recent);
+            scan.state = State::default();
+            for (at, byte) in recent.iter().enumerate() {
+                let found = self.mask.next(&mut scan.state, *byte) as u64;
+                let to = scan.pos - (recent.len() - at - 1) as u64;
+                if found > 0 {
+                    scan.hide(HiddenRange { from: to - found, to, is_removed: false });
+                }
+            }
+            let held = self.mask.partial_match_len(scan.state);
+            scan.recent = recent[recent.len() - held..].to_vec();
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Splits the frames of a log into numbered lines.
+
+use std::io::BufRead;
+
+use domain::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::frame::FrameRef;
+
+/// A longer line continues as the next line, after the character at this limit. Part of the sealed format.
+const MAX_LINE_BYTES: usize = 16 * 1024;
+
+/// Where a line begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineStart {
+    /// From 1.
+    pub number: u64,
+    /// In the output.
+    pub offset: u64,
+}
+
+impl Default for LineStart {
+    fn default() -> Self {
+        Self { number: 1, offset: 0 }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Line<'a> {
+    pub start: LineStart,
+    /// The time of its first byte.
+    pub at: Timestamp,
+    /// Without the newline.
+    pub bytes: &'a [u8],
+}
+
+/// Yields the same lines no matter at which line it starts. The start and the end of a step also end a line.
+#[derive(Debug, Default)]
+pub struct LineSplitter {
+    next: LineStart,
+    at: Timestamp,
+    partial: Vec<u8>,
+}
+
+impl LineSplitter {
+    /// Expects the frames from the offset of this line on.
+    #[must_use]
+    pub fn new(next: LineStart) -> Self {
+        Self { next, ..Self::default() }
+    }
+
+    /// Passes on the lines that this frame completes.
+    pub fn push(&mut self, frame: &FrameRef<'_>, mut each: impl FnMut(Line<'_>)) {
+        if frame.note.is_some() && !self.partial.is_empty() {
+            self.end_line(&[], frame.offset, &mut each);
+        }
+        let (mut rest, end) = (frame.output, frame.end());
+        while !rest.is_empty() {
+            if self.partial.is_empty() {
+                self.at = frame.at;
+            }
+            let Some((length, used)) = line_end(rest, self.partial.len()) else {
+                return self.partial.extend_from_slice(rest);
+            };
+            self.end_line(&rest[..length], end - (rest.len() - used) as u64, &mut each);
+            rest = &rest[used..];
+        }
+    }
+
+    /// The last line, if nothing has ended it yet.
+    #[must_use]
+    pub fn unfinished(&self) -> Option<Line<'_>> {
+        (!self.partial.is_empty()).then_some(Line { start: self.next, at: self.at, bytes: &self.partial })
+    }
+
+    fn end_line(&mut self, last: &[u8], offset: u64, each: &mut impl FnMut(Line<'_>)) {
+        if self.partial.is_empty() {
+            each(Line { start: self.next, at: self.at, bytes: last });
+        } else {
+            self.partial.extend_from_slice(last);
+            each(Line { start: self.next, at: self.at, bytes: &self.partial });
+            self.partial.clear();
+        }
+        self.next = LineStart { number: self.next.number + 1, offset };
+    }
+}
+
+/// How many bytes complete a line that has `known` bytes already: without its newline, and with it.
+fn line_end(bytes: &[u8], known: usize) -> Option<(usize, usize)> {
+    // This is the standard library's fast search for a byte.
+    let used = { bytes }.skip_until(b'\n').ok()?;
+    let length = if bytes[used - 1] == b'\n' { used - 1 } else { used };
+    if known + length > MAX_LINE_BYTES {
+        let begins_character = |at: &usize| bytes[*at] & 0xc0 != 0x80 || known + at >= MAX_LINE_BYTES + 3;
+        if let Some(cut) = (MAX_LINE_BYTES.saturating_sub(known)..length).find(begins_character) {
+            return Some((cut, cut));
+        }
+    }
+    if length < used { Some((length, used)) } else { None }
+}

@@ -1,0 +1,325 @@
+//! Finds secrets in a stream of bytes, however it is split into pieces. Uses the Aho-Corasick algorithm
+//! (1975).
+//!
+//! The crate `aho-corasick` does not expose the depth of a state. The filter needs it to hold back exactly the bytes
+//! that may start a secret. Holding back the length of the longest secret instead would delay live output.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+
+/// Maximum total size of all patterns. Each byte takes about 30 bytes of memory.
+pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
+/// In a secret with several lines, each line of at least this many bytes is also masked alone. A single brace
+/// is not a secret.
+const MIN_LINE_BYTES: usize = 4;
+/// Secrets of at least this many bytes are also masked in base64.
+const MIN_BASE64_BYTES: usize = 6;
+
+/// Characters that URL encoders do not escape: by RFC 3986 alone, in JavaScript, in Python.
+const UNESCAPED_IN_URLS: [&[u8]; 3] = [b"", b"!'()*", b"/"];
+
+const NONE: u32 = u32::MAX;
+
+#[derive(Debug, Clone, Copy)]
+struct Node {
+    /// The node for the longest proper suffix of this node's bytes that is also in the tree.
+    fail: u32,
+    child: u32,
+    sibling: u32,
+    depth: u32,
+    /// Length of the longest pattern that ends here, or 0.
+    match_len: u32,
+    byte: u8,
+}
+
+/// The patterns to find. Cheap to clone. Rebuilt when a pattern is added.
+#[derive(Debug, Clone)]
+pub(super) struct Mask {
+    patterns: BTreeSet<Vec<u8>>,
+    bytes: usize,
+    nodes: Arc<Vec<Node>>,
+    /// Children of the root, by byte.
+    root_children: Arc<[u32; 256]>,
+}
+
+/// How much of a pattern the end of a stream has matched.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct State(u32);
+
+impl Default for Mask {
+    fn default() -> Self {
+        let root = Node { fail: 0, child: NONE, sibling: NONE, depth: 0, match_len: 0, byte: 0 };
+        Self {
+            patterns: BTreeSet::new(),
+            bytes: 0,
+            nodes: Arc::new(vec![root]),
+            root_children: Arc::new([NONE; 256]),
+        }
+    }
+}
+
+/// The encodings of a secret do not fit into [`MAX_BYTES`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CapacityExceeded;
+
+impl Mask {
+    /// Builds a mask for these secrets. Also returns the names of those that did not fit.
+    pub(super) fn from_secrets(secrets: &[(String, String)]) -> (Self, Vec<&str>) {
+        let (mut mask, mut left_out) = (Self::default(), Vec::new());
+        // Add the plain forms of all secrets first, so that encodings of one secret cannot displace another
+        // secret.
+        for forms in [plain_forms, encoded_forms] {
+            for (name, secret) in secrets {
+                let whole = forms(secret).into_iter().all(|form| mask.insert_pattern(form).is_ok());
+                if !whole && !left_out.contains(&name.as_str()) {
+                    left_out.push(name.as_str());
+                }
+            }
+        }
+        mask.build();
+        (mask, left_out)
+    }
+
+    /// Adds a secret. Returns false if it was known already.
+    pub(super) fn add(&mut self, secret: &str) -> Result<bool, CapacityExceeded> {
+        let before = self.patterns.len();
+        let mut forms = plain_forms(secret).into_iter().chain(encoded_forms(secret));
+        let taken = forms.try_for_each(|form| self.insert_pattern(form));
+        let more = self.patterns.len() > before;
+        if more {
+            self.build();
+        }
+        taken.map(|()| more)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
+    fn insert_pattern(&mut self, form: Vec<u8>) -> Result<(), CapacityExceeded> {
+        if self.patterns.contains(&form) {
+            return Ok(());
+        }
+        if self.bytes + form.len() > MAX_BYTES {
+            return Err(CapacityExceeded);
+        }
+        self.bytes += form.len();
+        self.patterns.insert(form);
+        Ok(())
+    }
+
+    fn build(&mut self) {
+        // The old nodes go first, because they may take 100 MiB.
+        self.nodes = Self::default().nodes;
+        let (mut nodes, mut first) = (Vec::with_capacity(self.bytes + 1), [NONE; 256]);
+        nodes.push(self.nodes[0]);
+        for pattern in &self.patterns {
+            let mut at = 0;
+            for byte in pattern {
+                at = match child(&nodes, &first, at, *byte) {
+                    Some(next) => next,
+                    None => push(&mut nodes, &mut first, at, *byte),
+                };
+            }
+            nodes[at as usize].match_len = pattern.len() as u32;
+        }
+        // Process nodes by depth, so that the target of a `fail` link is always complete.
+        let mut queue: std::collections::VecDeque<u32> =
+            first.iter().copied().filter(|n| *n != NONE).collect();
+        while let Some(at) = queue.pop_front() {
+            let mut next = nodes[at as usize].child;
+            while next != NONE {
+                let byte = nodes[next as usize].byte;
+                let fail = step(&nodes, &first, nodes[at as usize].fail, byte);
+                let found = nodes[fail as usize].match_len;
+                let node = &mut nodes[next as usize];
+                (node.fail, node.match_len) = (fail, node.match_len.max(found));
+                queue.push_back(next);
+                next = node.sibling;
+            }
+        }
+        (self.nodes, self.root_children) = (Arc::new(nodes), Arc::new(first));
+    }
+
+    /// Processes one byte. Returns the length of the longest secret that ends with it, or 0.
+    pub(super) fn next(&self, state: &mut State, byte: u8) -> usize {
+        state.0 = step(&self.nodes, &self.root_children, state.0, byte);
+        self.nodes[state.0 as usize].match_len as usize
+    }
+
+    /// Whether some secret starts with this byte.
+    pub(super) fn starts_with(&self, byte: u8) -> bool {
+        self.root_children[usize::from(byte)] != NONE
+    }
+
+    /// How many of the last bytes may be the start of a secret.
+    pub(super) fn partial_match_len(&self, state: State) -> usize {
+        self.nodes[state.0 as usize].depth as usize
+    }
+}
+
+/// The whole secret, and each of its lines.
+fn secret_and_lines(secret: &str) -> impl Iterator<Item = &str> {
+    let secret = secret.trim_end_matches(['\r', '\n']);
+    let whole = std::iter::once(secret).filter(|secret| !secret.trim().is_empty());
+    whole.chain(
+        secret.lines().map(str::trim).filter(move |line| line.len() >= MIN_LINE_BYTES && *line != secret),
+    )
+}
+
+fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
+    secret_and_lines(secret).map(|text| text.as_bytes().to_vec()).collect()
+}
+
+/// Common encodings in which the secret may be printed: base64 at any position in the encoded data, and
+/// escaped for JSON, URLs and XML.
+fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
+    let mut forms = Vec::new();
+    for text in secret_and_lines(secret) {
+        if text.len() >= MIN_BASE64_BYTES {
+            for shift in 0..3 {
+                let padded = [&[0; 2][..shift], text.as_bytes()].concat();
+                // Leave out characters that also encode neighbouring bytes.
+                let (from, to) = ((shift * 8).div_ceil(6), padded.len() * 8 / 6);
+                for encoded in [STANDARD_NO_PAD.encode(&padded), URL_SAFE_NO_PAD.encode(&padded)] {
+                    forms.push(encoded.as_bytes()[from..to].to_vec());
+                }
+            }
+        }
+        let json = serde_json::Value::from(text).to_string().into_bytes();
+        forms.push(json[1..json.len() - 1].to_vec());
+        forms.extend(UNESCAPED_IN_URLS.map(|kept| percent_encode(text, kept)));
+        let xml = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        forms.push(xml.clone().into_bytes());
+        for apostrophe in ["&apos;", "&#39;"] {
+            forms.push(xml.replace('"', "&quot;").replace('\'', apostrophe).into_bytes());
+        }
+    }
+    forms
+}
+
+fn percent_encode(text: &str, kept: &[u8]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte) {
+            escaped.push(byte);
+        } else {
+            escaped.extend(format!("%{byte:02X}").into_bytes());
+        }
+    }
+    escaped
+}
+
+fn child(nodes: &[Node], first: &[u32; 256], at: u32, byte: u8) -> Option<u32> {
+    if at == 0 {
+        return Some(first[usize::from(byte)]).filter(|child| *child != NONE);
+    }
+    let mut next = nodes[at as usize].child;
+    while next != NONE && nodes[next as usize].byte != byte {
+        next = nodes[next as usize].sibling;
+    }
+    Some(next).filter(|child| *child != NONE)
+}
+
+fn push(nodes: &mut Vec<Node>, first: &mut [u32; 256], at: u32, byte: u8) -> u32 {
+    let new = nodes.len() as u32;
+    let parent = nodes[at as usize];
+    let sibling = if at == 0 { NONE } else { parent.child };
+    nodes.push(Node { fail: 0, child: NONE, sibling, depth: parent.depth + 1, match_len: 0, byte });
+    if at == 0 {
+        first[usize::from(byte)] = new;
+    } else {
+        nodes[at as usize].child = new;
+    }
+    new
+}
+
+fn step(nodes: &[Node], first: &[u32; 256], mut at: u32, byte: u8) -> u32 {
+    loop {
+        match child(nodes, first, at, byte) {
+            Some(next) => return next,
+            None if at == 0 => return 0,
+            None => at = nodes[at as usize].fail,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ends(mask: &Mask, text: &[u8]) -> Vec<(usize, usize)> {
+        let mut state = State::default();
+        let found = |(at, byte): (usize, &u8)| (at, mask.next(&mut state, *byte));
+        text.iter().enumerate().map(found).filter(|(_, len)| *len > 0).collect()
+    }
+
+    fn named(secrets: &[&str]) -> Vec<(String, String)> {
+        secrets.iter().enumerate().map(|(at, secret)| (format!("S{at}"), (*secret).to_owned())).collect()
+    }
+
+    fn known(secrets: &[&str]) -> Mask {
+        let secrets = named(secrets);
+        let (mask, left_out) = Mask::from_secrets(&secrets);
+        assert!(left_out.is_empty(), "{left_out:?}");
+        mask
+    }
+
+    #[test]
+    fn escaped_secrets_are_recognized() {
+        let mask = known(&["p\"w<1>&'/ü x"]);
+        for text in [
+            r#"{"token":"p\"w<1>&'/ü x"}"#,
+            "https://me:p%22w%3C1%3E%26%27%2F%C3%BC%20x@host/",
+            "?p%22w%3C1%3E%26'%2F%C3%BC%20x",
+            "?p%22w%3C1%3E%26%27/%C3%BC%20x",
+            "<a>p\"w&lt;1&gt;&amp;'/ü x</a>",
+            "<a b='p&quot;w&lt;1&gt;&amp;&apos;/ü x'>",
+            "<a b='p&quot;w&lt;1&gt;&amp;&#39;/ü x'>",
+        ] {
+            assert!(!ends(&mask, text.as_bytes()).is_empty(), "{text}");
+        }
+    }
+
+    #[test]
+    fn secrets_that_do_not_fit_are_named_and_the_others_are_masked() {
+        let (long, longer) = ("l".repeat(MAX_BYTES - 1000), "m".repeat(2000));
+        let secrets = named(&[&long, &longer, "short-one"]);
+        let (mask, left_out) = Mask::from_secrets(&secrets);
+        assert_eq!(left_out, ["S1", "S0"]);
+        assert!(!ends(&mask, b"the short-one").is_empty());
+        let mut mask = known(&["a"]);
+        assert_eq!(mask.add("other"), Ok(true));
+        assert_eq!(mask.add("other"), Ok(false));
+        assert_eq!(mask.add(&long), Err(CapacityExceeded));
+    }
+
+    #[test]
+    fn the_longest_that_ends_at_a_byte_is_found_and_a_beginning_is_held() {
+        let mask = known(&["abcd", "bc", "cdx"]);
+        assert_eq!(ends(&mask, b"abcdx"), [(2, 2), (3, 4), (4, 3)]);
+        let mut state = State::default();
+        for (byte, held) in [(b'x', 0), (b'a', 1), (b'b', 2), (b'c', 3), (b'a', 1), (b'z', 0)] {
+            mask.next(&mut state, byte);
+            assert_eq!(mask.partial_match_len(state), held);
+        }
+        assert!(known(&["", " \n"]).is_empty());
+    }
+
+    #[test]
+    fn single_lines_and_base64_of_a_secret_are_recognized() {
+        let mask = known(&["first line\n  {\nlast-line\n"]);
+        assert!(!ends(&mask, b"only last-line here").is_empty());
+        assert!(ends(&mask, b"a { brace").is_empty(), "what is short is no secret");
+        let mask = known(&["hunter2!"]);
+        for before in ["", "a", "ab", "user:"] {
+            for after in ["", "z", "zz"] {
+                let encoded = STANDARD_NO_PAD.encode(format!("{before}hunter2!{after}"));
+                assert!(!ends(&mask, encoded.as_bytes()).is_empty(), "{before} {after}: {encoded}");
+            }
+        }
+    }
+}

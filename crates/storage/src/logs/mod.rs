@@ -1,0 +1,166 @@
+//! Logs of attempts: one append-only file of frames each, with byte offsets, until it is sealed into a blob.
+//!
+//! Each frame also has the position in the container's spool up to which the output was copied. So a
+//! restarted node continues exactly there: no byte is lost or copied twice.
+
+mod copier;
+mod cursor;
+mod disk;
+mod files;
+mod filter;
+mod frame;
+mod index;
+mod lines;
+mod mask;
+mod outline;
+mod problem_matchers;
+mod reader;
+mod replay_log;
+mod replica;
+mod scan;
+mod sealed;
+mod severity;
+mod spool;
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use domain::AttemptId;
+use tokio::sync::watch;
+
+pub use copier::{PumpResult, SpoolCopier};
+pub use cursor::{Cursor, Selection};
+pub use files::LogFile;
+pub use frame::{Content, Frame, FrameRef, MAX_FRAME_BYTES, Stream};
+pub use lines::{Line, LineSplitter, LineStart};
+pub use outline::{Outline, OutlineBuilder, Section};
+pub use reader::{Page, follow, read};
+pub use replay_log::Event;
+pub use replica::CopyWriter;
+pub use sealed::SealedReader;
+pub use severity::Severity;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("log {}: {action}: {source}", path.display())]
+    Io { path: PathBuf, action: &'static str, source: std::io::Error },
+    /// The spool has data that no init writes.
+    #[error("spool {}: {why}", path.display())]
+    BadSpool { path: PathBuf, why: String },
+    /// A secret could not be masked.
+    #[error("{why}; no more output is shown, because it could reveal secrets")]
+    Unmasked {
+        /// Has the secret's name, not its value.
+        why: String,
+    },
+    #[error("no log of attempt {attempt} is on this node")]
+    NotHere { attempt: AttemptId },
+}
+
+/// The error for data that this release must neither read nor truncate.
+fn newer_release_error() -> std::io::Error {
+    let why = "the rest was written by a later release: start that release again, or a later one";
+    std::io::Error::new(std::io::ErrorKind::InvalidData, why)
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct WriteProgress {
+    /// Length of all complete frames in the file.
+    file_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Limits {
+    /// In bytes.
+    output: u64,
+    /// Maximum number of events from the init.
+    events: usize,
+}
+
+/// Settings for a job whose output is searched for commands and secrets.
+#[derive(Debug, Clone, Default)]
+pub struct FilterSettings {
+    /// Secrets to mask, as (name, value).
+    pub secrets: Vec<(String, String)>,
+    /// Whether to keep `::debug::` lines.
+    pub debug: bool,
+    /// Where the files of problem matchers may be. The first is the workspace.
+    pub directories: Vec<crate::artifacts::SharedDirectory>,
+    /// The release that all nodes have.
+    pub release: domain::Release,
+}
+
+/// All logs of this node. Each attempt has its own directory below `root`.
+#[derive(Debug, Clone)]
+pub struct LogStore {
+    root: PathBuf,
+    cap_bytes: u64,
+    live: Arc<Mutex<HashMap<AttemptId, watch::Sender<WriteProgress>>>>,
+    indexes: Arc<reader::Indexes>,
+}
+
+impl LogStore {
+    /// Keeps `cap_bytes` of output for each attempt, then adds a marker that says how much was dropped. A log
+    /// file has at most about twice that size plus 1 MiB, so output in very small pieces is dropped earlier.
+    #[must_use]
+    pub fn new(root: PathBuf, cap_bytes: u64) -> Self {
+        Self { root, cap_bytes, live: Arc::default(), indexes: Arc::default() }
+    }
+
+    /// The directory of an attempt, with its log, control directory and workspace. The runner creates it.
+    #[must_use]
+    pub fn attempt_dir(&self, attempt: AttemptId) -> PathBuf {
+        self.root.join(format!("{}-{}", attempt.job, attempt.number))
+    }
+
+    fn log_path(&self, attempt: AttemptId) -> PathBuf {
+        self.attempt_dir(attempt).join("log")
+    }
+
+    /// File name of an attempt's replay log. It is never shown, and deleted with the workspace.
+    pub const REPLAY_LOG_FILE: &str = "journal";
+
+    /// Opens an attempt's log, at the place where an earlier process left it. Passes all earlier events
+    /// except output to `seen`. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if the log or its replay log cannot be opened or read, [`Error::Unmasked`] if there are too
+    /// many secrets.
+    pub fn copier(
+        &self,
+        attempt: AttemptId,
+        spool: &Path,
+        events: usize,
+        settings: Option<&FilterSettings>,
+        seen: &mut dyn FnMut(Event),
+    ) -> Result<SpoolCopier, Error> {
+        let (sender, _) = watch::channel(WriteProgress::default());
+        let (log, replay_log) =
+            (self.log_path(attempt), self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE));
+        let filter = settings.map(filter::Filter::new);
+        let limits = Limits { output: self.cap_bytes, events };
+        let copier =
+            SpoolCopier::open(log, replay_log, spool.to_owned(), limits, filter, sender.clone(), seen)?;
+        // The copier may have truncated the log.
+        self.indexes.forget(attempt);
+        self.lock().insert(attempt, sender);
+        Ok(copier)
+    }
+
+    /// Tells the followers of a log that its writer is gone. Call once per copier.
+    pub fn end(&self, attempt: AttemptId) {
+        if let Some(sender) = self.lock().remove(&attempt) {
+            sender.send_modify(|_| {});
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<AttemptId, watch::Sender<WriteProgress>>> {
+        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The progress of a log that is being written. None if it is complete.
+    fn progress(&self, attempt: AttemptId) -> Option<watch::Receiver<WriteProgress>> {
+        self.lock().get(&attempt).map(watch::Sender::subscribe)
+    }
+}

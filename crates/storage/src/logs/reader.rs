@@ -1,0 +1,281 @@
+//! Reads log files, and follows those that are being written.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use domain::AttemptId;
+use futures::{StreamExt, TryStreamExt};
+
+use super::cursor::{Cursor, Selection, damaged_frame};
+use super::disk::{read_all_frames, read_frames};
+use super::frame::{Frame, FrameRef};
+use super::index::{BLOCK_BYTES, Block, TailSearch};
+use super::outline::{Outline, OutlineBuilder};
+use super::{Error, LogStore};
+use crate::blobs::ByteStream;
+use crate::traced::blocking;
+
+/// Indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
+const MAX_INDEXES: usize = 64;
+/// A follower of a log without a writer polls at this interval until one starts or none is expected.
+const WRITER_POLL: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+struct Index {
+    blocks: Mutex<Vec<Block>>,
+    /// With the position in the file up to which it has read.
+    outliner: Mutex<(OutlineBuilder, u64)>,
+}
+
+/// The indexes of the log files that were searched last. Each search adds only what was written since.
+#[derive(Debug, Default)]
+pub(super) struct Indexes(Mutex<VecDeque<(AttemptId, Arc<Index>)>>);
+
+impl Indexes {
+    pub(super) fn forget(&self, attempt: AttemptId) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _)| *of != attempt);
+    }
+
+    fn get_or_create(&self, attempt: AttemptId) -> Arc<Index> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = all.iter().position(|(of, _)| *of == attempt).and_then(|at| all.remove(at));
+        let index = known.map(|(_, index)| index).unwrap_or_default();
+        all.push_front((attempt, Arc::clone(&index)));
+        all.truncate(MAX_INDEXES);
+        index
+    }
+}
+
+impl LogStore {
+    /// Streams the selected frames that a log has now. The error has the kind `NotFound` if it is not here.
+    pub async fn frames(&self, attempt: AttemptId, selection: Selection) -> io::Result<ByteStream> {
+        let reader = Reader::open(self, attempt, selection).await?;
+        let frames = async_stream::try_stream! {
+            let mut reader = reader.catch_up().await?;
+            while !reader.pending_ranges.is_empty() {
+                let frames;
+                (reader, frames) = reader.next().await?;
+                yield frames.into();
+            }
+        };
+        Ok(frames.boxed())
+    }
+
+    /// Like [`LogStore::frames`], and goes on until the log has no writer and `expects_writer` is false.
+    pub async fn follow(
+        &self,
+        attempt: AttemptId,
+        selection: Selection,
+        expects_writer: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> io::Result<ByteStream> {
+        let (store, mut reader) = (self.clone(), Reader::open(self, attempt, selection).await?);
+        let frames = async_stream::try_stream! {
+            loop {
+                // Check these before reading, so that the last read sees everything.
+                let (is_expected, progress) = (expects_writer(), store.progress(attempt));
+                reader = reader.catch_up().await?;
+                while !reader.pending_ranges.is_empty() {
+                    let frames;
+                    (reader, frames) = reader.next().await?;
+                    yield frames.into();
+                }
+                match progress {
+                    // An error means that the writer is gone, which the next turn finds out too.
+                    Some(mut progress) => drop(progress.changed().await),
+                    None if !is_expected => break,
+                    None => while expects_writer() && !store.is_growing(attempt) {
+                        tokio::time::sleep(WRITER_POLL).await;
+                    },
+                }
+            }
+        };
+        Ok(frames.boxed())
+    }
+
+    /// The offset of the last `lines` lines of a selection.
+    pub async fn tail(&self, attempt: AttemptId, selection: Selection, lines: u64) -> io::Result<u64> {
+        let reader = Reader::open(self, attempt, selection).await?;
+        blocking(move || {
+            let blocks = reader.blocks()?;
+            let mut tail = TailSearch::new(&blocks, selection, lines);
+            while let Some(block) = tail.next_block() {
+                let mut frames = vec![0; block.stored_bytes() as usize];
+                reader.file.read_exact_at(&mut frames, block.stored.start)?;
+                tail.search(&frames);
+            }
+            Ok(tail.offset())
+        })
+        .await
+    }
+
+    /// The outline of what a log has now.
+    pub async fn outline(&self, attempt: AttemptId) -> io::Result<Outline> {
+        let reader = Reader::open(self, attempt, Selection::default()).await?;
+        let index = self.indexes.get_or_create(attempt);
+        blocking(move || {
+            let (outliner, read) = &mut *index.outliner.lock().unwrap_or_else(PoisonError::into_inner);
+            read_all_frames(&reader.file, *read..reader.size()?, |frame| {
+                outliner.push(frame);
+                *read += frame.encoded.len() as u64;
+                Ok(())
+            })?;
+            Ok(outliner.outline())
+        })
+        .await
+    }
+}
+
+struct Reader {
+    store: LogStore,
+    attempt: AttemptId,
+    file: File,
+    cursor: Cursor,
+    /// The parts of the file to read next.
+    pending_ranges: VecDeque<Range<u64>>,
+    /// The position after them.
+    end: u64,
+    /// The writer has reported that all frames before this position are complete.
+    committed_end: u64,
+}
+
+impl Reader {
+    async fn open(store: &LogStore, attempt: AttemptId, selection: Selection) -> io::Result<Self> {
+        let (path, cursor) = (store.log_path(attempt), Cursor::new(selection));
+        let file = blocking(move || File::open(path)).await?;
+        Ok(Self {
+            store: store.clone(),
+            attempt,
+            file,
+            cursor,
+            pending_ranges: VecDeque::new(),
+            end: 0,
+            committed_end: 0,
+        })
+    }
+
+    fn written(&self) -> Option<u64> {
+        self.store.progress(self.attempt).map(|progress| progress.borrow().file_bytes)
+    }
+
+    /// Blocking.
+    fn size(&self) -> io::Result<u64> {
+        self.written().map_or_else(|| Ok(self.file.metadata()?.len()), Ok)
+    }
+
+    /// Brings the index up to date. Blocking.
+    fn blocks(&self) -> io::Result<Vec<Block>> {
+        let index = self.store.indexes.get_or_create(self.attempt);
+        let mut blocks = index.blocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = |blocks: &[Block]| blocks.last().map_or(0, |last| last.stored.end);
+        read_all_frames(&self.file, end(&blocks)..self.size()?, |frame| {
+            let open = blocks.pop_if(|last| last.stored_bytes() < BLOCK_BYTES);
+            let mut block = open.unwrap_or_else(|| Block::at(end(&blocks)));
+            block.add(frame);
+            blocks.push(block);
+            Ok(())
+        })?;
+        Ok(blocks.clone())
+    }
+
+    /// Plans to read what was written since the last call.
+    async fn catch_up(mut self) -> io::Result<Self> {
+        self.committed_end = self.written().unwrap_or(0);
+        blocking(move || {
+            let (selection, size) = (self.cursor.rest(), self.size()?);
+            if self.end == 0 && size > BLOCK_BYTES && selection != Selection::default() {
+                for block in self.blocks()? {
+                    self.end = block.stored.end;
+                    self.pending_ranges.extend(block.may_overlap(&selection).then_some(block.stored));
+                }
+            }
+            if size > self.end {
+                self.pending_ranges.push_back(self.end..size);
+                self.end = size;
+            }
+            Ok(self)
+        })
+        .await
+    }
+
+    async fn next(mut self) -> io::Result<(Self, Vec<u8>)> {
+        blocking(move || {
+            let (part, mut frames) =
+                (self.pending_ranges.pop_front().unwrap_or(self.end..self.end), Vec::new());
+            let used = read_frames(&self.file, part.clone(), |frame| {
+                self.cursor.select(frame, &mut frames);
+                Ok(())
+            })?;
+            match used {
+                0 if part.start < self.committed_end || !self.pending_ranges.is_empty() => {
+                    return Err(damaged_frame());
+                }
+                // A write was interrupted here, or is under way.
+                0 => self.end = part.start,
+                _ if part.start + used < part.end => {
+                    self.pending_ranges.push_front(part.start + used..part.end)
+                }
+                _ => {}
+            }
+            Ok((self, frames))
+        })
+        .await
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Page {
+    /// Frames from the requested offset on. The first frame is cut if the offset is inside it.
+    pub frames: Vec<Frame>,
+    /// Start of the next page, as an offset in the output.
+    pub next: u64,
+}
+
+/// Decodes a log from an output offset, up to about `max_bytes` of output.
+///
+/// # Errors
+/// [`Error::NotHere`] or [`Error::Io`].
+pub async fn read(store: &LogStore, attempt: AttemptId, from: u64, max_bytes: u64) -> Result<Page, Error> {
+    let failed = |source| read_error(store, attempt, source);
+    let mut pieces = store.frames(attempt, Selection::from_offset(from)).await.map_err(failed)?;
+    let mut page = Page { frames: Vec::new(), next: from };
+    while page.next - from < max_bytes
+        && let Some(piece) = pieces.try_next().await.map_err(failed)?
+    {
+        page.frames.extend(decode_frames(&piece));
+        page.next = page.frames.last().map_or(from, |last| last.offset + last.output_len());
+    }
+    Ok(page)
+}
+
+/// Decodes a log from an output offset until its writer ends.
+pub fn follow(
+    store: LogStore,
+    attempt: AttemptId,
+    from: u64,
+) -> impl futures::Stream<Item = Result<Frame, Error>> {
+    async_stream::try_stream! {
+        let failed = |source| read_error(&store, attempt, source);
+        let mut pieces = store.follow(attempt, Selection::from_offset(from), || false).await.map_err(failed)?;
+        while let Some(piece) = pieces.try_next().await.map_err(failed)? {
+            for frame in decode_frames(&piece) {
+                yield frame;
+            }
+        }
+    }
+}
+
+fn decode_frames(frames: &[u8]) -> Vec<Frame> {
+    FrameRef::all(frames).filter_map(|frame| Some(Frame::decode(frame.encoded)?.0)).collect()
+}
+
+fn read_error(store: &LogStore, attempt: AttemptId, source: io::Error) -> Error {
+    match source.kind() {
+        io::ErrorKind::NotFound => Error::NotHere { attempt },
+        _ => Error::Io { path: store.log_path(attempt), action: "read", source },
+    }
+}

@@ -1,0 +1,166 @@
+//! The cluster's own certificate authority: a key and a certificate in a directory, and the certificates it
+//! signs.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
+use sha2::{Digest, Sha256};
+use time::{Duration, OffsetDateTime};
+
+use crate::{Error, Files, PeerName};
+
+mod signer;
+
+pub use signer::{MAX_REQUEST_BYTES, Signer, check_request};
+
+/// A DNS name in every node's certificate. It lets a node verify a seed whose name it does not know yet.
+pub(crate) const CLUSTER_DNS: &str = "cluster.troupe";
+const CA_DAYS: i64 = 3650;
+
+fn issue_error(error: rcgen::Error) -> Error {
+    Error::Issue { why: error.to_string() }
+}
+
+/// The SHA-256 of a certificate's DER. A joining node recognises the cluster's CA by it.
+#[must_use]
+pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
+    Sha256::digest(certificate).into()
+}
+
+/// Creates a CA in `dir`: `ca.pem` and `ca-key.pem` (mode 0600), valid for ten years.
+///
+/// # Errors
+/// [`Error::Exists`] when one of the files exists. Nothing is written then, because a second CA would split
+/// the cluster.
+pub fn init(dir: &Path) -> Result<(), Error> {
+    let (certificate_path, key_path) = (dir.join("ca.pem"), dir.join("ca-key.pem"));
+    check_absent([&certificate_path, &key_path])?;
+    let key = KeyPair::generate().map_err(issue_error)?;
+    let mut params = CertificateParams::new(Vec::new()).map_err(issue_error)?;
+    params.distinguished_name.push(DnType::CommonName, "Troupe cluster CA");
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, CA_DAYS);
+    let certificate = params.self_signed(&key).map_err(issue_error)?;
+    fs::create_dir_all(dir).map_err(|source| Error::File {
+        action: "create",
+        path: dir.to_owned(),
+        source,
+    })?;
+    write_new(&key_path, &key.serialize_pem(), 0o600)?;
+    write_new(&certificate_path, &certificate.pem(), 0o644)
+}
+
+/// Creates a node's key and certificate with the CA in `ca_dir`: `NAME.pem` and `NAME-key.pem` (mode 0600) in
+/// `out`. Adds a copy of `ca.pem` if there is none. `days` may be negative, for tests of expiry.
+///
+/// # Errors
+/// See [`Signer::load`] and [`install`]. Nothing is written after an error of either.
+pub fn issue(ca_dir: &Path, out: &Path, name: &PeerName, days: i64) -> Result<Files, Error> {
+    let files = files(out, name);
+    check_absent([&files.cert, &files.key])?;
+    let signer = Signer::load(&ca_dir.join("ca.pem"), &ca_dir.join("ca-key.pem"))?;
+    let request = request(name)?;
+    let certificate = signer.sign(&request.csr_pem, name, days)?;
+    install(out, name, &request.key_pem, &certificate, signer.bundle())
+}
+
+/// The key and the certificate request of a joining node. The key never leaves the node; the request goes to
+/// the CA.
+#[derive(Clone)]
+pub struct Request {
+    /// The private key (PKCS #8).
+    pub key_pem: String,
+    /// The certificate signing request for the key.
+    pub csr_pem: String,
+}
+
+/// Debug output must not contain the key.
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Request").field("csr_pem", &self.csr_pem).finish_non_exhaustive()
+    }
+}
+
+/// Creates a key and a certificate request for `name`. The request proves that its sender has the key.
+pub fn request(name: &PeerName) -> Result<Request, Error> {
+    let key = KeyPair::generate().map_err(issue_error)?;
+    let mut params = CertificateParams::new(vec![name.dns()]).map_err(issue_error)?;
+    params.distinguished_name.push(DnType::CommonName, name.as_str());
+    let csr = params.serialize_request(&key).and_then(|csr| csr.pem()).map_err(issue_error)?;
+    Ok(Request { key_pem: key.serialize_pem(), csr_pem: csr })
+}
+
+/// Writes a node's key (mode 0600) and its certificate to `out`, under the names that [`issue`] uses. Adds
+/// the CA's certificate if there is none.
+///
+/// # Errors
+/// [`Error::Exists`] when `out` already has a certificate or a key of the node. Nothing is written then.
+pub fn install(
+    out: &Path,
+    name: &PeerName,
+    key_pem: &str,
+    certificate_pem: &str,
+    ca_pem: &str,
+) -> Result<Files, Error> {
+    let files = files(out, name);
+    check_absent([&files.cert, &files.key])?;
+    fs::create_dir_all(out).map_err(|source| Error::File {
+        action: "create",
+        path: out.to_owned(),
+        source,
+    })?;
+    write_new(&files.key, key_pem, 0o600)?;
+    write_new(&files.cert, certificate_pem, 0o644)?;
+    if !files.ca.exists() {
+        write_new(&files.ca, ca_pem, 0o644)?;
+    }
+    Ok(files)
+}
+
+fn files(out: &Path, name: &PeerName) -> Files {
+    Files {
+        ca: out.join("ca.pem"),
+        cert: out.join(format!("{name}.pem")),
+        key: out.join(format!("{name}-key.pem")),
+    }
+}
+
+/// Valid from one hour ago, for clocks that are behind, until `days` from now.
+fn set_validity(params: &mut CertificateParams, days: i64) {
+    let now = OffsetDateTime::now_utc();
+    params.not_after = now + Duration::days(days);
+    params.not_before = (now - Duration::hours(1)).min(params.not_after - Duration::hours(1));
+}
+
+/// Checks before anything is written, so that no half of a pair is left behind. A dangling symbolic link
+/// counts as existing.
+fn check_absent(paths: [&Path; 2]) -> Result<(), Error> {
+    for path in paths {
+        match fs::symlink_metadata(path) {
+            Ok(_) => return Err(Error::Exists { path: path.to_owned() }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(source) => return Err(Error::File { action: "look for", path: path.to_owned(), source }),
+        }
+    }
+    Ok(())
+}
+
+fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+    let mut file =
+        OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(|source| {
+            if source.kind() == io::ErrorKind::AlreadyExists {
+                Error::Exists { path: path.to_owned() }
+            } else {
+                Error::File { action: "create", path: path.to_owned(), source }
+            }
+        })?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|source| Error::File {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
+}

@@ -1,0 +1,349 @@
+//! A node's certificate and key, and the TLS settings made from them: TLS 1.3, with both sides verified
+//! against the cluster's CA.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::time::{Duration, SystemTime};
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::pem::{bad_file, certificates, private_key};
+use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION, SUPPORTED_VERSIONS, SupportedVersions};
+use crate::rotation::{self, FileStamp, Renewable};
+use crate::{Error, PeerName, Protocol, Versions, ca};
+
+/// The files with a node's certificate, its key and the CA's certificate.
+#[derive(Debug, Clone)]
+pub struct Files {
+    pub ca: PathBuf,
+    pub cert: PathBuf,
+    pub key: PathBuf,
+}
+
+impl Files {
+    fn paths(&self) -> Vec<&Path> {
+        vec![&self.cert, &self.key, &self.ca]
+    }
+}
+
+/// A node's identity on the cluster port. Clones share the loaded files.
+#[derive(Debug, Clone)]
+pub struct Identity {
+    files: Files,
+    name: PeerName,
+    supported_versions: SupportedVersions,
+    loaded: Arc<RwLock<LoadedCertificate>>,
+}
+
+/// When the certificates of a node expire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    pub own: SystemTime,
+    /// The earliest end in the CA's file. A node does not start with an expired certificate there.
+    pub ca: SystemTime,
+}
+
+impl Expiry {
+    #[must_use]
+    pub fn earliest(self) -> SystemTime {
+        self.own.min(self.ca)
+    }
+}
+
+#[derive(Debug, Clone)]
+struct LoadedCertificate {
+    server: Arc<ServerConfig>,
+    /// TLS settings for clients without a certificate.
+    strangers: Arc<ServerConfig>,
+    expiry: Expiry,
+    /// The state of the files just before they were read.
+    stamp: FileStamp,
+    /// The fingerprint of the CA certificate that issued this node's certificate.
+    ca_fingerprint: [u8; 32],
+    clients: [Arc<ClientConfig>; 3],
+}
+
+impl Identity {
+    /// Reads and checks the files.
+    ///
+    /// # Errors
+    /// Refuses a certificate that other members would refuse. Every error names the file.
+    pub fn load(files: Files) -> Result<Self, Error> {
+        Self::load_with_versions(files, SUPPORTED_VERSIONS)
+    }
+
+    /// Like [`Identity::load`], for a build that speaks these versions.
+    pub(crate) fn load_with_versions(
+        files: Files,
+        supported_versions: SupportedVersions,
+    ) -> Result<Self, Error> {
+        let (name, loaded) = load(&files, supported_versions)?;
+        Ok(Self { files, name, supported_versions, loaded: Arc::new(RwLock::new(loaded)) })
+    }
+
+    #[must_use]
+    pub fn name(&self) -> &PeerName {
+        &self.name
+    }
+
+    /// Reads the files again after a renewal. New links use the new certificate; open links stay.
+    ///
+    /// # Errors
+    /// See [`Identity::load`]. The name in the certificate must not change. After an error, the old
+    /// certificate stays in use.
+    pub fn reload(&self) -> Result<(), Error> {
+        let (name, loaded) = load(&self.files, self.supported_versions)?;
+        if name != self.name {
+            let why = format!("it is for node {name}, but this node is {}", self.name);
+            return Err(Error::BadFile { path: self.files.cert.clone(), why });
+        }
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        Ok(())
+    }
+
+    /// The fingerprint ([`ca::fingerprint`]) of the CA certificate that issued this node's certificate. A
+    /// joining node needs it to connect to this node ([`crate::join::dial`]).
+    #[must_use]
+    pub fn ca_fingerprint(&self) -> [u8; 32] {
+        self.loaded().ca_fingerprint
+    }
+
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        self.loaded().expiry
+    }
+
+    /// Checks the files at intervals of `every` until `stop`. Changed files are loaded once they look the
+    /// same in two checks, because replacing them takes more than one moment. Each `now` loads them at once,
+    /// changed or not.
+    ///
+    /// Invalid files are logged, and the old certificate stays in use. Also warns when the certificate is
+    /// about to expire.
+    pub async fn watch(&self, every: Duration, now: &Notify, stop: &CancellationToken) {
+        rotation::watch(self, every, now, stop).await;
+    }
+
+    pub(crate) fn supported_versions(&self, protocol: Protocol) -> Versions {
+        self.supported_versions[protocol.index()]
+    }
+
+    pub(crate) fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.loaded().server)
+    }
+
+    pub(crate) fn strangers(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.loaded().strangers)
+    }
+
+    pub(crate) fn client(&self, protocol: Protocol) -> Arc<ClientConfig> {
+        Arc::clone(&self.loaded().clients[protocol.index()])
+    }
+
+    fn loaded(&self) -> RwLockReadGuard<'_, LoadedCertificate> {
+        self.loaded.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Renewable for Identity {
+    const NAME: &str = "the node's certificate";
+
+    fn paths(&self) -> Vec<&Path> {
+        self.files.paths()
+    }
+
+    fn in_use(&self) -> (FileStamp, SystemTime) {
+        let loaded = self.loaded();
+        (loaded.stamp.clone(), loaded.expiry.earliest())
+    }
+
+    fn expiring(&self) -> (&'static str, &Path) {
+        let Expiry { own, ca } = self.expiry();
+        if ca < own { ("the CA's certificate", &self.files.ca) } else { (Self::NAME, &self.files.cert) }
+    }
+
+    fn renew(&self) -> Result<(), Error> {
+        self.reload()
+    }
+}
+
+fn load(
+    files: &Files,
+    supported_versions: SupportedVersions,
+) -> Result<(PeerName, LoadedCertificate), Error> {
+    let stamp = FileStamp::read(&files.paths());
+    let chain = certificates(&files.cert)?;
+    let leaf = chain.first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
+    let own = check_validity(&files.cert, leaf)?;
+    let name = PeerName::from_certificate(leaf)
+        .ok_or_else(|| bad_file(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
+    let mut roots = RootCertStore::empty();
+    let authorities = certificates(&files.ca)?;
+    let mut ends = Vec::new();
+    for ca in &authorities {
+        ends.push(check_validity(&files.ca, ca)?);
+        roots.add(ca.clone()).map_err(|e| bad_file(&files.ca, e))?;
+    }
+    let ca = ends.into_iter().min().ok_or_else(|| bad_file(&files.ca, "holds no certificate"))?;
+    let roots = Arc::new(roots);
+    let key = private_key(&files.key)?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+        .build()
+        .map_err(|e| bad_file(&files.ca, e))?;
+    check_chain(files, &chain, &roots, &provider, &*verifier)?;
+    check_key(files, &chain, &key, &provider)?;
+    let authority = issuing_ca(files, &chain, &authorities, &provider)?;
+    let builder = TlsConfigBuilder { files, supported_versions, chain, key, roots, provider };
+    let clients =
+        [builder.client(Protocol::Raft)?, builder.client(Protocol::Actors)?, builder.client(Protocol::Bulk)?];
+    let loaded = LoadedCertificate {
+        server: builder.server(verifier)?,
+        strangers: builder.strangers(&authority)?,
+        expiry: Expiry { own, ca },
+        stamp,
+        ca_fingerprint: ca::fingerprint(&authority),
+        clients,
+    };
+    Ok((name, loaded))
+}
+
+struct TlsConfigBuilder<'a> {
+    files: &'a Files,
+    supported_versions: SupportedVersions,
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    roots: Arc<RootCertStore>,
+    provider: Arc<CryptoProvider>,
+}
+
+impl TlsConfigBuilder<'_> {
+    fn server(&self, verifier: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, Error> {
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|e| bad_file(&self.files.cert, e))?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(self.chain.clone(), self.key.clone_key())
+            .map_err(|e| bad_file(&self.files.key, e))?;
+        let names = |protocol: Protocol| {
+            protocol::names(protocol.as_str(), self.supported_versions[protocol.index()])
+        };
+        config.alpn_protocols = Protocol::ALL.into_iter().flat_map(names).collect();
+        config.alpn_protocols.push(NO_VERSION.to_vec());
+        // Verify the certificate on every connection: a removed certificate must not be accepted again
+        // through a session ticket.
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+
+    /// Asks for no client certificate. Sends the CA's certificate along, because a joining node knows only
+    /// its fingerprint.
+    fn strangers(&self, authority: &CertificateDer<'static>) -> Result<Arc<ServerConfig>, Error> {
+        let mut chain = self.chain.clone();
+        chain.push(authority.clone());
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|e| bad_file(&self.files.cert, e))?
+            .with_no_client_auth()
+            .with_single_cert(chain, self.key.clone_key())
+            .map_err(|e| bad_file(&self.files.key, e))?;
+        config.alpn_protocols = protocol::offer(JOIN, JOIN_VERSIONS);
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+
+    fn client(&self, protocol: Protocol) -> Result<Arc<ClientConfig>, Error> {
+        let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|e| bad_file(&self.files.cert, e))?
+            .with_root_certificates(Arc::clone(&self.roots))
+            .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
+            .map_err(|e| bad_file(&self.files.key, e))?;
+        config.alpn_protocols = protocol::offer(protocol.as_str(), self.supported_versions[protocol.index()]);
+        Ok(Arc::new(config))
+    }
+}
+
+/// The CA certificate that issued the node's certificate.
+fn issuing_ca(
+    files: &Files,
+    chain: &[CertificateDer<'static>],
+    authorities: &[CertificateDer<'static>],
+    provider: &Arc<CryptoProvider>,
+) -> Result<CertificateDer<'static>, Error> {
+    let mut found = Err(bad_file(&files.ca, "holds no certificate"));
+    for authority in authorities {
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.clone()).map_err(|e| bad_file(&files.ca, e))?;
+        match check_as_server(files, chain, &Arc::new(roots), provider) {
+            Ok(()) => return Ok(authority.clone()),
+            Err(error) => found = Err(error),
+        }
+    }
+    found
+}
+
+/// Makes the checks that the other side will make, both for a client and for a server.
+fn check_chain(
+    files: &Files,
+    chain: &[CertificateDer<'static>],
+    roots: &Arc<RootCertStore>,
+    provider: &Arc<CryptoProvider>,
+    as_client: &dyn ClientCertVerifier,
+) -> Result<(), Error> {
+    let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
+    let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
+    as_client.verify_client_cert(leaf, rest, UnixTime::now()).map_err(|e| refused(e.to_string()))?;
+    check_as_server(files, chain, roots, provider)
+}
+
+fn check_as_server(
+    files: &Files,
+    chain: &[CertificateDer<'static>],
+    roots: &Arc<RootCertStore>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<(), Error> {
+    let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
+    let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
+    let as_server = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
+        .build()
+        .map_err(|e| bad_file(&files.ca, e))?;
+    let name = ServerName::try_from(ca::CLUSTER_DNS).map_err(|e| refused(e.to_string()))?;
+    as_server
+        .verify_server_cert(leaf, rest, &name, &[], UnixTime::now())
+        .map_err(|e| refused(e.to_string()))?;
+    Ok(())
+}
+
+fn check_key(
+    files: &Files,
+    chain: &[CertificateDer<'static>],
+    key: &PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+) -> Result<(), Error> {
+    let key = provider.key_provider.load_private_key(key.clone_key()).map_err(|e| bad_file(&files.key, e))?;
+    // Unlike the TLS settings, this also refuses a key that does not contain its public half.
+    CertifiedKey::new(chain.to_vec(), key)
+        .keys_match()
+        .map_err(|_| Error::WrongKey { key: files.key.clone(), cert: files.cert.clone() })
+}
+
+/// Returns the end of the validity.
+fn check_validity(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad_file(path, e))?;
+    let validity = certificate.validity();
+    if validity.is_valid() {
+        return Ok(validity.not_after.to_datetime().into());
+    }
+    let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
+    Err(Error::NotValidNow { path: path.to_owned(), from, to })
+}

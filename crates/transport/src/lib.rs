@@ -1,0 +1,105 @@
+//! Links between nodes: one cluster port, mutual TLS only, and three protocols selected by ALPN.
+//!
+//! A fourth protocol is kept separate: machines without a certificate use it to ask for one ([`join`]). The
+//! crate also holds the cluster's certificate authority, and loads the certificate for HTTPS.
+
+pub mod ca;
+mod dialer;
+mod https;
+mod identity;
+pub mod join;
+mod keepalive;
+mod peer_name;
+mod pem;
+mod port;
+mod protocol;
+mod refusal;
+mod rotation;
+mod stream;
+#[cfg(test)]
+mod versions_tests;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+pub use dialer::Dialer;
+pub use https::HttpsCertificate;
+pub use identity::{Expiry, Files, Identity};
+pub use peer_name::{InvalidPeerName, PeerName};
+pub use port::{Counters, Limits, Port};
+pub use protocol::{Protocol, Versions};
+pub use stream::{LinkGuard, LinkStream};
+
+#[derive(Debug)]
+pub struct Link {
+    /// Holds the link's place on the port until it is dropped.
+    pub stream: LinkStream,
+    /// The name in the certificate of the other node.
+    pub peer: PeerName,
+    pub remote: SocketAddr,
+    /// The protocol version that both sides use.
+    pub version: u16,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{action} {}: {source}", path.display())]
+    File { action: &'static str, path: PathBuf, source: std::io::Error },
+    /// The file exists and must not be overwritten.
+    #[error("{} already exists; remove it, or choose another directory", path.display())]
+    Exists { path: PathBuf },
+    #[error("{}: {why}", path.display())]
+    BadFile { path: PathBuf, why: String },
+    /// The certificate has expired or is not valid yet.
+    #[error("the certificate in {} is not valid now (from {from} to {to}); issue a new one with `troupe ca issue`", path.display())]
+    NotValidNow { path: PathBuf, from: String, to: String },
+    /// Other members would refuse this certificate.
+    #[error(
+        "the certificate in {} was not issued by the CA in {}: {why}; issue it with that CA (`troupe ca \
+         issue`), or use the ca.pem of the CA that issued it",
+        cert.display(), ca.display()
+    )]
+    NotOfThisCa { cert: PathBuf, ca: PathBuf, why: String },
+    #[error(
+        "the key in {} does not belong to the certificate in {}; use the pair that one `troupe ca issue` \
+         created, or issue both again",
+        key.display(), cert.display()
+    )]
+    WrongKey { key: PathBuf, cert: PathBuf },
+    #[error("cannot create a certificate: {why}")]
+    Issue { why: String },
+    #[error("refused the certificate request: {why}")]
+    Request { why: String },
+    #[error(transparent)]
+    Name(#[from] InvalidPeerName),
+    #[error("cannot listen on {addr}: {source} (another process may use it; see cluster.listen)")]
+    Bind { addr: String, source: std::io::Error },
+    #[error("cannot connect to {addr}: {source}")]
+    Connect { addr: String, source: std::io::Error },
+    #[error("TLS handshake with {addr} failed: {source}")]
+    Handshake { addr: String, source: std::io::Error },
+    #[error("timed out connecting to {addr} after {}", common::duration::format(*millis as u64))]
+    TimedOut { addr: String, millis: u128 },
+    /// The two builds have no protocol version in common.
+    #[error(
+        "{addr} speaks version {theirs} of {protocol}, this node {ours}: the two builds are too far apart; upgrade one \
+         release after the other"
+    )]
+    NoCommonVersion { addr: String, protocol: &'static str, theirs: Versions, ours: Versions },
+    /// The certificate belongs to another member than the expected one.
+    #[error("{addr} has the certificate of {found:?}, expected {expected:?}")]
+    WrongPeer { addr: String, expected: String, found: String },
+    /// The certificate was issued by the cluster's CA but contains no node name.
+    #[error("the certificate of {addr} contains no node name")]
+    Nameless { addr: String },
+    /// The answering node does not belong to the cluster in the join token.
+    #[error(
+        "{addr} has no certificate of the CA in the token: it belongs to another cluster, or the CA was \
+         replaced since; create a new token"
+    )]
+    WrongCa { addr: String },
+    #[error("lost the connection to {remote} while joining: {source}")]
+    Conversation { remote: SocketAddr, source: std::io::Error },
+    #[error("the receiver for {protocol} was already taken")]
+    Taken { protocol: &'static str },
+}

@@ -1,0 +1,54 @@
+//! Reads certificates and keys from PEM files.
+
+use std::path::Path;
+
+use rustls_pki_types::pem::{self, PemObject};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::Error;
+
+pub(crate) fn bad_file(path: &Path, why: impl ToString) -> Error {
+    Error::BadFile { path: path.to_owned(), why: why.to_string() }
+}
+
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    CertificateDer::pem_slice_iter(read(path)?.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|e| damaged(path, &e))
+}
+
+pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+    let text = read(path)?;
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
+        _ if text.contains("ENCRYPTED") => {
+            bad_file(path, "the key has a passphrase; remove it with `openssl pkey`")
+        }
+        pem::Error::NoItemsFound => bad_file(path, "holds no private key in PEM format"),
+        error => damaged(path, &error),
+    })
+}
+
+/// The library's own messages print bytes of the file, which may be those of a key.
+fn damaged(path: &Path, error: &pem::Error) -> Error {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => bad_file(path, "is incomplete: a line -----END is missing"),
+        _ => bad_file(path, "is damaged: expected base64 between the lines -----BEGIN and -----END"),
+    }
+}
+
+/// Undoes what editors and pasting add: byte order marks and spaces around lines. Also separates files that were
+/// joined without a line break, whose second certificate would be lost silently.
+fn read(path: &Path) -> Result<String, Error> {
+    let bytes = std::fs::read(path).map_err(|source| Error::File {
+        action: "read",
+        path: path.to_owned(),
+        source,
+    })?;
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
+        return Err(bad_file(path, "is encoded as UTF-16; save it as UTF-8"));
+    }
+    let text = String::from_utf8_lossy(&bytes)
+        .replace('\u{feff}', "")
+        .replace("----------BEGIN", "-----\n-----BEGIN");
+    Ok(text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect())
+}

@@ -1,0 +1,213 @@
+//! The cluster port. It has its own accept loop, because in a library's loop one silent client could block
+//! all others.
+//!
+//! Every connection takes a place among `handshakes` until its certificate is checked, and then one among
+//! `links` until its stream is dropped. A machine without a certificate that wants to join takes a place
+//! among `strangers` instead, from its first message on. Nothing is decoded before a connection is handed to
+//! its protocol.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::join::JoinConnection;
+use crate::protocol::JOIN;
+use crate::{Error, Identity, Link, Protocol};
+
+mod handshake;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Concurrent handshakes. A connection beyond this limit is closed at once.
+    pub handshakes: usize,
+    /// Open links that other nodes opened, over all protocols. A link beyond this limit is closed after its
+    /// handshake.
+    pub links: usize,
+    /// Links of each protocol that wait for their receiver. A link beyond this limit is closed.
+    pub waiting: usize,
+    pub handshake_timeout: Duration,
+    /// Machines without a certificate that are connected at the same time. A connection beyond this limit is
+    /// closed.
+    pub strangers: usize,
+    /// How long such a machine may stay connected.
+    pub conversation: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        // Each member opens a handful of links. Together with the handshakes, the total stays below 1,024,
+        // the usual limit of file descriptors per process.
+        Self {
+            handshakes: 256,
+            links: 512,
+            waiting: 64,
+            handshake_timeout: Duration::from_secs(5),
+            strangers: 8,
+            conversation: Duration::from_secs(30),
+        }
+    }
+}
+
+/// The numbers of connections since the port was bound, by outcome.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Links handed to their protocol.
+    pub accepted: u64,
+    /// Handshakes that failed: without a certificate, with a wrong one, or not TLS at all.
+    pub refused: u64,
+    pub timed_out: u64,
+    /// Connections closed because too many handshakes were in progress, or because nobody received the link.
+    pub over_limit: u64,
+    /// Links closed because too many were open.
+    pub too_many_links: u64,
+    /// Connections of machines that want to join.
+    pub strangers: u64,
+    /// Connections of such machines that were closed: too many at the same time, or nobody receives them.
+    pub strangers_over_limit: u64,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    accepted: AtomicU64,
+    refused: AtomicU64,
+    timed_out: AtomicU64,
+    over_limit: AtomicU64,
+    too_many_links: AtomicU64,
+    strangers: AtomicU64,
+    strangers_over_limit: AtomicU64,
+}
+
+/// The bound port. [`Port::incoming`] delivers links while [`Port::run`] is polled.
+#[derive(Debug)]
+pub struct Port {
+    listener: TcpListener,
+    shared: Arc<PortState>,
+    receivers: Mutex<Receivers>,
+}
+
+#[derive(Debug)]
+struct Receivers {
+    links: [Option<mpsc::Receiver<Link>>; 3],
+    strangers: Option<mpsc::Receiver<JoinConnection>>,
+}
+
+#[derive(Debug)]
+struct PortState {
+    identity: Identity,
+    limits: Limits,
+    handshakes: Arc<Semaphore>,
+    links: Arc<Semaphore>,
+    counts: Counts,
+    senders: [mpsc::Sender<Link>; 3],
+    strangers: Arc<Semaphore>,
+    join_sender: mpsc::Sender<JoinConnection>,
+}
+
+impl Port {
+    /// Listens on `addr` (`host:port`).
+    pub async fn bind(addr: &str, identity: Identity, limits: Limits) -> Result<Self, Error> {
+        let listener =
+            TcpListener::bind(addr).await.map_err(|source| Error::Bind { addr: addr.to_owned(), source })?;
+        let [raft, actors, bulk] = Protocol::ALL.map(|_| mpsc::channel(limits.waiting));
+        let joining = mpsc::channel(limits.strangers.max(1));
+        let shared = PortState {
+            identity,
+            limits,
+            handshakes: Arc::new(Semaphore::new(limits.handshakes)),
+            links: Arc::new(Semaphore::new(limits.links)),
+            counts: Counts::default(),
+            senders: [raft.0, actors.0, bulk.0],
+            strangers: Arc::new(Semaphore::new(limits.strangers)),
+            join_sender: joining.0,
+        };
+        let receivers =
+            Receivers { links: [Some(raft.1), Some(actors.1), Some(bulk.1)], strangers: Some(joining.1) };
+        Ok(Self { listener, shared: Arc::new(shared), receivers: Mutex::new(receivers) })
+    }
+
+    /// The address on which the port listens.
+    pub fn local_addr(&self) -> Result<SocketAddr, Error> {
+        self.listener
+            .local_addr()
+            .map_err(|source| Error::Bind { addr: "the cluster port".to_owned(), source })
+    }
+
+    /// The links of a protocol.
+    ///
+    /// # Errors
+    /// [`Error::Taken`] on the second call for the same protocol.
+    pub fn incoming(&self, protocol: Protocol) -> Result<mpsc::Receiver<Link>, Error> {
+        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        receivers.links[protocol.index()].take().ok_or(Error::Taken { protocol: protocol.as_str() })
+    }
+
+    /// The connections of machines that want to join. If nobody calls this, such machines are disconnected.
+    ///
+    /// # Errors
+    /// [`Error::Taken`] on the second call.
+    pub fn join_connections(&self) -> Result<mpsc::Receiver<JoinConnection>, Error> {
+        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        receivers.strangers.take().ok_or(Error::Taken { protocol: JOIN })
+    }
+
+    /// Returns a function that reads the counters, for metrics. It may be called after the port is dropped.
+    pub fn counters(&self) -> impl Fn() -> Counters + Send + Sync + 'static {
+        let shared = Arc::clone(&self.shared);
+        move || {
+            let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+            let counts = &shared.counts;
+            Counters {
+                accepted: read(&counts.accepted),
+                refused: read(&counts.refused),
+                timed_out: read(&counts.timed_out),
+                over_limit: read(&counts.over_limit),
+                too_many_links: read(&counts.too_many_links),
+                strangers: read(&counts.strangers),
+                strangers_over_limit: read(&counts.strangers_over_limit),
+            }
+        }
+    }
+
+    /// Accepts connections until `shutdown`, then aborts unfinished handshakes.
+    pub async fn run(self, shutdown: CancellationToken) {
+        // Receivers that nobody has taken are dropped, so that links of their protocols are closed at once.
+        drop(self.receivers);
+        let mut handshakes = JoinSet::new();
+        loop {
+            let accepted = tokio::select! {
+                () = shutdown.cancelled() => break,
+                Some(_) = handshakes.join_next() => continue,
+                accepted = self.listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((tcp, remote)) => match Arc::clone(&self.shared.handshakes).try_acquire_owned() {
+                    Ok(permit) => {
+                        let shared = Arc::clone(&self.shared);
+                        handshakes.spawn(async move {
+                            shared.handshake(tcp, remote, permit).await;
+                        });
+                    }
+                    Err(_) => {
+                        self.shared.counts.over_limit.fetch_add(1, Ordering::Relaxed);
+                        tracing::warn!(
+                            %remote,
+                            "too many handshakes on the cluster port; closed the connection"
+                        );
+                    }
+                },
+                // Probably out of file descriptors. Wait a moment, because accepting again at once would only
+                // spin.
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a connection on the cluster port");
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Buttons that change something. GET says what will happen, and POST to the same path does it.
+
+use api::dto::Drain;
+use api::operations::{jobs, nodes, runs};
+use api::query::Queries;
+use api::{Answer, Problem};
+use common::text::count;
+use domain::{JobId, NodeName, RerunScope, Right, Run, RunId};
+use maud::{Markup, html};
+
+use crate::fragments::{job_name, run_label, short_commit};
+use crate::html::widgets::options;
+use crate::html::{Page, Section};
+use crate::reply::{self, no_page};
+use crate::visit::{Form, Visit, parse};
+
+const DEADLINES: [(&str, &str); 4] = [
+    ("", "Let them finish"),
+    ("3600", "Restart them elsewhere after an hour"),
+    ("300", "Restart them elsewhere after 5 minutes"),
+    ("0", "Restart them elsewhere now"),
+];
+
+enum Action {
+    Run(RunId, RunAction),
+    /// False ends the drain.
+    Drain(NodeName, bool),
+}
+
+#[derive(Clone, Copy)]
+enum RunAction {
+    Cancel,
+    Pause,
+    Resume,
+    Approve,
+    Rerun,
+    RerunFailed,
+    RerunJob(JobId),
+    ApproveJob(JobId),
+    RejectJob(JobId),
+}
+
+struct Confirmation {
+    title: String,
+    consequences: Markup,
+    button: &'static str,
+}
+
+/// A link to a confirmation, for those who may act on runs.
+pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
+    html! { @if visit.has_right(Right::Submit) { a.button href=(path) { (label) } } }
+}
+
+/// The buttons in the heading of a run's page.
+pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
+    let button = |verb: &str, label| button(visit, &format!("/runs/{id}/{verb}"), label);
+    html! {
+        @if run.outcome.is_none() {
+            @if !queries.is_paused(id) { (button("pause", "Pause")) }
+            (button("cancel", "Cancel run"))
+        } @else if run.jobs > 0 {
+            @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
+            (button("rerun", "Rerun all jobs"))
+        }
+    }
+}
+
+/// The buttons in the heading of a node's page.
+pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
+    let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
+    html! { @if visit.has_right(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+}
+
+impl Action {
+    fn from_path(segments: &[String]) -> Result<Self, Problem> {
+        let path: Vec<_> = segments.iter().map(String::as_str).collect();
+        let run = |id, action| Ok(Self::Run(parse("run", id)?, action));
+        let job = |id, action: fn(JobId) -> RunAction| {
+            parse("job", id).map(|job: JobId| Self::Run(job.run, action(job)))
+        };
+        match path[..] {
+            ["runs", id, "cancel"] => run(id, RunAction::Cancel),
+            ["runs", id, "pause"] => run(id, RunAction::Pause),
+            ["runs", id, "resume"] => run(id, RunAction::Resume),
+            ["runs", id, "approve"] => run(id, RunAction::Approve),
+            ["runs", id, "rerun"] => run(id, RunAction::Rerun),
+            ["runs", id, "rerun-failed"] => run(id, RunAction::RerunFailed),
+            ["jobs", id, "rerun"] => job(id, RunAction::RerunJob),
+            ["jobs", id, "approve"] => job(id, RunAction::ApproveJob),
+            ["jobs", id, "reject"] => job(id, RunAction::RejectJob),
+            ["nodes", name, verb @ ("drain" | "undrain")] => {
+                Ok(Self::Drain(parse("node", name)?, verb == "drain"))
+            }
+            _ => Err(no_page()),
+        }
+    }
+
+    fn return_path(&self) -> String {
+        match self {
+            Self::Run(id, _) => format!("/runs/{id}"),
+            Self::Drain(name, _) => format!("/nodes/{name}"),
+        }
+    }
+}
+
+pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
+    let action = Action::from_path(&visit.request.segments)?;
+    let (section, Confirmation { title, consequences, button }) = match &action {
+        Action::Run(id, action) => (Section::Runs, run_confirmation(&visit.queries(), *id, *action)?),
+        Action::Drain(name, drain) => (Section::Nodes, drain_confirmation(&visit.queries(), name, *drain)?),
+    };
+    let is_final = matches!(action, Action::Run(_, RunAction::Cancel | RunAction::RejectJob(_)));
+    let body = html! {
+        form.card.dialog method="post" {
+            h1 { (title) } (consequences) (visit.hidden_fields())
+            div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(action.return_path()) { "Back" } }
+        }
+    };
+    Ok(Page::new(section, title, body))
+}
+
+pub(super) async fn perform(visit: &Visit, form: &Form) -> Answer {
+    let action = Action::from_path(&visit.request.segments)?;
+    let mut next_page = action.return_path();
+    match action {
+        Action::Run(id, action) => {
+            if let Some(new_run) = perform_on_run(visit, form, id.to_string(), action).await? {
+                next_page = format!("/runs/{new_run}");
+            }
+        }
+        Action::Drain(name, drain) => {
+            let deadline = Some(form.get("deadline")).filter(|text| !text.is_empty());
+            let deadline_seconds = deadline.map(|text| parse("deadline", text)).transpose()?;
+            visit
+                .post(nodes::DrainNode { node: name.to_string() }, form, &Drain { drain, deadline_seconds })
+                .await?;
+        }
+    }
+    Ok(reply::redirect(&next_page))
+}
+
+/// Returns the id of the new run, if the action creates one.
+async fn perform_on_run(
+    visit: &Visit,
+    form: &Form,
+    run: String,
+    action: RunAction,
+) -> Result<Option<String>, Problem> {
+    let rerun = |run, jobs, job| async {
+        Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
+    };
+    let force = Some(!form.get("force").is_empty());
+    match action {
+        RunAction::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
+        RunAction::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),
+        RunAction::Resume => visit.post(runs::ResumeRun { run }, form, &()).await.map(|_| None),
+        RunAction::Approve => visit.post(runs::ApproveRun { run }, form, &()).await.map(|_| None),
+        RunAction::Rerun => rerun(run, None, None).await,
+        RunAction::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
+        RunAction::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        RunAction::ApproveJob(job) => {
+            visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
+        RunAction::RejectJob(job) => {
+            visit.post(jobs::RejectJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
+    }
+}
+
+fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
+    let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
+    let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
+    let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
+    let paragraph = |words: &str| html! { p { (words) } };
+    let (title, consequences, button) = match action {
+        RunAction::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
+        RunAction::Pause => (
+            format!("Pause {label}?"),
+            paragraph("Its containers freeze and no more jobs start until you resume it."),
+            "Pause run",
+        ),
+        RunAction::Resume => {
+            (format!("Resume {label}?"), paragraph("Its jobs continue where they stopped."), "Resume run")
+        }
+        RunAction::Approve => (format!("Approve {label}?"), paragraph("Its jobs start."), "Approve and run"),
+        RunAction::Rerun => {
+            (format!("Rerun {label}?"), paragraph("A new run repeats all jobs."), "Rerun all jobs")
+        }
+        RunAction::RerunFailed => (
+            format!("Rerun the failed jobs of {label}?"),
+            rerun(queries, id, RerunScope::Failed)?,
+            "Rerun failed jobs",
+        ),
+        RunAction::RerunJob(one) => (
+            format!("Rerun {}?", job_name(job(one)?)),
+            rerun(queries, id, RerunScope::Job(one.index))?,
+            "Rerun job",
+        ),
+        RunAction::ApproveJob(one) => {
+            let environment = job(one)?.environment.as_deref().unwrap_or_default();
+            let words =
+                format!("The job runs commit {commit} with the secrets of the environment {environment}.");
+            (format!("Approve {} in {label}?", job_name(job(one)?)), paragraph(&words), "Approve job")
+        }
+        RunAction::RejectJob(one) => (
+            format!("Reject {} in {label}?", job_name(job(one)?)),
+            paragraph("The job fails without running."),
+            "Reject job",
+        ),
+    };
+    // A rerun counts as an approval.
+    let starts = matches!(
+        action,
+        RunAction::Approve | RunAction::Rerun | RunAction::RerunFailed | RunAction::RerunJob(_)
+    );
+    let consequences = html! {
+        (consequences)
+        @if starts && run.event.needs_approval() {
+            p.notice.held { "This runs code from a fork on your nodes. Read commit " (commit) " first." }
+        }
+    };
+    Ok(Confirmation { title, consequences, button })
+}
+
+fn job_list(queries: &Queries, jobs: &[JobId]) -> Markup {
+    html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
+}
+
+fn cancel(queries: &Queries, run: RunId) -> Markup {
+    let remaining = queries.jobs_after_cancel(run);
+    html! {
+        @if remaining.is_empty() { p { "All unfinished jobs stop." } } @else {
+            p { "Unfinished jobs stop. These may still run because of their " code { "if:" } " condition:" }
+            (job_list(queries, &remaining))
+            label.check { input type="checkbox" name="force"; "Stop these too" }
+        }
+    }
+}
+
+fn rerun(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+    Ok(html! {
+        p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
+        (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
+    })
+}
+
+fn drain_confirmation(queries: &Queries, name: &NodeName, drain: bool) -> Result<Confirmation, Problem> {
+    let running = queries.jobs_on_node(queries.node_named(name.as_str())?.0).count();
+    if !drain {
+        let consequences = html! { p { "The node takes new jobs again." } };
+        return Ok(Confirmation {
+            title: format!("Stop draining {name}?"),
+            consequences,
+            button: "Stop draining",
+        });
+    }
+    let consequences = html! {
+        p {
+            "The node takes no new jobs, and copies its logs, artifacts and caches to other nodes. It is running "
+            (count(running, "job")) "."
+        }
+        label.field { "Running jobs" select name="deadline" { (options(DEADLINES, "")) } }
+    };
+    Ok(Confirmation { title: format!("Drain {name}?"), consequences, button: "Drain node" })
+}

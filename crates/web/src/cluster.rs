@@ -1,0 +1,74 @@
+//! Consensus, members, storage, and the actors of the node that answers.
+
+use api::Problem;
+use api::dto::{ActorState, ActorView, MemberView};
+use api::operations::{members, nodes, storage};
+use common::duration;
+use common::size;
+use maud::{Markup, html};
+
+use crate::html::widgets::{fact, table_card};
+use crate::html::{Page, Section, Status};
+use crate::visit::Visit;
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let cluster = visit.get(nodes::GetCluster {}).await?;
+    // The rest of the page matters most when this fails.
+    let storage = visit.get(storage::GetStorage {}).await.ok();
+    let members = visit.get(members::ListMembers {}).await?;
+    let actors = visit.get(nodes::ListActors {}).await?;
+    let body = html! {
+        div.heading { h1 { "Cluster" } }
+        dl.card.facts {
+            (fact("Release", &cluster.release)) (fact("Term", cluster.term))
+            (fact("Last applied entry", cluster.applied)) (fact("Last entry in a snapshot", cluster.snapshot))
+            @if let Some(storage) = storage {
+                (fact("Logs, artifacts and caches", size::format(storage.bytes)))
+                (fact("Under-replicated blobs", storage.under_replicated)) (fact("Unavailable blobs", storage.unavailable))
+            }
+        }
+        (super::health::findings(&visit.health))
+        (member_table(&members.items))
+        (actor_table(visit, &actors.items))
+    };
+    Ok(Page::new(Section::Cluster, "Cluster", body).live())
+}
+
+fn member_table(members: &[MemberView]) -> Markup {
+    let rows = html! {
+        @for member in members {
+            tr {
+                td { a.name href={ "/nodes/" (member.name) } { (member.name) } }
+                td { (member.role.as_str()) @if member.leaving { ", leaving" } }
+                td { (member.cluster_addr) }
+                td { @if let Some(behind) = member.behind { (behind) } }
+                td { @if let Some(millis) = member.silent_ms { (duration::format(millis)) " ago" } }
+            }
+        }
+    };
+    table_card("Members", &["Name", "Role", "Address", "Entries behind", "Last contact"], "None.", rows)
+}
+
+fn actor_table(visit: &Visit, actors: &[ActorView]) -> Markup {
+    let rows = html! {
+        @for actor in actors {
+            tr {
+                td { (actor.name) } td { (actor.kind) }
+                td {
+                    @match actor.state {
+                        ActorState::Running => (Status::Succeeded.pill_with("Running")),
+                        ActorState::Restarting => (Status::Held.pill_with("Restarting")),
+                        ActorState::GivenUp => (Status::Failed.pill_with("Given up")),
+                    }
+                }
+                td { (visit.time(actor.since)) } td { (actor.restarts) }
+                td { @if let Some(waiting) = actor.waiting { (waiting) } }
+                td { (actor.last_error.as_deref().unwrap_or_default()) }
+            }
+        }
+    };
+    let queries = visit.queries();
+    let here = queries.member_name(visit.api.storage.parts().node).map_or("this node", |name| name.as_str());
+    let columns = ["Name", "Kind", "State", "Since", "Restarts", "Messages waiting", "Last error"];
+    table_card(&format!("Actors of {here}"), &columns, "None.", rows)
+}

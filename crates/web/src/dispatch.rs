@@ -1,0 +1,132 @@
+//! Starts a workflow by hand, with a form made from its inputs, and waits for its run.
+
+use api::dto::{self, Input};
+use api::operations::dispatches::Dispatch;
+use api::query::Queries;
+use api::{Answer, Problem};
+use domain::{DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Triggers, WorkflowSummary};
+use maud::{Markup, html};
+
+use crate::fragments::short_ref;
+use crate::html::widgets::options;
+use crate::html::{Page, Section, Status};
+use crate::reply;
+use crate::visit::{Form, Visit, parse};
+
+fn find<'a>(
+    visit: &Visit,
+    queries: &'a Queries,
+    repo: &RepoName,
+) -> Result<(RepoId, &'a Triggers, &'a WorkflowSummary), Problem> {
+    let (id, path) = (queries.resolve_repo(repo)?, visit.query("workflow"));
+    let found = queries.triggers(id).and_then(|triggers| {
+        let workflow = triggers.workflows.iter().find(|one| one.path == path && one.has_dispatch())?;
+        Some((id, triggers, workflow))
+    });
+    found.ok_or_else(|| {
+        Problem::not_found("workflow", &format!("{path:?} with workflow_dispatch on the default branch"))
+    })
+}
+
+fn field_name(input: &DispatchInput) -> String {
+    format!("input.{}", input.name)
+}
+
+pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
+    let queries = visit.queries();
+    let (id, triggers, workflow) = find(visit, &queries, repo)?;
+    let title = format!("Run {}", workflow.name);
+    let body = html! {
+        form.card.dialog method="post" {
+            h1 { (title) }
+            p.muted { (repo) " · " (workflow.path) }
+            (visit.hidden_fields())
+            label.field { "Branch or tag" input name="ref" value=(short_ref(&triggers.git_ref)) required; }
+            @for input in workflow.inputs.iter() { (field(input)) }
+            datalist #environments { @for one in queries.environments(id) { option value=(one.name) {} } }
+            @if workflow.inputs_omitted {
+                p.notice.held { "The inputs of this workflow are too large for a form. Set them on the command line." }
+            }
+            div.actions { button.primary { "Run workflow" } a.button href={ "/repos/" (repo) } { "Back" } }
+        }
+    };
+    Ok(Page::new(Section::Repos, title, body))
+}
+
+fn field(input: &DispatchInput) -> Markup {
+    let (name, default) = (field_name(input), input.default.as_deref().unwrap_or_default());
+    let label = html! { span { (input.name) @if input.required { " (required)" } br; span.muted { (input.description) } } };
+    html! {
+        @match input.kind.as_str() {
+            "boolean" => label.check {
+                input type="checkbox" name=(name) checked[default.eq_ignore_ascii_case("true")]; (label)
+            },
+            "choice" => label.field {
+                (label) select name=(name) { (options(input.options.iter().map(|one| (one.as_str(), one.as_str())), default)) }
+            },
+            "number" => label.field {
+                (label) input type="number" step="any" name=(name) value=(default) required[input.required];
+            },
+            kind => label.field {
+                (label)
+                input name=(name) value=(default) required[input.required] list=[(kind == "environment").then_some("environments")];
+            },
+        }
+    }
+}
+
+pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
+    let repo: &RepoName = &parse("repository", repo)?;
+    let queries = visit.queries();
+    let (_, _, workflow) = find(visit, &queries, repo)?;
+    let inputs = workflow.inputs.iter().filter_map(|input| {
+        let value = match (input.kind.as_str(), form.get(&field_name(input))) {
+            // A browser leaves out a box that is not checked.
+            ("boolean", text) => Input::Boolean(!text.is_empty()),
+            ("string", "") if input.default.is_some() => Input::Text(String::new()),
+            (_, "") => return None,
+            // A text field drops the line breaks of its default.
+            (_, text) => Input::Text(
+                input
+                    .default
+                    .as_deref()
+                    .filter(|all| all.replace(['\r', '\n'], "") == text)
+                    .unwrap_or(text)
+                    .to_owned(),
+            ),
+        };
+        Some((input.name.clone(), value))
+    });
+    let body = dto::Dispatch {
+        workflow: workflow.path.to_string(),
+        git_ref: form.get("ref").trim().to_owned(),
+        inputs: inputs.collect(),
+    };
+    let accepted = visit.post(Dispatch { repo: repo.to_string() }, form, &body).await?;
+    Ok(reply::redirect(&format!("/deliveries/{}", accepted.delivery.unwrap_or_default())))
+}
+
+/// Leads to the delivery's run as soon as there is one.
+pub(super) async fn delivery(visit: &Visit, id: &str) -> Answer {
+    let id: DeliveryId = parse("delivery", id)?;
+    let queries = visit.queries_with(|queries| queries.delivery(id).is_some()).await?;
+    let delivery = queries.delivery(id).ok_or_else(|| Problem::not_found("delivery", &id))?;
+    let view = queries.delivery_view(id, delivery);
+    if let Some(run) = view.runs.first() {
+        return Ok(reply::redirect(&format!("/runs/{run}")));
+    }
+    let is_live = !matches!(delivery.state, DeliveryState::Expanded { .. });
+    let (status, title) = if is_live {
+        (Status::Running, "Reading the workflow")
+    } else {
+        (Status::Skipped, "No run was started")
+    };
+    let body = html! {
+        div.card.dialog {
+            h1 { (status.icon()) " " (title) }
+            p { (view.reason) }
+            @if is_live { p { a href={ "/deliveries/" (id) } { "Check again" } } }
+        }
+    };
+    Ok(visit.show(&Page { is_live, ..Page::new(Section::Runs, title, body) }))
+}

@@ -1,0 +1,141 @@
+//! The status of a branch, for programs that cannot sign in: badges, and `cctray.xml` for build monitors.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api::auth::Caller;
+use api::query::Queries;
+use api::request::Request;
+use api::{Answer, Api, Code, Problem};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use common::text::rfc3339;
+use domain::{Outcome, RepoId, RepoName, Right, Run, RunId};
+use maud::{Markup, PreEscaped, html};
+use warp::http::{StatusCode, header};
+
+use crate::fragments::{outcome_status, repo_name};
+use crate::html::badge::{self, xml_text};
+use crate::reply::{self, no_page};
+use crate::sign_in;
+use crate::visit::{form_value, parse};
+
+/// The status of one workflow on one branch.
+struct WorkflowStatus {
+    newest: (RunId, Run),
+    /// The newest run that succeeded or failed.
+    last_result: Option<(RunId, Run)>,
+    is_building: bool,
+}
+
+/// By repository and path, for `branch` or else the default branch. Cost: O(runs).
+fn workflow_statuses(
+    queries: &Queries,
+    only: Option<RepoId>,
+    branch: &str,
+) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
+    let mut all = BTreeMap::new();
+    for (id, run) in queries.runs().rev() {
+        let Some(repo) = run.repo.filter(|repo| only.is_none_or(|only| only == *repo)) else { continue };
+        let counts = match branch {
+            "" => is_current(queries, repo, run),
+            branch => {
+                run.event.git_ref == branch || run.event.git_ref.strip_prefix("refs/heads/") == Some(branch)
+            }
+        };
+        if !counts || !run.event.counts_for_ref() || queries.repo(repo).is_none() {
+            continue;
+        }
+        let new = || WorkflowStatus { newest: (*id, run.clone()), last_result: None, is_building: false };
+        let workflow = all.entry((repo, Arc::clone(&run.path))).or_insert_with(new);
+        match run.outcome {
+            None => workflow.is_building = true,
+            Some(Outcome::Cancelled | Outcome::Skipped) => {}
+            // The rerun of an old commit says nothing about the branch.
+            Some(_)
+                if workflow.last_result.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
+            }
+            Some(_) => workflow.last_result = Some((*id, run.clone())),
+        }
+    }
+    all
+}
+
+/// Whether a run is of the default branch, and of a workflow that was not deleted since.
+fn is_current(queries: &Queries, repo: RepoId, run: &Run) -> bool {
+    queries.triggers(repo).is_some_and(|triggers| {
+        // The first release did not list workflows.
+        let exists =
+            triggers.workflows.is_empty() || triggers.workflows.iter().any(|one| *one.path == *run.path);
+        exists && triggers.git_ref == run.event.git_ref
+    })
+}
+
+/// Accepts a session, a bearer token, or a token as the password of Basic authentication.
+async fn authenticate(api: &Api, request: &Request) -> Result<Option<Caller>, Problem> {
+    api.check_tokens_are_current()?;
+    if let Ok(Some(session)) = sign_in::session(api, request).await {
+        return Ok(Some(session.caller));
+    }
+    let basic = request.header("authorization").and_then(|value| value.strip_prefix("Basic "));
+    let basic = basic.and_then(|text| String::from_utf8(STANDARD.decode(text).ok()?).ok());
+    Ok(match basic.as_ref().and_then(|text| text.split_once(':')) {
+        Some((_, password)) => api.authorize_secret(password, Right::Read, "feed").ok(),
+        None => api.authorize(request, Right::Read, "feed").ok(),
+    })
+}
+
+pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
+    let name: RepoName = parse("repository", file.strip_suffix(".svg").ok_or_else(no_page)?)?;
+    let is_public = api.queries(None).find_repo(&name).is_some_and(|(_, repo)| *repo.public_badges);
+    let caller = if is_public { None } else { authenticate(api, request).await? };
+    let queries = api.queries(caller.as_ref());
+    // Strangers do not learn which repositories exist.
+    let missing =
+        || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
+    let (repo, _) = queries.find_repo(&name).filter(|_| is_public || caller.is_some()).ok_or_else(missing)?;
+    let (workflow, branch) =
+        (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
+    let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
+    let is_selected = |run: &&Run| {
+        ["", &run.name, &run.path, run.path.rsplit('/').next().unwrap_or_default()].contains(&workflow)
+    };
+    let runs = all.values().filter_map(|one| Some(&one.last_result.as_ref()?.1)).filter(is_selected);
+    let worst = runs.max_by_key(|run| run.outcome != Some(Outcome::Succeeded));
+    let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |run| &run.name);
+    Ok(reply::text(
+        "image/svg+xml",
+        badge::draw(label, worst.and_then(|run| run.outcome).map(outcome_status)),
+    ))
+}
+
+pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
+    let Some(caller) = authenticate(api, request).await? else {
+        let refusal = reply::text("text/plain", "send an API token as the password\n".to_owned());
+        let refusal = reply::with_header(refusal, header::WWW_AUTHENTICATE, "Basic realm=\"troupe\"");
+        return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));
+    };
+    let (queries, branch) = (api.queries(Some(&caller)), form_value(&request.query, "branch").to_owned());
+    let all = queries.scan(move |queries| workflow_statuses(queries, None, &branch)).await?;
+    let base = api.http.base_url(request.header("host").unwrap_or_default());
+    let document = html! {
+        (PreEscaped(r#"<?xml version="1.0" encoding="UTF-8"?>"#))
+        Projects { @for workflow in all.values() { (project(&queries, &base, workflow)) } }
+    };
+    Ok(reply::text("application/xml", document.into_string()))
+}
+
+fn project(queries: &Queries, base: &str, workflow: &WorkflowStatus) -> Markup {
+    let (id, run) = workflow.last_result.as_ref().unwrap_or(&workflow.newest);
+    let status = match run.outcome {
+        Some(Outcome::Succeeded) => "Success",
+        Some(outcome) if outcome.is_failure() => "Failure",
+        _ => "Unknown",
+    };
+    html! {
+        Project name={ (repo_name(queries, run).unwrap_or_default()) " :: " (xml_text(&run.name)) }
+            activity=(if workflow.is_building { "Building" } else { "Sleeping" })
+            lastBuildStatus=(status) lastBuildLabel=(run.number)
+            lastBuildTime=(rfc3339(run.finished_at.max(run.created_at).0)) webUrl={ (base) "/runs/" (id) } {}
+    }
+}

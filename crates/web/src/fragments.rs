@@ -1,0 +1,140 @@
+//! Shows runs, jobs and nodes the same way on all pages.
+
+use api::query::Queries;
+use common::duration;
+use common::text::shorten;
+use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
+use maud::{Markup, html};
+
+use crate::html::{Status, widgets};
+use crate::visit::Visit;
+
+pub(super) fn outcome_status(outcome: Outcome) -> Status {
+    match outcome {
+        Outcome::Succeeded => Status::Succeeded,
+        Outcome::Failed => Status::Failed,
+        Outcome::Cancelled => Status::Cancelled,
+        Outcome::TimedOut => Status::TimedOut,
+        Outcome::Skipped => Status::Skipped,
+        Outcome::Lost => Status::Lost,
+    }
+}
+
+pub(super) fn job_status(queries: &Queries, id: JobId, job: &Job) -> Status {
+    match job.state {
+        JobState::Finished(outcome) => outcome_status(outcome),
+        JobState::Waiting(_) | JobState::Deciding => Status::Waiting,
+        _ if queries.is_paused(id.run) => Status::Paused,
+        JobState::Queued => Status::Queued,
+        JobState::Held => Status::Held,
+        JobState::Placed | JobState::Running => Status::Running,
+        JobState::Open => most_active_status(queries, queries.group_members(id).collect()),
+    }
+}
+
+fn most_active_status(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
+    let all: Vec<_> = jobs.into_iter().map(|(id, job)| job_status(queries, id, job)).collect();
+    let order = [Status::Paused, Status::Running, Status::Queued, Status::Held];
+    order.into_iter().find(|status| all.contains(status)).unwrap_or(Status::Waiting)
+}
+
+pub(super) fn run_status(queries: &Queries, id: RunId, run: &Run) -> Status {
+    run.outcome.map_or_else(|| most_active_status(queries, queries.jobs_of(id).collect()), outcome_status)
+}
+
+pub(super) fn job_name(job: &Job) -> &str {
+    if job.name.trim().is_empty() { &job.key } else { &job.name }
+}
+
+pub(super) fn run_title(run: &Run) -> String {
+    let titles = [&*run.title, &run.event.title, &run.name, &run.path];
+    shorten(titles.into_iter().find(|title| !title.trim().is_empty()).unwrap_or("Run"), 120)
+}
+
+pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> {
+    Some(queries.repo(run.repo?)?.name.as_str())
+}
+
+/// `REPO#NUMBER`, as the command line takes it.
+pub(super) fn run_label(queries: &Queries, run: &Run) -> String {
+    format!("{}#{}", repo_name(queries, run).unwrap_or_default(), run.number)
+}
+
+pub(super) fn run_link(queries: &Queries, id: RunId) -> Markup {
+    html! {
+        @if let Some(run) = queries.run(id) { a href={ "/runs/" (id) } { (run_label(queries, run)) } }
+        @else { "an expired run" }
+    }
+}
+
+pub(super) fn job_link(id: JobId, job: &Job) -> Markup {
+    html! { a.name href={ "/jobs/" (id) } { (shorten(job_name(job), 120)) } }
+}
+
+pub(super) fn node_link(queries: &Queries, id: NodeId) -> Markup {
+    html! {
+        @if let Some(node) = queries.node(id) { a href={ "/nodes/" (node.name) } { (node.name) } }
+        @else { "a removed node" }
+    }
+}
+
+pub(super) fn short_ref(git_ref: &str) -> &str {
+    ["refs/heads/", "refs/tags/", "refs/"]
+        .iter()
+        .find_map(|start| git_ref.strip_prefix(start))
+        .unwrap_or(git_ref)
+}
+
+pub(super) fn short_commit(commit: &str) -> &str {
+    commit.get(..7).unwrap_or(commit)
+}
+
+impl Visit {
+    /// The end time, or the current time if there is none yet.
+    pub(super) fn end_or_now(&self, end: Timestamp) -> u64 {
+        if end.0 == 0 { self.now } else { end.0 }
+    }
+
+    /// Empty before the start.
+    pub(super) fn elapsed(&self, start: Timestamp, end: Timestamp) -> String {
+        if start.0 == 0 {
+            String::new()
+        } else {
+            duration::format(self.end_or_now(end).saturating_sub(start.0))
+        }
+    }
+}
+
+pub(super) fn run_list(visit: &Visit, queries: &Queries, ids: &[RunId], if_empty: &str) -> Markup {
+    if ids.is_empty() {
+        return widgets::empty(if_empty);
+    }
+    html! {
+        ul.rows {
+            @for (id, run) in ids.iter().filter_map(|id| Some((*id, queries.run(*id)?))) {
+                li.row id={ "run-" (id) } {
+                    (run_status(queries, id, run).icon())
+                    div.grow {
+                        a.name href={ "/runs/" (id) } { (run_title(run)) }
+                        div.muted {
+                            (run_label(queries, run)) " · "
+                            @if !run.path.is_empty() { (shorten(&run.name, 60)) " · " }
+                            (cause(queries, run)) " "
+                            @if !run.event.git_ref.is_empty() { span.tag { (shorten(short_ref(&run.event.git_ref), 40)) } }
+                        }
+                    }
+                    div.end { (visit.time(run.created_at.0)) br; (visit.elapsed(run.created_at, run.finished_at)) }
+                }
+            }
+        }
+    }
+}
+
+/// "push by ada".
+pub(super) fn cause(queries: &Queries, run: &Run) -> String {
+    let (what, who) = match &run.rerun_by {
+        Some(sender) => ("rerun".to_owned(), &**sender),
+        None => (run.event.kind.as_str().replace('_', " "), run.event.sender.as_str()),
+    };
+    if who.is_empty() { what } else { format!("{what} by {}", shorten(queries.sender_name(who), 40)) }
+}

@@ -1,0 +1,36 @@
+//! The health of the cluster: the banner of every page, and the list of findings.
+
+use api::health::{Report, Severity};
+use maud::{Markup, html};
+
+use crate::html::widgets::table_card;
+use crate::html::{Banner, Status};
+
+fn status(severity: Severity) -> Status {
+    match severity {
+        Severity::Critical => Status::Failed,
+        Severity::Warning => Status::Held,
+        Severity::Notice => Status::Skipped,
+    }
+}
+
+pub(super) fn banner(Report { facts, verdict, .. }: &Report) -> Banner {
+    let worst = verdict.problems().next().map(|(_, finding)| finding);
+    Banner {
+        status: worst.map_or(Status::Succeeded, |finding| status(finding.severity)),
+        summary: verdict.summary(facts.has_leader),
+        problem: worst.map(|finding| (finding.problem.clone(), finding.advice.clone())),
+    }
+}
+
+pub(super) fn findings(report: &Report) -> Markup {
+    let rows = html! {
+        @for (check, finding) in &report.verdict.findings {
+            tr {
+                td { (status(finding.severity).pill_with(finding.severity.as_str())) } td { (check) }
+                td { (finding.problem) } td { (finding.advice) }
+            }
+        }
+    };
+    html! { div #findings { (table_card("Health", &["Severity", "Check", "Finding", "To do"], "No findings.", rows)) } }
+}

@@ -1,0 +1,125 @@
+//! Bar charts, and the bars of a timeline.
+
+use std::ops::Range;
+
+use maud::{Markup, html};
+
+use crate::html::Status;
+
+/// One column of a chart.
+#[derive(Debug, Clone)]
+pub struct Column {
+    /// Stacked from the bottom, each in the colour of its status.
+    pub parts: Vec<(Status, u64)>,
+    pub tooltip: String,
+}
+
+impl Column {
+    fn height(&self) -> u64 {
+        self.parts.iter().map(|(_, value)| value).sum()
+    }
+}
+
+/// A chart of a period that ends now.
+#[derive(Debug, Clone)]
+pub struct Chart<'a> {
+    /// Says in words what the chart shows.
+    pub caption: &'a str,
+    /// Label of the left end.
+    pub since: &'a str,
+    pub unit: fn(u64) -> String,
+    pub columns: &'a [Column],
+}
+
+fn percent(part: u64, whole: u64) -> String {
+    format!("{:.2}%", part as f64 * 100.0 / whole.max(1) as f64)
+}
+
+impl Chart<'_> {
+    #[must_use]
+    pub fn draw(&self) -> Markup {
+        let top = self.columns.iter().map(Column::height).max().unwrap_or(0);
+        let count = self.columns.len() as u64;
+        html! {
+            figure.chart {
+                figcaption { (self.caption) }
+                div.axis aria-hidden="true" { ((self.unit)(top)) }
+                svg aria-hidden="true" {
+                    @for (at, column) in (0..).zip(self.columns).filter(|(_, column)| column.height() > 0) {
+                        svg x=(percent(at, count)) width=(percent(1, count)) {
+                            title { (column.tooltip) }
+                            @for (status, value, sum) in stacked(&column.parts) {
+                                rect.(status.class()) width="80%" y=(percent(top - sum, top)) height=(percent(value, top)) {}
+                            }
+                        }
+                    }
+                }
+                div.axis aria-hidden="true" { span { (self.since) } span { "now" } }
+            }
+        }
+    }
+}
+
+/// Each part that is not empty, with the sum up to it.
+fn stacked(parts: &[(Status, u64)]) -> impl Iterator<Item = (Status, u64, u64)> {
+    parts.iter().filter(|(_, value)| *value > 0).scan(0, |sum, (status, value)| {
+        *sum += value;
+        Some((*status, *value, *sum))
+    })
+}
+
+/// A part of a job's time.
+#[derive(Debug, Clone)]
+pub struct Phase {
+    pub name: &'static str,
+    pub colour: Status,
+    pub time: Range<u64>,
+}
+
+/// Draws phases within the time of the whole run. Their times come from several clocks and are cut to fit.
+#[must_use]
+pub fn timeline(whole: &Range<u64>, phases: &[Phase]) -> Markup {
+    let length = whole.end.saturating_sub(whole.start);
+    let offset = |at: u64| at.saturating_sub(whole.start).min(length);
+    let phases = || phases.iter().filter(|phase| !phase.time.is_empty());
+    let words = |phase: &Phase| {
+        format!("{} {}", phase.name, common::duration::format(phase.time.end - phase.time.start))
+    };
+    let words = phases().map(words).collect::<Vec<_>>().join(", ");
+    html! {
+        @if !words.is_empty() {
+            svg.timeline role="img" {
+                title { (words) }
+                @for phase in phases() {
+                    @let (from, to) = (offset(phase.time.start), offset(phase.time.end));
+                    rect.(phase.colour.class()) x=(percent(from, length)) width=(percent(to - from, length)) height="100%" {}
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_stacked_and_scaled_to_the_highest_column() {
+        let column = |good, bad| Column {
+            parts: vec![(Status::Succeeded, good), (Status::Failed, bad)],
+            tooltip: String::new(),
+        };
+        let columns = &[column(1, 2), column(0, 0), column(4, 0)];
+        let drawn = Chart { caption: "", since: "", unit: |n| n.to_string(), columns }.draw().0;
+        assert_eq!(drawn.matches("<rect").count(), 3);
+        assert!(drawn.contains(r#"class="failed" width="80%" y="25.00%" height="50.00%""#), "{drawn}");
+    }
+
+    #[test]
+    fn phases_from_wrong_clocks_stay_inside_the_timeline() {
+        let phase = |start, end| Phase { name: "ran", colour: Status::Running, time: Range { start, end } };
+        let drawn = timeline(&(100..200), &[phase(50, 300), phase(180, 120)]).0;
+        assert_eq!(drawn.matches("<rect").count(), 1);
+        assert!(drawn.contains(r#"x="0.00%" width="100.00%""#), "{drawn}");
+    }
+}

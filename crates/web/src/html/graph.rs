@@ -1,0 +1,174 @@
+//! Draws jobs from left to right, each after those that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+
+use crate::html::Status;
+use common::text::shorten;
+
+const WIDTH: usize = 208;
+const HEIGHT: usize = 54;
+const COLUMN_GAP: usize = 48;
+const ROW_GAP: usize = 16;
+
+#[derive(Debug, Clone)]
+pub struct Node {
+    pub name: String,
+    /// The second line.
+    pub detail: String,
+    pub status: Status,
+    pub href: String,
+    /// Stands for several jobs.
+    pub is_group: bool,
+    /// Positions of other nodes, without cycles.
+    pub needs: Vec<usize>,
+}
+
+struct Layout {
+    columns: Vec<usize>,
+    /// What each node needs, without what follows from its other needs.
+    needs: Vec<Vec<usize>>,
+    /// The middle of a node in its own column, and of its line in each later column that it crosses. Lines have
+    /// rows of their own, so that they never pass behind a node.
+    middles: BTreeMap<(usize, usize), usize>,
+    height: usize,
+}
+
+fn columns(nodes: &[Node]) -> Vec<usize> {
+    let mut columns = vec![0; nodes.len()];
+    for _ in nodes {
+        let before = columns.clone();
+        for (at, node) in nodes.iter().enumerate() {
+            columns[at] = node.needs.iter().map(|need| columns[*need] + 1).max().unwrap_or(0);
+        }
+        if columns == before {
+            break;
+        }
+    }
+    columns
+}
+
+fn direct_needs(nodes: &[Node], node: &Node) -> Vec<usize> {
+    let (mut open, mut implied) = (node.needs.clone(), BTreeSet::new());
+    while let Some(next) = open.pop() {
+        open.extend(nodes[next].needs.iter().filter(|need| implied.insert(**need)));
+    }
+    node.needs.iter().copied().filter(|need| !implied.contains(need)).collect()
+}
+
+impl Layout {
+    fn from_nodes(nodes: &[Node]) -> Self {
+        let needs = nodes.iter().map(|node| direct_needs(nodes, node)).collect();
+        let mut layout = Self { columns: columns(nodes), needs, middles: BTreeMap::new(), height: 0 };
+        let mut last = layout.columns.clone();
+        for (needs, column) in layout.needs.iter().zip(&layout.columns) {
+            needs.iter().for_each(|need| last[*need] = last[*need].max(column - 1));
+        }
+        for column in 0..=layout.last_column() {
+            let here =
+                (0..nodes.len()).filter(|node| (layout.columns[*node]..=last[*node]).contains(&column));
+            let mut rows: Vec<_> = here.map(|node| (layout.preferred_middle(node, column), node)).collect();
+            rows.sort_unstable();
+            let mut top = ROW_GAP;
+            for (wanted, node) in rows {
+                let half = if layout.columns[node] == column { HEIGHT / 2 } else { 0 };
+                let middle = wanted.max(top + half);
+                layout.middles.insert((node, column), middle);
+                top = middle + half + ROW_GAP;
+            }
+            layout.height = layout.height.max(top);
+        }
+        layout
+    }
+
+    fn last_column(&self) -> usize {
+        self.columns.iter().copied().max().unwrap_or(0)
+    }
+
+    /// The heights at which the lines to a node, or its own line, leave the column before.
+    fn sources(&self, node: usize, column: usize) -> Vec<usize> {
+        let from = if self.columns[node] == column { self.needs[node].clone() } else { vec![node] };
+        from.into_iter().filter_map(|source| self.middles.get(&(source, column - 1)).copied()).collect()
+    }
+
+    fn preferred_middle(&self, node: usize, column: usize) -> usize {
+        self.sources(node, column).into_iter().min().unwrap_or(0)
+    }
+
+    fn lines(&self) -> String {
+        let lines = self.middles.iter().flat_map(|(&(node, column), &y)| {
+            let across = if self.columns[node] == column { 0 } else { WIDTH };
+            self.sources(node, column).into_iter().map(move |from| {
+                let x = left(column);
+                let (start, bend) = (x - COLUMN_GAP, x - COLUMN_GAP / 2);
+                format!("M{start} {from}C{bend} {from} {bend} {y} {x} {y}h{across}")
+            })
+        });
+        lines.collect()
+    }
+}
+
+fn left(column: usize) -> usize {
+    ROW_GAP + column * (WIDTH + COLUMN_GAP)
+}
+
+#[must_use]
+pub fn draw(nodes: &[Node]) -> Markup {
+    let layout = Layout::from_nodes(nodes);
+    html! {
+        div.scroll.graph {
+            svg width=(left(layout.last_column()) + WIDTH + ROW_GAP) height=(layout.height) {
+                path.edges d=(layout.lines()) {}
+                @for (at, (node, column)) in nodes.iter().zip(&layout.columns).enumerate() {
+                    @let top = layout.middles[&(at, *column)] - HEIGHT / 2;
+                    a.(node.status.class()) href=(node.href) transform={ "translate(" (left(*column)) " " (top) ")" } {
+                        title {
+                            (node.name) ": " (node.status.label())
+                            @for need in &layout.needs[at] { ", needs " (nodes[*need].name) }
+                        }
+                        @if node.is_group { rect x="4" y="4" width=(WIDTH) height=(HEIGHT) rx="8" {} }
+                        rect width=(WIDTH) height=(HEIGHT) rx="8" {}
+                        use href={ "#icon-" (node.status.class()) } x="12" y="18" width="18" height="18" {}
+                        // A nested svg clips names with wide letters.
+                        svg x="40" width=(WIDTH - 46) height=(HEIGHT) {
+                            text y="23" { (shorten(&node.name, 20)) }
+                            text.detail y="41" { (node.detail) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(needs: &[&[usize]]) -> Layout {
+        let node = |needs: &&[usize]| Node {
+            name: String::new(),
+            detail: String::new(),
+            status: Status::Queued,
+            href: String::new(),
+            is_group: false,
+            needs: needs.to_vec(),
+        };
+        Layout::from_nodes(&needs.iter().map(node).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn jobs_follow_their_needs_in_any_order_and_implied_lines_are_left_out() {
+        let layout = layout(&[&[1, 2], &[2], &[]]);
+        assert_eq!(layout.columns, [2, 1, 0]);
+        assert_eq!(layout.lines().matches('M').count(), 2);
+    }
+
+    #[test]
+    fn long_line_passes_beside_the_nodes_between() {
+        let layout = layout(&[&[], &[], &[0], &[0], &[1, 2, 3]]);
+        let line = layout.middles[&(1, 1)];
+        assert!([2, 3].iter().all(|node| layout.middles[&(*node, 1)].abs_diff(line) > HEIGHT / 2));
+    }
+}

@@ -1,0 +1,133 @@
+//! The frame around every page.
+
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+use crate::html::Status;
+use crate::html::assets::{self, Asset};
+
+/// An entry of the main navigation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Section {
+    Overview,
+    Runs,
+    Repos,
+    Queue,
+    Nodes,
+    Cluster,
+}
+
+const NAVIGATION: [(Section, &str, &str); 6] = [
+    (Section::Overview, "/", "Overview"),
+    (Section::Runs, "/runs", "Runs"),
+    (Section::Repos, "/repos", "Repositories"),
+    (Section::Queue, "/queue", "Queue"),
+    (Section::Nodes, "/nodes", "Nodes"),
+    (Section::Cluster, "/cluster", "Cluster"),
+];
+
+/// Somebody who is signed in.
+#[derive(Debug, Clone)]
+pub struct Viewer {
+    pub name: String,
+    /// Every form must send this as the field `csrf`.
+    pub csrf: String,
+    /// Origins of the nodes that the browser may move to when this one stops answering.
+    pub peers: Vec<String>,
+    pub health: Banner,
+}
+
+/// The health of the cluster, at the top of every page.
+#[derive(Debug, Clone)]
+pub struct Banner {
+    pub status: Status,
+    pub summary: String,
+    /// The most severe problem and what to do about it. None if the cluster is well.
+    pub problem: Option<(String, String)>,
+}
+
+impl Banner {
+    fn render(&self) -> Markup {
+        html! {
+            @if let Some((problem, advice)) = &self.problem {
+                p #health.notice.(self.status.class()) {
+                    span { strong { (self.summary) ": " } (problem) "." br; "To do: " (advice) "." }
+                    a href="/cluster#findings" { "All findings" }
+                }
+            } @else {
+                p #health.well.(self.status.class()) { a href="/cluster#findings" { (self.summary) } }
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+#[must_use]
+pub struct Page {
+    pub section: Option<Section>,
+    pub title: String,
+    pub body: Markup,
+    /// If true, app.js keeps the body up to date.
+    pub is_live: bool,
+    /// What this page loads besides the common assets.
+    pub assets: &'static [Asset],
+}
+
+impl Page {
+    pub fn new(section: impl Into<Option<Section>>, title: impl Into<String>, body: Markup) -> Self {
+        Self { section: section.into(), title: title.into(), body, is_live: false, assets: &[] }
+    }
+
+    pub fn live(self) -> Self {
+        Self { is_live: true, ..self }
+    }
+
+    #[must_use]
+    pub fn render(&self, viewer: Option<&Viewer>) -> String {
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.title) " · Troupe" }
+                    @for asset in assets::COMMON.iter().chain(self.assets) {
+                        @match asset.content_type {
+                            assets::CSS => link rel="stylesheet" href=(asset.url());,
+                            assets::JAVASCRIPT => script type="module" src=(asset.url()) {},
+                            _ => link rel="icon" href=(asset.url());,
+                        }
+                    }
+                }
+                body data-peers=[viewer.map(|viewer| viewer.peers.join(" "))] {
+                    (PreEscaped(include_str!("../../assets/symbols.svg")))
+                    header.top {
+                        a.skip href="#main" { "Skip to content" }
+                        a.brand href="/" { svg aria-hidden="true" { use href="#icon-troupe" {} } "Troupe" }
+                        @if let Some(viewer) = viewer { (self.navigation(viewer)) }
+                        p #connection role="status" {}
+                    }
+                    main #main data-live[self.is_live] {
+                        @if let Some(viewer) = viewer { (viewer.health.render()) }
+                        (self.body)
+                    }
+                }
+            }
+        }
+        .into_string()
+    }
+
+    fn navigation(&self, viewer: &Viewer) -> Markup {
+        html! {
+            nav aria-label="Main" {
+                @for (section, path, name) in NAVIGATION {
+                    a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
+                }
+            }
+            form.account method="post" action="/sign-out" {
+                input type="hidden" name="csrf" value=(viewer.csrf);
+                span.muted { (viewer.name) }
+                button { "Sign out" }
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Turns a line of terminal output into text with classes for its colours.
+//!
+//! Each line starts without a style, so that it looks the same in every window of a log.
+
+use common::ansi::{Params, Scanner, Token};
+use maud::{Markup, html};
+
+/// Shades are lost, because the style sheet has one readable colour for each hue.
+const HUES: [&str; 8] = ["grey", "red", "green", "yellow", "blue", "magenta", "cyan", "white"];
+/// Later changes of style in a line are ignored, because each makes the page larger.
+const MAX_SPANS: usize = 200;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Style {
+    colour: Option<usize>,
+    background: Option<usize>,
+    bold: bool,
+    dim: bool,
+    italic: bool,
+    underline: bool,
+    inverse: bool,
+}
+
+impl Style {
+    fn classes(self) -> String {
+        // On a background, text has the colour of the page. Any other pair may lack contrast.
+        let fill =
+            if self.inverse { self.colour.or(Some(7)) } else { self.background.filter(|hue| *hue > 0) };
+        let hue = fill.or(self.colour).or(self.dim.then_some(0)).map(|hue| HUES[hue]);
+        let flags = [
+            (fill.is_some(), "fill"),
+            (self.bold, "bold"),
+            (self.italic, "italic"),
+            (self.underline, "under"),
+        ];
+        let names =
+            hue.into_iter().chain(flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name)));
+        Vec::from_iter(names.map(|name| format!("a-{name}"))).join(" ")
+    }
+
+    fn apply(&mut self, params: &Params) {
+        let mut params = params.iter();
+        while let Some([code, parts @ ..]) = params.next() {
+            let mut extended = || match parts {
+                [] => extended_hue(params.by_ref().flatten().copied()),
+                [2, _colour_space, red, green, blue] => Some(nearest_hue([*red, *green, *blue])),
+                _ => extended_hue(parts.iter().copied()),
+            };
+            match *code {
+                0 => *self = Self::default(),
+                1 => self.bold = true,
+                2 => self.dim = true,
+                22 => (self.bold, self.dim) = (false, false),
+                3 | 23 => self.italic = *code == 3,
+                4 | 24 => self.underline = *code == 4 && parts != [0],
+                7 | 27 => self.inverse = *code == 7,
+                30..=37 | 90..=97 => self.colour = Some(usize::from(code % 10)),
+                40..=47 | 100..=107 => self.background = Some(usize::from(code % 10)),
+                38 => self.colour = extended(),
+                48 => self.background = extended(),
+                // The arguments of an underline's colour must not be taken for codes.
+                58 => _ = extended(),
+                39 => self.colour = None,
+                49 => self.background = None,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Reads `5;INDEX` or `2;RED;GREEN;BLUE`.
+fn extended_hue(mut values: impl Iterator<Item = u16>) -> Option<usize> {
+    Some(match (values.next()?, values.next()?) {
+        (2, red) => nearest_hue([red, values.next()?, values.next()?]),
+        (5, index @ 0..16) => usize::from(index % 8),
+        (5, index @ 16..232) => nearest_hue([36, 6, 1].map(|unit| (index - 16) / unit % 6 * 51)),
+        (5, index @ 232..256) => nearest_hue([(index - 232) * 11; 3]),
+        _ => return None,
+    })
+}
+
+/// The bits of a hue's number stand for red, green and blue.
+fn nearest_hue([red, green, blue]: [u16; 3]) -> usize {
+    let (low, high) = (red.min(green).min(blue), red.max(green).max(blue));
+    if high - low < 40 {
+        return if high < 180 { 0 } else { 7 };
+    }
+    let bit = |value| usize::from(value > low.midpoint(high));
+    bit(red) | bit(green) << 1 | bit(blue) << 2
+}
+
+#[derive(Default)]
+struct Screen {
+    spans: Vec<(Style, String)>,
+    style: Style,
+    /// The next character replaces the line, as the next state of a progress bar does.
+    returned: bool,
+}
+
+impl Screen {
+    fn from_line(line: &[u8]) -> Self {
+        let (mut screen, mut scanner) = (Self::default(), Scanner::default());
+        String::from_utf8_lossy(line).chars().for_each(|c| scanner.advance(c, |token| screen.apply(token)));
+        screen
+    }
+
+    fn apply(&mut self, token: Token<'_>) {
+        match token {
+            Token::Char('\r') => self.returned = true,
+            // Only the message of an annotation has newlines.
+            Token::Char('\n') => {
+                self.returned = false;
+                self.put('\n');
+            }
+            Token::Char('\u{8}') => _ = self.spans.iter_mut().rev().find_map(|(_, text)| text.pop()),
+            Token::Char(c) if c == '\t' || !c.is_control() => self.put(c),
+            Token::Csi { action: b'm', params, .. } => self.style.apply(params),
+            Token::Csi { action: b'G', params, .. } => {
+                self.returned |= matches!(params.iter().next(), Some([0 | 1]))
+            }
+            _ => {}
+        }
+    }
+
+    fn put(&mut self, character: char) {
+        if std::mem::take(&mut self.returned) {
+            self.spans.clear();
+        }
+        let is_full = self.spans.len() >= MAX_SPANS;
+        match self.spans.last_mut() {
+            Some((style, text)) if *style == self.style || is_full => text.push(character),
+            _ => self.spans.push((self.style, character.into())),
+        }
+    }
+}
+
+pub(super) fn coloured(line: &[u8]) -> Markup {
+    html! {
+        @for (style, text) in Screen::from_line(line).spans {
+            @if style == Style::default() { (text) } @else { span class=(style.classes()) { (text) } }
+        }
+    }
+}
+
+/// The text that a page shows for a line.
+#[must_use]
+pub fn plain(line: &[u8]) -> String {
+    Screen::from_line(line).spans.into_iter().map(|(_, text)| text).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_notation_of_a_colour_becomes_a_class() {
+        for (codes, classes) in [
+            ("1;91", "a-red a-bold"),
+            ("38;5;46;4", "a-green a-under"),
+            ("38;5;240", "a-grey"),
+            ("38;2;0;0;90", "a-blue"),
+            ("38:2::255:200:0", "a-yellow"),
+            ("38:5:13", "a-magenta"),
+            ("31;41", "a-red a-fill"),
+            ("7;36", "a-cyan a-fill"),
+            ("58;5;1;3;38;2;1", "a-italic"),
+        ] {
+            let shown = coloured(format!("\x1b[{codes}m<b>\x1b[m&").as_bytes()).into_string();
+            assert_eq!(shown, format!("<span class=\"{classes}\">&lt;b&gt;</span>&amp;"), "{codes}");
+        }
+    }
+
+    #[test]
+    fn controls_leave_only_the_last_text() {
+        assert_eq!(plain(b"10%\r50%\x1b[1Gdone\r"), "done");
+        assert_eq!(plain(b"\x1b[2J\x1b]8;;link\x07a\0\x7f|\x08\tb\x1b["), "a\tb");
+        assert_eq!(plain(b"\xc3a\xff\xc3\xa4"), "\u{fffd}a\u{fffd}ä");
+    }
+}

@@ -1,0 +1,134 @@
+//! Draws the lines of a log, and folds those between `::group::` and `::endgroup::`.
+
+use chrono::DateTime;
+use maud::{Markup, html};
+
+use super::ansi::{coloured, plain};
+use common::text::shorten;
+
+/// An excerpt cuts longer lines.
+const EXCERPT_CHARACTERS: usize = 400;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    Error,
+    Warning,
+    Notice,
+}
+
+#[derive(Debug, Clone)]
+pub struct Line {
+    pub number: u64,
+    /// Milliseconds since 1970.
+    pub at: u64,
+    pub mark: Option<Mark>,
+    /// With escape sequences, and not always UTF-8.
+    pub bytes: Vec<u8>,
+}
+
+impl Line {
+    fn after(&self, command: &[u8]) -> Option<&[u8]> {
+        let (head, rest) = self.bytes.trim_ascii_start().split_at_checked(command.len())?;
+        head.eq_ignore_ascii_case(command).then_some(rest)
+    }
+
+    fn group_title(&self) -> Option<&[u8]> {
+        self.after(b"::group::").or_else(|| self.after(b"##[group]"))
+    }
+
+    fn ends_group(&self) -> bool {
+        self.after(b"::endgroup::").or_else(|| self.after(b"##[endgroup]")).is_some()
+    }
+
+    fn classes(&self, focus: Option<u64>) -> String {
+        let kind = match self.mark {
+            Some(Mark::Error) => " error",
+            Some(Mark::Warning) => " warning",
+            Some(Mark::Notice) => " note",
+            None if self.ends_group() => " group-end",
+            None => "",
+        };
+        format!("line{kind}{}", if focus == Some(self.number) { " chosen" } else { "" })
+    }
+
+    /// Most line numbers are not tab stops. Otherwise it would take hundreds of key presses to get past a step.
+    fn draw(&self, page: &str, focus: Option<u64>, is_tab_stop: bool) -> Markup {
+        let (id, has_focus) = (format!("L{}", self.number), focus == Some(self.number));
+        let time = DateTime::from_timestamp_millis(self.at as i64).unwrap_or_default();
+        let text = html! {
+            time { (time.format("%H:%M:%S%.3f").to_string()) }
+            samp { (coloured(self.group_title().unwrap_or(&self.bytes))) }
+        };
+        html! {
+            @if self.group_title().is_some() {
+                summary class=(self.classes(focus)) id=(id) autofocus[has_focus] { span { (self.number) } (text) }
+            } @else {
+                // `autofocus` scrolls without a script, and makes a screen reader begin here.
+                div class=(self.classes(focus)) id=(id) tabindex=[has_focus.then_some(-1)] autofocus[has_focus] {
+                    a href={ (page) "&line=" (self.number) } tabindex=[(!is_tab_stop).then_some(-1)] { (self.number) }
+                    (text)
+                }
+            }
+        }
+    }
+}
+
+/// The end of a group is not shown, so the line before it takes the focus.
+fn visible(lines: &[Line], focus: u64) -> Option<u64> {
+    let at = lines.iter().position(|line| line.number == focus)?;
+    lines[..=at].iter().rfind(|line| !line.ends_group()).map(|line| line.number)
+}
+
+/// Groups do not nest. One is unfolded if it has the focus or an error, or goes on after these lines.
+pub(super) fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
+    let focus = focus.and_then(|focus| visible(lines, focus));
+    let matters = |line: &Line| focus == Some(line.number) || line.mark == Some(Mark::Error);
+    let unfinished = lines.last().filter(|last| !last.ends_group()).map(|last| last.number);
+    html! {
+        @for part in lines.chunk_by(|line, next| !line.ends_group() && next.group_title().is_none()) {
+            @let rows = html! { @for line in part { (line.draw(page, focus, line.number == part[0].number)) } };
+            @if part[0].group_title().is_some() {
+                @let is_open = part.iter().any(|line| matters(line) || unfinished == Some(line.number));
+                details open[is_open] { (rows) }
+            } @else { (rows) }
+        }
+    }
+}
+
+/// A few lines for another page. Each is a link into the log.
+#[must_use]
+pub fn excerpt(page: &str, lines: &[Line], focus: u64) -> Markup {
+    html! {
+        div.lines.excerpt {
+            @for line in lines.iter().filter(|line| !line.ends_group()) {
+                @let bytes = line.group_title().unwrap_or(&line.bytes);
+                @let is_long = plain(bytes).chars().count() > EXCERPT_CHARACTERS;
+                a class=(line.classes(visible(lines, focus))) href={ (page) "&line=" (line.number) } {
+                    span { (line.number) }
+                    samp { @if is_long { (shorten(&plain(bytes), EXCERPT_CHARACTERS)) } @else { (coloured(bytes)) } }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_is_unfolded_if_it_has_an_error_or_the_focus_or_no_end() {
+        let texts = "::group::a|x|::GROUP::b|bad|::endgroup::|x|::group::c|x|::endgroup::| ::group::d|x";
+        let line = |(text, number): (&str, u64)| Line {
+            number,
+            at: 0,
+            mark: (text == "bad").then_some(Mark::Error),
+            bytes: text.into(),
+        };
+        let page = grouped("?", &Vec::from_iter(texts.split('|').zip(1..).map(line)), Some(9)).into_string();
+        let unfolded = page.split("<details").skip(1).map(|group| group.starts_with(" open"));
+        assert_eq!(Vec::from_iter(unfolded), [false, true, true, true]);
+        assert!(page.contains(r#"</details><div class="line" id="L6""#), "{page}");
+        assert!(page.contains(r#"class="line chosen" id="L8""#), "{page}");
+    }
+}

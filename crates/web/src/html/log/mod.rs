@@ -1,0 +1,82 @@
+//! Draws a log: steps and groups that fold, numbered lines, and the results of a search.
+//!
+//! log.js relies on this structure. `page` is always the log's URL with a query, to which links add a position.
+
+mod ansi;
+mod lines;
+
+use std::ops::Range;
+
+use maud::{Markup, html};
+
+use crate::html::Status;
+pub use ansi::plain;
+pub use lines::{Line, Mark, excerpt};
+
+/// Bytes that a result shows on each side of its match.
+const CONTEXT_BYTES: usize = 150;
+
+/// A step, or the output before or after the steps.
+#[derive(Debug)]
+pub struct Step {
+    /// Stays the same while the log grows.
+    pub id: String,
+    pub name: String,
+    pub status: Option<Status>,
+    /// Such as "exit code 1".
+    pub ending: String,
+    pub duration: String,
+    /// The numbers of all its lines.
+    pub lines: Range<u64>,
+    pub is_open: bool,
+}
+
+impl Step {
+    /// Shows the step's part of a window of the log, with links to the rest. `focus` is the line to scroll to.
+    #[must_use]
+    pub fn draw(&self, page: &str, window: &[Line], focus: Option<u64>) -> Markup {
+        let at = |number| window.partition_point(|line| line.number < number);
+        let shown = &window[at(self.lines.start)..at(self.lines.end)];
+        let (first, last) = (self.lines.start, self.lines.end.saturating_sub(1));
+        let start = shown.first().map_or(first, |line| line.number);
+        let end = start + shown.len() as u64;
+        html! {
+            details.step id=(self.id) open[self.is_open] data-first=(first) data-last=(last) {
+                summary {
+                    @if let Some(status) = self.status { (status.icon()) } @else { span.icon {} }
+                    span.step-name { (self.name) " " span.muted { (self.ending) } }
+                    span.muted { (self.duration) }
+                }
+                div.output data-keep {
+                    p.earlier hidden[start == first] {
+                        a href={ (page) "&to=" (start.saturating_sub(1)) } { "Show earlier lines" }
+                        a href={ (page) "&line=" (first) } { "Go to the first line" }
+                    }
+                    div.lines { (lines::grouped(page, shown, focus)) }
+                    p.later hidden[end > last] {
+                        a href={ (page) "&from=" (end) } { "Show more lines" }
+                        a href={ (page) "&line=" (last) } { "Go to the last line" }
+                    }
+                }
+                @if self.lines.is_empty() { p.no-output { "No output" } }
+            }
+        }
+    }
+}
+
+/// A result of a search. `found` is the match in the line's [`plain`] text.
+#[must_use]
+pub fn result(page: &str, number: u64, text: &str, found: Range<usize>) -> Markup {
+    let start = text.floor_char_boundary(found.start.saturating_sub(CONTEXT_BYTES));
+    let end = text.ceil_char_boundary(found.end + CONTEXT_BYTES);
+    html! {
+        a.line href={ (page) "&line=" (number) } {
+            span { (number) }
+            samp {
+                @if start > 0 { "…" }
+                (&text[start..found.start]) mark { (&text[found.clone()]) } (&text[found.end..end])
+                @if end < text.len() { "…" }
+            }
+        }
+    }
+}

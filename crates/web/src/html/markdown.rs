@@ -1,0 +1,205 @@
+//! Renders the Markdown of step summaries. Anybody who can run a job writes it, so no tag or attribute is ever
+//! copied: known tags are written anew, and all others are shown as text.
+
+use maud::{Markup, PreEscaped, html};
+use pulldown_cmark::{Alignment, CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
+
+/// The tags that `core.summary` of GitHub's toolkit writes, and other usual ones. None can end the `article`
+/// around a summary.
+const PAIRED_TAGS: [&str; 30] = [
+    "a",
+    "b",
+    "blockquote",
+    "code",
+    "del",
+    "details",
+    "em",
+    "h1",
+    "h2",
+    "h3",
+    "h4",
+    "h5",
+    "h6",
+    "i",
+    "kbd",
+    "li",
+    "ol",
+    "p",
+    "pre",
+    "strong",
+    "sub",
+    "summary",
+    "sup",
+    "table",
+    "tbody",
+    "td",
+    "th",
+    "thead",
+    "tr",
+    "ul",
+];
+const MAX_DEPTH: usize = 64;
+
+#[must_use]
+pub fn render(markdown: &str) -> Markup {
+    let mut options = Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
+    options.set(Options::ENABLE_TABLES, max_cells(markdown) <= markdown.len());
+    let (mut out, mut tags, mut block) = (String::new(), OpenTags::default(), String::new());
+    let parser = Parser::new_ext(markdown.trim_start_matches('\u{feff}'), options);
+    let events = parser.filter_map(|event| {
+        Some(match event {
+            // A block comes line by line, and a tag may span lines.
+            Event::Html(line) => {
+                block.push_str(&line);
+                return None;
+            }
+            Event::End(TagEnd::HtmlBlock) => Event::Html(tags.rewrite(&std::mem::take(&mut block)).into()),
+            Event::InlineHtml(text) => Event::Html(tags.rewrite(&text).into()),
+            other => restrict(other),
+        })
+    });
+    pulldown_cmark::html::push_html(&mut out, events);
+    html! { article.markdown tabindex="0" { (PreEscaped(out)) (PreEscaped(tags.close_from(0))) } }
+}
+
+/// The parser fills short rows with empty cells, so a few KB could become millions of cells.
+fn max_cells(markdown: &str) -> usize {
+    let mut columns = 0;
+    let cells = |line: &str| {
+        columns = if line.is_empty() { 0 } else { columns.max(line.matches('|').count()) };
+        columns * line.split('\r').count()
+    };
+    markdown.lines().map(cells).sum()
+}
+
+fn restrict(event: Event<'_>) -> Event<'_> {
+    match event {
+        // An image becomes a link: loading it would tell another server who reads the page.
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+            Event::Html(anchor(&dest_url).into())
+        }
+        Event::End(TagEnd::Image) => Event::End(TagEnd::Link),
+        // Alignment needs a style attribute.
+        Event::Start(Tag::Table(columns)) => Event::Start(Tag::Table(vec![Alignment::None; columns.len()])),
+        // The language would become a class.
+        Event::Start(Tag::CodeBlock(_)) => Event::Start(Tag::CodeBlock(CodeBlockKind::Indented)),
+        Event::Start(Tag::Heading { level, .. }) => Event::Html(format!("<{}>", heading(level)).into()),
+        Event::End(TagEnd::Heading(level)) => Event::Html(format!("</{}>", heading(level)).into()),
+        Event::TaskListMarker(is_done) => Event::Text(if is_done { "☑ " } else { "☐ " }.into()),
+        other => other,
+    }
+}
+
+fn heading(level: HeadingLevel) -> String {
+    demote_heading(&level.to_string()).to_owned()
+}
+
+/// The page has the two highest levels of headings.
+fn demote_heading(tag: &str) -> &str {
+    match tag {
+        "h1" | "h2" => "h3",
+        "h3" => "h4",
+        other => other,
+    }
+}
+
+fn anchor(url: &str) -> String {
+    if ["https://", "http://", "mailto:"].iter().any(|scheme| url.starts_with(scheme)) {
+        format!(r#"<a rel="nofollow noreferrer" href="{}">"#, html! { (url) }.0)
+    } else {
+        "<a>".to_owned()
+    }
+}
+
+#[derive(Default)]
+struct OpenTags(Vec<&'static str>);
+
+impl OpenTags {
+    /// Character references stay as they are: outside of tags they can only stand for text.
+    fn rewrite(&mut self, html: &str) -> String {
+        let mut pieces = html.split('<');
+        let mut out = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            match piece.split_once('>').and_then(|(tag, text)| Some((self.tag(tag)?, text))) {
+                Some((tag, text)) => out.extend([tag.as_str(), text]),
+                None => out.extend(["&lt;", piece]),
+            }
+        }
+        out
+    }
+
+    /// What to write for the text between `<` and `>`. None if it is to be shown as text.
+    fn tag(&mut self, tag: &str) -> Option<String> {
+        if tag.starts_with("!--") && tag.ends_with("--") {
+            return Some(String::new());
+        }
+        let name = tag.trim_matches('/').split(char::is_whitespace).next()?.to_ascii_lowercase();
+        if name == "br" || name == "hr" {
+            return Some(format!("<{name}>"));
+        }
+        let name = demote_heading(PAIRED_TAGS.iter().find(|known| **known == name)?);
+        if tag.starts_with('/') {
+            return Some(self.close_from(self.0.iter().rposition(|open| *open == name)?));
+        }
+        if self.0.len() == MAX_DEPTH {
+            return None;
+        }
+        self.0.push(name);
+        let href = || tag.split_once("href=")?.1.split(['"', '\'']).nth(1);
+        Some(if name == "a" {
+            anchor(&href().unwrap_or_default().replace("&amp;", "&"))
+        } else {
+            format!("<{name}>")
+        })
+    }
+
+    fn close_from(&mut self, depth: usize) -> String {
+        self.0.drain(depth..).rev().flat_map(|name| ["</", name, ">"]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    fn inner(markdown: &str) -> String {
+        let whole = super::render(markdown).0;
+        whole.split_once('>').unwrap().1.strip_suffix("</article>").unwrap().replace('\n', "")
+    }
+
+    #[test]
+    fn markdown_and_the_html_of_the_toolkit_are_rendered() {
+        assert_eq!(
+            inner("\u{feff}# Tests\r\n- [x] **all**"),
+            "<h3>Tests</h3><ul><li>☑ <strong>all</strong></li></ul>"
+        );
+        assert!(inner("|a|\n|-:|\n|1|").contains("<td>1</td>"));
+        assert_eq!(
+            inner("<h1>A &amp; B</h1><!-- note --><a\nhref='https://example.com/?a&amp;b'>c</a>"),
+            r#"<h3>A &amp; B</h3><a rel="nofollow noreferrer" href="https://example.com/?a&amp;b">c</a>"#
+        );
+    }
+
+    #[test]
+    fn wide_table_with_short_rows_stays_small() {
+        let markdown = format!("{}\n{}\n{}", "|a".repeat(500), "|-".repeat(500), "b\n".repeat(500));
+        assert!(inner(&markdown).len() < 2 * markdown.len());
+    }
+
+    #[test]
+    fn nothing_runs_loads_or_leaves_its_box() {
+        for (markdown, expected) in [
+            ("<script>alert(1)</script>", "&lt;script>alert(1)&lt;/script>"),
+            ("<img src=x onerror=alert(1)>", "&lt;img src=x onerror=alert(1)>"),
+            ("<p id=main onclick=alert(1)>a", "<p>a</p>"),
+            ("[a](javascript:alert(1)) ![b](/sign-out)", "<p><a>a</a> <a>b</a></p>"),
+            (
+                "</article></details><table><tr><td>",
+                "&lt;/article>&lt;/details><table><tr><td></td></tr></table>",
+            ),
+            ("<!-- open", "&lt;!-- open"),
+            ("```a\tpill\nb\n```", "<pre><code>b</code></pre>"),
+        ] {
+            assert_eq!(inner(markdown), expected);
+        }
+        assert!(inner("[a](https://example.com/\"onclick=\"b)").contains("/&quot;onclick=&quot;b\">"));
+    }
+}

@@ -1,0 +1,75 @@
+//! The status of a run, job or step. Each status has a shape and a word, so that colour is never the only sign.
+
+use maud::{Markup, html};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    Waiting,
+    Queued,
+    Held,
+    Paused,
+    Running,
+    Succeeded,
+    Failed,
+    TimedOut,
+    Lost,
+    Cancelled,
+    Skipped,
+}
+
+impl Status {
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Waiting => "Waiting",
+            Self::Queued => "Queued",
+            Self::Held => "Held",
+            Self::Paused => "Paused",
+            Self::Running => "Running",
+            Self::Succeeded => "Succeeded",
+            Self::Failed => "Failed",
+            Self::TimedOut => "Timed out",
+            Self::Lost => "Lost",
+            Self::Cancelled => "Cancelled",
+            Self::Skipped => "Skipped",
+        }
+    }
+
+    /// Names both the CSS class that sets `--tone` and the symbol in symbols.svg.
+    #[must_use]
+    pub fn class(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Queued => "queued",
+            Self::Held | Self::Paused => "held",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed | Self::TimedOut | Self::Lost => "failed",
+            Self::Cancelled => "cancelled",
+            Self::Skipped => "skipped",
+        }
+    }
+
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::TimedOut | Self::Lost)
+    }
+
+    #[must_use]
+    pub fn icon(self) -> Markup {
+        html! {
+            svg.icon.(self.class()) role="img" aria-label=(self.label()) { use href={ "#icon-" (self.class()) } {} }
+        }
+    }
+
+    #[must_use]
+    pub fn pill(self) -> Markup {
+        self.pill_with(self.label())
+    }
+
+    /// Other words in the colour of this status.
+    #[must_use]
+    pub fn pill_with(self, words: &str) -> Markup {
+        html! { span.pill.(self.class()) { (words) } }
+    }
+}

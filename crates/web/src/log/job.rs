@@ -1,0 +1,144 @@
+//! What surrounds a log: the job's heading and attempts, and the other jobs of its run.
+
+use api::dto::WhyView;
+use api::query::Queries;
+use common::text::shorten;
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Right, Run};
+use maud::{Markup, html};
+
+use crate::fragments::{
+    self, job_link, job_name, job_status, node_link, outcome_status, run_label, run_link,
+};
+use crate::html::widgets::empty;
+use crate::html::{Page, Section, Status, assets};
+use crate::visit::Visit;
+use crate::why;
+
+/// Jobs that are listed beside the log.
+const MAX_NEIGHBOURS: usize = 100;
+
+pub(super) struct JobPage<'a> {
+    pub(super) visit: &'a Visit,
+    pub(super) queries: &'a Queries,
+    pub(super) run: &'a Run,
+    pub(super) job: &'a Job,
+    /// The attempt to show. It has the number 0 if the job has none.
+    pub(super) shown: AttemptId,
+    /// Only for a queued job.
+    pub(super) why: Option<WhyView>,
+}
+
+impl JobPage<'_> {
+    pub(super) fn attempt(&self) -> Option<&Attempt> {
+        self.queries.attempt(self.shown)
+    }
+
+    /// The job's status and reason, or those of an earlier attempt if one is shown.
+    fn status_and_reason(&self) -> (Status, Option<String>) {
+        let Self { queries, job, shown, .. } = *self;
+        match self.attempt().filter(|_| shown.number < job.attempts) {
+            Some(Attempt { outcome: Some(outcome), reason, .. }) => {
+                (outcome_status(*outcome), Some(reason.to_string()))
+            }
+            _ => {
+                let reason = match &self.why {
+                    Some(why) => why.job.reason.clone(),
+                    None => queries.job_viewer(queries.cluster_time())(shown.job, job).reason,
+                };
+                (job_status(queries, shown.job, job), reason)
+            }
+        }
+    }
+
+    pub(super) fn render(&self, log: Markup, is_live: bool) -> Page {
+        let Self { visit, queries, run, job, shown, .. } = *self;
+        let (status, reason) = self.status_and_reason();
+        let scope = RerunScope::Job(shown.job.index);
+        let can_rerun = run.outcome.is_some() && queries.jobs_to_rerun(shown.job.run, scope).is_ok();
+        let body = html! {
+            p.crumbs.muted {
+                @if let Some(repo) = fragments::repo_name(queries, run) { a href={ "/repos/" (repo) } { (repo) } " / " }
+                a href={ "/runs/" (shown.job.run) } { (fragments::run_title(run)) " #" (run.number) }
+            }
+            div.heading {
+                h1 { (status.icon()) " " (shorten(job_name(job), 120)) }
+                span #status role="status" { (status.pill()) }
+                span.muted { (self.facts()) }
+                div.actions {
+                    (self.attempts())
+                    @if can_rerun && visit.has_right(Right::Submit) {
+                        a.button href={ "/jobs/" (shown.job) "/rerun" } { "Rerun job" }
+                    }
+                }
+            }
+            @if let Some(reason) = reason { p #reason .notice.(status.class()) { (reason) } }
+            @if let Some(why) = &self.why { (why::cards(visit, why)) }
+            div #job { section.card.log aria-label="Log" { (log) } (self.neighbours()) }
+        };
+        let title = format!("{} · {} · {}", status.label(), job_name(job), run_label(queries, run));
+        Page { is_live, assets: assets::LOG, ..Page::new(Section::Runs, title, body) }
+    }
+
+    fn facts(&self) -> Markup {
+        html! {
+            @if let Some(from) = self.queries.reused_from(self.shown.job) {
+                "reused from " (run_link(self.queries, from.run)) " "
+            }
+            @if let Some(attempt) = self.attempt() {
+                @if self.why.is_some() { "last attempt " }
+                "on " (node_link(self.queries, attempt.node)) " · started " (self.visit.time(attempt.placed_at.0))
+                " · " (self.visit.elapsed(attempt.placed_at, attempt.finished_at))
+            }
+        }
+    }
+
+    fn attempts(&self) -> Markup {
+        html! {
+            @if self.job.attempts > 1 {
+                @for (id, attempt) in self.queries.attempts_of(self.shown.job) {
+                    a.button href={ "?attempt=" (id.number) } aria-current=[(*id == self.shown).then_some("page")] {
+                        (attempt.outcome.map_or(Status::Running, outcome_status).icon()) " Attempt " (id.number)
+                    }
+                }
+            }
+        }
+    }
+
+    fn neighbours(&self) -> Markup {
+        let here = self.shown.job;
+        let mut jobs = Vec::from_iter(self.queries.jobs_of(here.run));
+        jobs.retain(|(_, job)| !matches!(job.form, JobForm::Group { .. }));
+        // Members take the place of their group, as on the run's page.
+        let group_of = |index: &u16| self.queries.job(JobId { index: *index, ..here })?.group;
+        jobs.sort_by_cached_key(|(id, _)| std::iter::successors(Some(id.index), group_of).last());
+        let first =
+            jobs.iter().position(|(id, _)| *id == here).unwrap_or(0).saturating_sub(MAX_NEIGHBOURS / 2);
+        html! {
+            nav aria-label="Jobs of this run" {
+                a.muted href={ "/runs/" (here.run) } { "← All jobs of " (run_label(self.queries, self.run)) }
+                @for (id, job) in jobs.into_iter().skip(first).take(MAX_NEIGHBOURS) {
+                    a href={ "/jobs/" (id) } aria-current=[(id == here).then_some("page")] {
+                        (job_status(self.queries, id, job).icon()) span { (shorten(job_name(job), 80)) }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Says why a job without attempts has no log.
+    pub(super) fn without_log(&self) -> Markup {
+        let id = self.shown.job;
+        html! {
+            @if matches!(self.job.form, JobForm::Group { .. }) {
+                (empty("This is a group of jobs. Each has its own log."))
+                @for (id, job) in self.queries.group_members(id) {
+                    div.row { (job_status(self.queries, id, job).icon()) (job_link(id, job)) }
+                }
+            } @else if self.job.outcome().is_some() {
+                (empty("This job did not run, so it has no log."))
+            } @else {
+                (empty("The log appears when the job starts."))
+            }
+        }
+    }
+}

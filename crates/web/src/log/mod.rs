@@ -1,0 +1,169 @@
+//! The page of a job, with a window of its log. The log's outline says where each line is, so the work for a page
+//! does not grow with the log.
+
+mod job;
+mod position;
+mod read;
+mod search;
+mod steps;
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use api::Problem;
+use api::query::Queries;
+use domain::{Attempt, AttemptId, JobId, JobState, StepSpec};
+use maud::{Markup, html};
+use storage::logs::Outline;
+use tokio::time::timeout;
+
+use crate::html::Page;
+use crate::html::widgets::empty;
+use crate::visit::Visit;
+use job::JobPage;
+use position::Position;
+
+/// How long the log's page waits for nodes that do not answer, and how long the run's page does.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const EXCERPT_TIMEOUT: Duration = Duration::from_secs(2);
+const EXCERPT_LINES: u64 = 12;
+/// The explanation of an error usually follows it.
+const LINES_BEFORE_ERROR: u64 = 4;
+
+pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
+    let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
+    let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
+    let queries = &visit.queries_with(has).await?;
+    let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
+        let hours = visit.api.queue.retention_hours;
+        return Err(Problem::not_found("job", &format!("{id}; finished runs are kept for {hours} hours")));
+    };
+    let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
+    let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
+    let why = if is_queued { visit.api.explain_job(queries, id).await? } else { None };
+    let page = JobPage { visit, queries, run, job, shown, why };
+    match (page.attempt(), number) {
+        (Some(_), _) => {}
+        (None, Some(_)) => return Err(Problem::not_found("attempt", &shown)),
+        (None, None) => return Ok(page.render(page.without_log(), run.outcome.is_none())),
+    }
+    // log.js says which attempt its lines are from, because another may have begun since.
+    let is_current = request.param::<u16>("of")?.is_none_or(|of| of == shown.number);
+    let (position, step) =
+        (Position::from_request(request)?.filter(|_| is_current), request.param::<usize>("step")?);
+    let pattern =
+        Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
+    let is_live = run.outcome.is_none() && pattern.is_none();
+    let read = async {
+        let log = Log::open(visit, queries, shown).await?;
+        let body = match pattern {
+            Some(pattern) => {
+                log.search(pattern, position.map_or(1, |at| at.anchor(log.outline.lines()))).await?
+            }
+            None => log.draw(position.or_else(|| log.position_of_step(step?))).await?,
+        };
+        io::Result::Ok(html! { (log.toolbar()) (body) })
+    };
+    Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
+        Ok(log) => page.render(log, is_live),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            page.render(empty("No node has this log any more."), is_live)
+        }
+        Err(error) => {
+            page.render(html! { p #unreadable .empty { "The log is unavailable: " (error) } }, true)
+        }
+    })
+}
+
+/// The lines around the failing line. Empty if there are none, or if they cannot be read quickly.
+pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Markup {
+    let queries = visit.queries();
+    let read = async {
+        let log = Log::open(visit, &queries, attempt).await.ok()?;
+        let (section, line) = log.failure()?;
+        let end = section.lines.end.min(line + EXCERPT_LINES - LINES_BEFORE_ERROR);
+        let start = section.lines.start.max(end.saturating_sub(EXCERPT_LINES));
+        let lines = log.window(start..end, line).await.ok()?;
+        Some(crate::html::log::excerpt(&format!("/jobs/{}{}", attempt.job, log.url()), &lines, line))
+    };
+    timeout(EXCERPT_TIMEOUT, Box::pin(read)).await.ok().flatten().unwrap_or_default()
+}
+
+struct Log<'a> {
+    visit: &'a Visit,
+    attempt: &'a Attempt,
+    /// The attempt itself, or the one that it was reused from.
+    stored_as: AttemptId,
+    specs: Vec<StepSpec>,
+    outline: Outline,
+}
+
+impl<'a> Log<'a> {
+    async fn open(visit: &'a Visit, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+        let attempt = queries.attempt(id).ok_or(ErrorKind::NotFound)?;
+        // A rerun takes over only the logs that are sealed.
+        let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
+        let stored_as = AttemptId { job: original.unwrap_or(id.job), ..id };
+        let outline = match visit.api.storage.log_outline(stored_as).await {
+            Err(error) if error.kind() == ErrorKind::NotFound && attempt.log_bytes == 0 => Outline::default(),
+            outline => outline?,
+        };
+        Ok(Self { visit, attempt, stored_as, specs: queries.step_specs(id.job), outline })
+    }
+
+    /// Relative to the job's page. It names the attempt, so that a link to a line outlasts a retry.
+    fn url(&self) -> String {
+        format!("?attempt={}", self.stored_as.number)
+    }
+
+    /// `number` counts from 1.
+    fn position_of_step(&self, number: usize) -> Option<Position> {
+        let section = self.section(number.checked_sub(1)?)?;
+        section.first_error().or(section.lines.clone().next()).map(Position::Around)
+    }
+
+    fn toolbar(&self) -> Markup {
+        html! {
+            div.toolbar id={ "toolbar-" (self.stored_as.number) } {
+                form role="search" {
+                    input type="hidden" name="attempt" value=(self.stored_as.number);
+                    input type="search" name="search" value=(self.visit.query("search"))
+                        maxlength=(search::MAX_CHARACTERS) placeholder="Search the log" aria-label="Search the log";
+                }
+                @if let Some(line) = self.first_error() {
+                    a #first-error .button href={ (self.url()) "&line=" (line) } { "First error" }
+                }
+                a.button href={ (self.url()) "&after=0#end" } { "End" }
+                a.button href={ "/attempts/" (self.stored_as) "/log?download=true" } { "Download" }
+                label.check title="Show the time of each line, in UTC" { input type="checkbox"; "Times" }
+            }
+        }
+    }
+
+    async fn draw(&self, requested: Option<Position>) -> io::Result<Markup> {
+        let (lines, page, is_running) = (self.outline.lines(), self.url(), self.attempt.outcome.is_none());
+        let failure = self.failure().map(|(_, line)| Position::Around(line));
+        let chosen = requested.or(failure).or(is_running.then_some(Position::After(0)));
+        let position = chosen.unwrap_or(Position::From(1));
+        let anchor = position.anchor(lines);
+        let window = self.window(position.window(lines), anchor).await?;
+        let focus = chosen.filter(|at| !matches!(at, Position::After(_))).map(|_| anchor);
+        let mut steps = self.steps();
+        for step in &mut steps {
+            let is_only_step = self.specs.len() == 1 && step.status.is_some();
+            step.is_open |= is_only_step || chosen.is_some() && step.lines.contains(&anchor);
+        }
+        Ok(html! {
+            div.steps id={ "attempt-" (self.stored_as.number) } data-attempt=(self.stored_as.number)
+                data-lines=(lines) data-running[is_running]
+            {
+                @for step in &steps { (step.draw(&page, &window, focus)) }
+            }
+            div #end {
+                @if self.outline.is_truncated {
+                    p.more { "The log reached its limit, " code { "runner.max_log_bytes" } ". The rest was dropped." }
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! Chooses the lines that a page shows.
+
+use std::ops::Range;
+
+use api::Problem;
+use api::request::Request;
+
+const WINDOW_LINES: u64 = 400;
+/// A smaller window for a jump to one line, because layout takes most of the time.
+const LINES_AROUND: u64 = 120;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Position {
+    Around(u64),
+    From(u64),
+    To(u64),
+    /// The end of the log, without the lines up to this one.
+    After(u64),
+}
+
+impl Position {
+    pub(super) fn from_request(request: &Request) -> Result<Option<Self>, Problem> {
+        let positions = [
+            request.param("line")?.map(Self::Around),
+            request.param("from")?.map(Self::From),
+            request.param("to")?.map(Self::To),
+            request.param("after")?.map(Self::After),
+        ];
+        Ok(positions.into_iter().flatten().next())
+    }
+
+    /// The line that must be shown, in a log with this many lines.
+    pub(super) fn anchor(self, lines: u64) -> u64 {
+        match self {
+            Self::Around(line) | Self::From(line) | Self::To(line) => line.min(lines).max(1),
+            Self::After(_) => lines,
+        }
+    }
+
+    pub(super) fn window(self, lines: u64) -> Range<u64> {
+        let anchor = self.anchor(lines);
+        let (lowest, last) = match self {
+            Self::Around(_) => {
+                let last = (anchor + LINES_AROUND / 2).max(LINES_AROUND).min(lines);
+                (last.saturating_sub(LINES_AROUND) + 1, last)
+            }
+            Self::From(_) => (anchor, anchor + WINDOW_LINES - 1),
+            Self::To(_) => (1, anchor),
+            Self::After(line) => (line.min(lines) + 1, lines),
+        };
+        let end = last.min(lines) + 1;
+        end.saturating_sub(WINDOW_LINES).max(lowest)..end
+    }
+}

@@ -1,0 +1,146 @@
+//! All nodes, and one node with its attempts.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use api::Problem;
+use api::dto::NodeView;
+use api::health::Condition;
+use api::query::Queries;
+use common::size;
+use domain::{AttemptId, Node, NodeId};
+use maud::{Markup, html};
+
+use crate::actions;
+use crate::fragments::{job_name, job_status, outcome_status, run_link};
+use crate::html::widgets::{card, fact, slots, table, table_card, tags};
+use crate::html::{Page, Section, Status};
+use crate::visit::Visit;
+
+const MAX_FINISHED_ATTEMPTS: usize = 25;
+
+pub(super) fn leader(visit: &Visit) -> Option<NodeId> {
+    visit.api.store.live_leader()
+}
+
+pub(super) fn by_name(queries: &Queries) -> Vec<(NodeId, &Node)> {
+    let mut nodes: Vec<_> = queries.nodes().map(|(id, node)| (*id, node)).collect();
+    nodes.sort_by_key(|(_, node)| &node.name);
+    nodes
+}
+
+pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
+    html! {
+        @if node.lost { (Status::Lost.pill()) }
+        @else if condition.is_some_and(|it| it.is_unreachable) { (Status::Failed.pill_with("Unreachable")) }
+        @else if condition.is_some_and(|it| !it.obstacles.is_empty()) { (Status::Failed.pill_with("Unfit")) }
+        @else if node.leave.is_some() { (Status::Held.pill_with("Stopping")) }
+        @else if node.drain { (Status::Held.pill_with("Draining")) }
+        @else { (Status::Succeeded.pill_with("Ready")) }
+        @if leader(visit) == Some(id) { " " (Status::Running.pill_with("Leader")) }
+    }
+}
+
+/// The slots, CPUs and memory that jobs have reserved.
+fn reservations(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
+    let ((used, busy), all) = (queries.node_usage(id), node.capacity.resources);
+    let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
+    (
+        slots(busy, node.capacity.slots),
+        format!("{} of {}", cpus(used.cpu_millis), cpus(all.cpu_millis)),
+        format!("{} of {}", memory(used.memory_mib), memory(all.memory_mib)),
+    )
+}
+
+pub(super) fn list(visit: &Visit) -> Page {
+    let (queries, conditions) = (visit.queries(), visit.api.health.conditions());
+    let rows = html! {
+        @for (id, node) in by_name(&queries) {
+            @let (slots, cpus, memory) = reservations(&queries, id, node);
+            @let traits = queries.node_traits(id);
+            tr {
+                td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
+                td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }
+                td { (traits.pool) } td { (tags(node.labels.iter())) } td { (tags(traits.taints.iter().map(String::as_str))) }
+                td { (node.version) }
+            }
+        }
+    };
+    let columns =
+        ["Name", "State", "Slots", "CPUs reserved", "Memory reserved", "Pool", "Labels", "Taints", "Version"];
+    let body = html! {
+        div.heading { h1 { "Nodes" } }
+        div.card { (table("Nodes", &columns, "No node has registered yet.", rows)) }
+    };
+    Page::new(Section::Nodes, "Nodes", body).live()
+}
+
+pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
+    let queries = visit.queries();
+    let (id, node) = queries.node_named(name)?;
+    let finished = queries.scan(move |queries| last_finished(queries, id)).await?;
+    let running: Vec<_> = queries.jobs_on_node(id).map(|(id, job)| job.attempt_id(id)).collect();
+    let (slots, cpus, memory) = reservations(&queries, id, node);
+    let condition = visit.api.health.conditions().remove(&id);
+    let view = queries.node_view(id, node, condition.as_ref());
+
+    let body = html! {
+        div.heading {
+            h1 { (name) } (pills(visit, id, node, condition.as_ref()))
+            (actions::node_buttons(visit, node))
+        }
+        @for obstacle in &view.obstacles { p.notice.failed { "This node takes no work: " (obstacle) "." } }
+        dl.card.facts {
+            (fact("Slots", slots)) (fact("CPUs reserved", cpus)) (fact("Memory reserved", memory))
+            (fact("Labels", tags(node.labels.iter()))) (fact("Version", &node.version))
+            (fact("Registered", visit.time(node.registered_at.0)))
+            @if let Some(until) = node.drain_until { (fact("Drain deadline", visit.time(until.0))) }
+            (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
+        }
+        (card("Placement", traits(&view)))
+        (attempts(visit, &queries, "Running attempts", &running))
+        (attempts(visit, &queries, "Finished attempts", &finished))
+    };
+    Ok(Page::new(Section::Nodes, name, body).live())
+}
+
+fn traits(node: &NodeView) -> Markup {
+    let listed =
+        |all: &[String]| html! { @if all.is_empty() { "none" } (tags(all.iter().map(String::as_str))) };
+    html! {
+        dl.facts {
+            (fact("Pool", &node.pool)) (fact("Taints", listed(&node.taints))) (fact("Disk reserved", node.reserved_disk()))
+            (fact("Devices", listed(&node.device_lines()))) (fact("Attributes", listed(&node.attribute_pairs())))
+        }
+    }
+}
+
+fn last_finished(queries: &Queries, node: NodeId) -> Vec<AttemptId> {
+    let mut last = BTreeSet::new();
+    for (id, attempt) in queries.attempts() {
+        if attempt.node == node && attempt.outcome.is_some() && queries.reused_from(id.job).is_none() {
+            last.insert((Reverse(attempt.finished_at), *id));
+            if last.len() > MAX_FINISHED_ATTEMPTS {
+                last.pop_last();
+            }
+        }
+    }
+    last.into_iter().map(|(_, id)| id).collect()
+}
+
+fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) -> Markup {
+    let all = ids.iter().filter_map(|id| Some((id, queries.attempt(*id)?, queries.job(id.job)?)));
+    let rows = html! {
+        @for (id, attempt, job) in all {
+            tr {
+                td {
+                    (attempt.outcome.map_or_else(|| job_status(queries, id.job, job), outcome_status).icon()) " "
+                    a.name href={ "/jobs/" (id.job) "?attempt=" (id.number) } { (job_name(job)) }
+                }
+                td { (run_link(queries, id.job.run)) } td { (id.number) } td { (visit.time(attempt.placed_at.0)) }
+                td { (visit.elapsed(attempt.placed_at, attempt.finished_at)) }
+            }
+        }
+    };
+    table_card(title, &["Job", "Run", "Attempt", "Started", "Duration"], "None.", rows)
+}

@@ -1,0 +1,78 @@
+//! The first page: the cluster at a glance. Every list is limited, so that the page stays small.
+
+use std::time::Duration;
+
+use api::Problem;
+use api::query::Queries;
+use domain::{RunId, Timestamp, UnavailableNodes};
+use maud::html;
+use tokio::time::timeout;
+
+use crate::activity::Activity;
+use crate::fragments::run_list;
+use crate::html::widgets::{card, fact, more, slots};
+use crate::html::{Page, Section};
+use crate::visit::Visit;
+use crate::{nodes, queue};
+
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_NODES: usize = 12;
+const MAX_ROWS: usize = 6;
+
+/// The newest runs that are open, or those that are finished.
+fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
+    queries.runs().rev().filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| *id)
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    // A node that is cut off names its last leader for a few more seconds, so ask.
+    let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
+    let absences = if has_leader { visit.api.absences().await } else { UnavailableNodes::new() };
+    let (queries, now) = (visit.queries(), visit.now);
+    let (activity, open_runs, [open, finished], turns) = queries
+        .scan(move |queries| {
+            let newest = |open| runs(queries, open).take(MAX_ROWS).collect::<Vec<_>>();
+            let turns = queries.next_turns(Timestamp(now), absences, MAX_ROWS);
+            (
+                Activity::from_state(queries, now),
+                runs(queries, true).count(),
+                [true, false].map(newest),
+                turns,
+            )
+        })
+        .await?;
+    let conditions = visit.api.health.conditions();
+    let answers = |id| conditions.get(id).is_none_or(|condition| !condition.is_unreachable);
+    let live: Vec<_> = queries.nodes().filter(|(id, node)| !node.lost && answers(*id)).collect();
+    let busy: u64 = live.iter().map(|(id, _)| u64::from(queries.node_usage(**id).1)).sum();
+    let total: u64 = live.iter().map(|(_, node)| u64::from(node.capacity.slots)).sum();
+    let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| queries.member_name(id));
+    let body = html! {
+        div.heading { h1 { "Overview" } }
+        dl.card.facts.large {
+            (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
+            (fact("Jobs queued", html! { a.name href="/queue" { (queries.queue_length()) } }))
+            (fact("Slots busy", format!("{busy} of {total}")))
+            (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
+            (fact("Leader", leader.map_or("none", |name| name.as_str())))
+        }
+        (card("Nodes", html! {
+            ul.nodes {
+                @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
+                    li {
+                        div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
+                        (slots(queries.node_usage(id).1, node.capacity.slots))
+                    }
+                }
+            }
+            (more(queries.nodes().count(), MAX_NODES))
+        }))
+        div.columns {
+            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (more(open_runs, MAX_ROWS)) }))
+            (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))
+        }
+        div.columns { @for period in &activity { (period.draw()) } }
+        (queue::queued(visit, &queries, &turns))
+    };
+    Ok(Page::new(Section::Overview, "Overview", body).live())
+}

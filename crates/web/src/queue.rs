@@ -1,0 +1,98 @@
+//! Everything that waits, and why.
+
+use api::dto::{JobView, QueueView, TurnView};
+use api::query::Queries;
+use api::{Problem, now};
+use domain::{JobId, JobState};
+use maud::{Markup, html};
+
+use crate::fragments::{job_link, job_status, run_link, short_ref};
+use crate::html::widgets::{card, empty, fact, more, table, tags};
+use crate::html::{Page, Section};
+use crate::visit::Visit;
+
+const MAX_ROWS: usize = 100;
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let (absences, queries) = (visit.api.absences().await, visit.queries());
+    let (queue, count, held) = queries
+        .scan(|queries| {
+            let held = || queries.jobs().filter(|(_, job)| job.state == JobState::Held);
+            let view = queries.job_viewer(now());
+            let first = held().take(MAX_ROWS).map(|(id, job)| view(*id, job));
+            (queries.queue_view(now(), absences, MAX_ROWS), held().count(), first.collect::<Vec<_>>())
+        })
+        .await?;
+    let held = html! { @for job in &held { (row(visit, &queries, job, None)) } };
+    let body = html! {
+        div.heading { h1 { "Queue" } }
+        dl.card.facts {
+            (fact("Jobs queued", queue.queued)) (fact("Jobs held", count))
+            (fact("Aging", queue.aging())) (fact("Preemptions", queue.preemptions()))
+        }
+        (scopes(&queue))
+        (queued(visit, &queries, &queue.next))
+        (card("Held jobs", html! { (list(held, "No job is held.")) (more(count, MAX_ROWS)) }))
+        (deliveries(visit, &queries))
+    };
+    Ok(Page::new(Section::Queue, "Queue", body).live())
+}
+
+fn scopes(queue: &QueueView) -> Markup {
+    let title = "Shares and limits";
+    let rows = html! { @for cells in queue.scope_rows().take(MAX_ROWS) { tr { @for cell in cells { td { (cell) } } } } };
+    let body = html! {
+        (table(title, &QueueView::SCOPE_COLUMNS, "None.", rows)) (more(queue.scopes.len(), MAX_ROWS))
+        p.more { "The share that uses the least for its weight goes next. Its jobs go in the order below." }
+    };
+    card(title, body)
+}
+
+/// The queued jobs that are due first.
+pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView]) -> Markup {
+    let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
+    let list = list(rows, "No job is waiting for a node.");
+    card("Queued jobs", html! { (list) (more(queries.queue_length(), turns.len())) })
+}
+
+fn list(rows: Markup, if_empty: &str) -> Markup {
+    html! { @if rows.0.is_empty() { (empty(if_empty)) } @else { ol.rows { (rows) } } }
+}
+
+fn row(visit: &Visit, queries: &Queries, view: &JobView, turn: Option<&TurnView>) -> Markup {
+    let found = view.id.parse().ok().and_then(|id: JobId| Some((id, queries.job(id)?)));
+    let Some((id, job)) = found else { return Markup::default() };
+    html! {
+        li.row id={ "job-" (id) } {
+            (job_status(queries, id, job).icon())
+            div.grow {
+                (job_link(id, job)) span.muted { " in " (run_link(queries, id.run)) " " (tags(job.labels.iter())) }
+                div.muted {
+                    @if let Some(turn) = turn { "position " (turn.position) " in " (turn.share) " · " }
+                    (view.reason.as_deref().unwrap_or("about to start"))
+                }
+            }
+            div.end {
+                @if turn.is_some() { (visit.elapsed(job.queued_at, job.finished_at)) }
+                @if job.priority != 0 { div { "priority " (job.priority) } }
+            }
+        }
+    }
+}
+
+fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
+    let pending = queries.pending_deliveries();
+    let rows = html! {
+        @for (id, delivery) in pending.take(MAX_ROWS) {
+            tr {
+                td { @if let Some(repo) = queries.repo(delivery.repo) { a.name href={ "/repos/" (repo.name) } { (repo.name) } } }
+                td { (delivery.event.kind.as_str()) " " (short_ref(&delivery.event.git_ref)) }
+                td { (visit.time(delivery.accepted_at.0)) }
+                td { (queries.delivery_view( id, delivery).reason) }
+            }
+        }
+    };
+    let (title, columns) = ("Pushes and other events", ["Repository", "Event", "Received", "Last error"]);
+    let list = table(title, &columns, "No event is waiting for its workflow files.", rows);
+    card(title, html! { (list) (more(queries.pending_delivery_count(), MAX_ROWS)) })
+}

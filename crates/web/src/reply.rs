@@ -1,0 +1,76 @@
+//! Turns pages into responses, with the headers that protect them.
+
+use api::request::Request;
+use api::{Answer, Code, Problem};
+use maud::html;
+use warp::http::{HeaderName, StatusCode, header};
+use warp::reply::Response;
+
+use crate::html::{Page, Viewer, assets};
+
+/// Allows only this node's own files. The other nodes follow at the end, so that app.js can find a live one.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'; connect-src 'self'";
+
+pub(super) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
+    api::response::set_header(&mut response, name, value);
+    response
+}
+
+pub(super) fn with_status(mut response: Response, status: StatusCode) -> Response {
+    *response.status_mut() = status;
+    response
+}
+
+pub(super) fn text(content_type: &str, body: String) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+        (header::REFERRER_POLICY, "same-origin"),
+    ];
+    headers
+        .into_iter()
+        .fold(Response::new(body.into()), |response, (name, value)| with_header(response, name, value))
+}
+
+pub(super) fn page(page: &Page, viewer: Option<&Viewer>) -> Response {
+    let peers = viewer.into_iter().flat_map(|viewer| &viewer.peers);
+    let policy =
+        peers.fold(CONTENT_SECURITY_POLICY.to_owned(), |policy, peer| format!("{policy} {peer}/healthz"));
+    with_header(
+        text("text/html; charset=utf-8", page.render(viewer)),
+        header::CONTENT_SECURITY_POLICY,
+        &policy,
+    )
+}
+
+pub(super) fn redirect(path: &str) -> Response {
+    with_status(with_header(text("text/plain", String::new()), header::LOCATION, path), StatusCode::SEE_OTHER)
+}
+
+pub(super) fn error(problem: &Problem, viewer: Option<&Viewer>) -> Response {
+    let status = problem.code.status();
+    let title = match status {
+        StatusCode::NOT_FOUND => "Not found",
+        StatusCode::FORBIDDEN => "Not allowed",
+        StatusCode::SERVICE_UNAVAILABLE => "Try again in a moment",
+        _ => "That did not work",
+    };
+    let body = html! {
+        div.card.dialog { h1 { (title) } p { (problem.detail) } p { a href="/" { "Go to the overview" } } }
+    };
+    with_status(page(&Page::new(None, title, body), viewer), status)
+}
+
+pub(super) fn no_page() -> Problem {
+    Problem::new(Code::NoRoute, "this page does not exist")
+}
+
+pub(super) fn asset(request: &Request, name: &str) -> Answer {
+    let asset = assets::find(name).ok_or_else(no_page)?;
+    // During an upgrade the page may have come from a node with another version.
+    let is_same_version = request.param("v")? == Some(asset.version());
+    let cache_control = if is_same_version { "public, max-age=31536000, immutable" } else { "no-store" };
+    Ok(with_header(text(asset.content_type, asset.text.to_owned()), header::CACHE_CONTROL, cache_control))
+}

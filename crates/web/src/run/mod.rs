@@ -1,0 +1,186 @@
+//! The page of a run. What went wrong comes first.
+
+mod jobs;
+mod results;
+mod source;
+
+use api::Problem;
+use api::dto::RunView;
+use api::query::Queries;
+use domain::{Job, JobForm, JobId, Run, RunId, RunKey};
+use futures::future::join_all;
+use maud::{Markup, html};
+
+use crate::fragments::{self, job_link, job_name, run_label, run_link, run_status, short_commit, short_ref};
+use crate::html::widgets::{fact, more};
+use crate::html::{Page, Section};
+use crate::visit::{Visit, url};
+use crate::{actions, log};
+use source::SourceLinks;
+
+/// Failed jobs that are listed at the top, and those of them whose logs are quoted.
+const MAX_FAILURES: usize = 10;
+const MAX_EXCERPTS: usize = 3;
+
+struct RunPage<'a> {
+    visit: &'a Visit,
+    queries: &'a Queries,
+    id: RunId,
+    run: &'a Run,
+    view: RunView,
+    source: Option<SourceLinks>,
+}
+
+pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
+    let id = visit.api.resolve_run(&visit.signed_in.caller, key).await?;
+    let queries = &visit.queries_with(|queries| queries.run(id).is_some()).await?;
+    let missing = || {
+        Problem::not_found(
+            "run",
+            &format!("{id}; finished runs are kept for {} hours", visit.api.queue.retention_hours),
+        )
+    };
+    let run = queries.run(id).ok_or_else(missing)?;
+    let page = RunPage {
+        visit,
+        queries,
+        id,
+        run,
+        view: queries.full_run_view(id, run),
+        source: SourceLinks::from_state(queries, run),
+    };
+    let (failures, summaries, artifacts) =
+        futures::join!(page.failures(), page.summaries(), page.artifacts());
+    let body = html! {
+        (page.heading()) (page.facts())
+        div #notices { (page.notices()) }
+        div #failures { (failures) }
+        @if run.jobs > 1 { div #graph.card { (page.graph()) } }
+        @if run.jobs > 0 { (page.timeline()) }
+        div #annotations { (page.annotations()) }
+        div #summaries { (summaries) }
+        div #artifacts { (artifacts?) }
+        (page.actions_used())
+    };
+    let title =
+        format!("{} · {} {}", run_status(queries, id, run).label(), run_label(queries, run), run.name);
+    Ok(Page {
+        is_live: run.outcome.is_none(),
+        assets: crate::html::assets::LOG_STYLE,
+        ..Page::new(Section::Runs, title, body)
+    })
+}
+
+impl RunPage<'_> {
+    fn reason(&self, job: JobId) -> Option<&str> {
+        self.view.jobs.get(usize::from(job.index))?.reason.as_deref()
+    }
+
+    fn run_button(&self, verb: &str, label: &str) -> Markup {
+        actions::button(self.visit, &format!("/runs/{}/{verb}", self.id), label)
+    }
+
+    fn heading(&self) -> Markup {
+        let Self { queries, id, run, .. } = *self;
+        html! {
+            p.crumbs.muted {
+                @if let Some(repo) = self.view.repo.as_deref() {
+                    a href={ "/repos/" (repo) } { (repo) } " / "
+                    a href=(url("/runs", [("repo", repo), ("workflow", &run.path)])) { (if run.name.trim().is_empty() { "Runs" } else { &run.name }) }
+                } @else { a href="/runs" { "Runs" } }
+            }
+            div.heading {
+                h1 { (run_status(queries, id, run).icon()) " " (fragments::run_title(run)) " " span.muted { "#" (run.number) } }
+                div.actions { (actions::run_buttons(self.visit, queries, id, run)) }
+            }
+        }
+    }
+
+    fn facts(&self) -> Markup {
+        let Self { visit, queries, id, run, .. } = *self;
+        let commit = html! { code { (short_commit(&run.event.commit)) } };
+        html! {
+            dl.card.facts {
+                (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
+                (fact("Trigger", fragments::cause(queries, run)))
+                @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(queries, of))) }
+                @if !run.event.git_ref.is_empty() { (fact("Branch or tag", html! { span.tag { (short_ref(&run.event.git_ref)) } })) }
+                @if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
+                @else if !run.event.commit.is_empty() { (fact("Commit", commit)) }
+                @if let Some(merge) = &*run.event.merge { (fact("Built merge", html! { code { (short_commit(&merge.commit)) } })) }
+                @if run.repo.is_some() { (fact("Trust level", run.event.trust().to_string())) }
+                (fact("Started", visit.time(run.created_at.0)))
+                (fact("Duration", visit.elapsed(run.created_at, run.finished_at)))
+                @if let Some(by) = &self.view.approved_by { (fact("Approved by", queries.sender_name(by))) }
+            }
+        }
+    }
+
+    fn notices(&self) -> Markup {
+        let (queries, view) = (self.queries, &self.view);
+        let reviews =
+            queries.jobs_of(self.id).filter(|(id, _)| queries.hold(*id) == Some(domain::HoldReason::Review));
+        html! {
+            @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
+            @if view.needs_approval {
+                p.notice.held { "This run comes from a fork and needs approval." (self.run_button("approve", "Approve")) }
+            }
+            @if let Some(by) = &view.paused_by {
+                p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }
+            }
+            @if view.cancel_requested && view.outcome.is_none() { p.notice.cancelled { "This run is being cancelled." } }
+            @for (id, job) in reviews.filter(|(_, job)| job.state == domain::JobState::Held) {
+                p.notice.held {
+                    span { b { (job_name(job)) } " needs approval for the environment " b { (job.environment.as_deref().unwrap_or_default()) } "." }
+                    span.actions {
+                        (actions::button(self.visit, &format!("/jobs/{id}/approve"), "Approve")) (actions::button(self.visit, &format!("/jobs/{id}/reject"), "Reject"))
+                    }
+                }
+            }
+            @for warning in &view.warnings { p.notice.held { (warning) } }
+        }
+    }
+
+    /// The first failure comes first, because the others often follow from it.
+    async fn failures(&self) -> Markup {
+        let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
+        let only_through_members = |id: JobId, job: &Job| {
+            matches!(job.form, JobForm::Group { .. })
+                && self.queries.group_members(id).any(|(_, job)| has_failed(job))
+        };
+        let mut failed: Vec<_> = self.queries.jobs_of(self.id).collect();
+        failed.retain(|(id, job)| has_failed(job) && !only_through_members(*id, job));
+        failed.sort_by_key(|(_, job)| job.finished_at);
+        let mut shown = Vec::new();
+        for (at, (id, job)) in failed.iter().take(MAX_FAILURES).enumerate() {
+            shown.push(self.failure(*id, job, at < MAX_EXCERPTS && job.attempts > 0));
+        }
+        let shown = join_all(shown).await;
+        html! {
+            @if !shown.is_empty() {
+                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (more(failed.len(), MAX_FAILURES)) }
+            }
+        }
+    }
+
+    async fn failure(&self, id: JobId, job: &Job, quotes_log: bool) -> Markup {
+        let excerpt = if quotes_log {
+            log::excerpt(self.visit, job.attempt_id(id)).await
+        } else {
+            html! {}
+        };
+        html! {
+            li {
+                div.row {
+                    (fragments::job_status(self.queries, id, job).icon())
+                    div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
+                    div.actions {
+                        @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
+                        @if self.run.outcome.is_some() { (actions::button(self.visit, &format!("/jobs/{id}/rerun"), "Rerun job")) }
+                    }
+                }
+                (excerpt)
+            }
+        }
+    }
+}

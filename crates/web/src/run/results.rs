@@ -1,0 +1,133 @@
+//! The annotations, summaries and artifacts of a run's jobs, and the actions that they used.
+
+use std::io;
+use std::time::Duration;
+
+use api::Problem;
+use api::dto::AnnotationView;
+use api::operations::artifacts::ListRunArtifacts;
+use common::size;
+use domain::{Artifact, Job, JobId};
+use futures::TryStreamExt;
+use futures::future::join_all;
+use maud::{Markup, html};
+use storage::artifacts::named::SUMMARY;
+use storage::blobs::Source as _;
+
+use super::RunPage;
+use crate::fragments::job_name;
+use crate::html::widgets::{card, more, table_card};
+use crate::html::{Status, markdown};
+use crate::visit::url;
+
+const MAX_ANNOTATIONS: usize = 100;
+/// Summaries beyond these limits are shown one job at a time, on request.
+const MAX_SUMMARY_BYTES: u64 = 256 * 1024;
+const MAX_SUMMARY_JOBS: usize = 20;
+/// The page does not wait longer for a node that is away.
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl RunPage<'_> {
+    pub(super) fn annotations(&self) -> Markup {
+        let mut all: Vec<_> = self.view.annotations.iter().collect();
+        all.sort_by_key(|one| (one.level != "error", one.level != "warning"));
+        let list = html! {
+            ul.rows { @for one in all.iter().take(MAX_ANNOTATIONS) { (self.annotation(one)) } }
+            (more(all.len(), MAX_ANNOTATIONS))
+        };
+        html! { @if !all.is_empty() { (card("Annotations", list)) } }
+    }
+
+    fn annotation(&self, one: &AnnotationView) -> Markup {
+        let colour = match one.level.as_str() {
+            "error" => Status::Failed,
+            "warning" => Status::Held,
+            _ => Status::Running,
+        };
+        let location =
+            html! { code { (one.file) @for number in one.line.iter().chain(&one.column) { ":" (number) } } };
+        let job = self.view.jobs.iter().find(|job| job.id == one.job);
+        html! {
+            li.row {
+                (colour.pill_with(&one.level))
+                div.grow {
+                    @if !one.title.is_empty() { b { (one.title) } }
+                    pre { (one.message) }
+                    div.muted {
+                        @if let Some(href) = self.source.as_ref().and_then(|source| source.line(&one.file, one.line)) {
+                            a href=(href) { (location) }
+                        } @else { (location) }
+                        @if let Some(job) = job { " in " a href={ "/jobs/" (job.id) "?step=" (one.step) } { (job.name) } }
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) async fn summaries(&self) -> Markup {
+        let (mut all, mut total) = (Vec::new(), 0);
+        for (id, job) in self.queries.jobs_of(self.id) {
+            let Some(attempt) = self.queries.attempt(job.attempt_id(id)) else { continue };
+            let files: Vec<_> = attempt.artifacts.iter().filter(|file| file.name == SUMMARY).collect();
+            if !files.is_empty() {
+                total += files.iter().map(|file| file.size).sum::<u64>();
+                all.push(self.summary(
+                    id,
+                    job,
+                    files,
+                    total <= MAX_SUMMARY_BYTES && all.len() < MAX_SUMMARY_JOBS,
+                ));
+            }
+        }
+        let all = join_all(all).await;
+        html! { @for one in all { (one) } }
+    }
+
+    async fn summary(&self, id: JobId, job: &Job, files: Vec<&Artifact>, fits: bool) -> Markup {
+        let body = if fits || self.visit.query("summary") == id.index.to_string() {
+            let rendered = tokio::time::timeout(SUMMARY_TIMEOUT, self.render(files)).await;
+            let rendered = rendered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            rendered.unwrap_or_else(|error| html! { p.empty { "Cannot read this summary: " (error) } })
+        } else {
+            html! { p.padded { a href={ "?summary=" (id.index) "#summary-" (id.index) } { "Show this summary" } } }
+        };
+        html! { div id={ "summary-" (id.index) } { (card(&format!("Summary of {}", job_name(job)), body)) } }
+    }
+
+    /// Each step's file is a document of its own, so that a mistake in one does not spoil the next.
+    async fn render(&self, files: Vec<&Artifact>) -> io::Result<Markup> {
+        let mut texts = Vec::new();
+        for file in files {
+            let pieces: Vec<_> =
+                self.visit.api.storage.read(file.blob(), 0..file.size).await?.try_collect().await?;
+            texts.push(pieces.concat());
+        }
+        let render =
+            move || Ok(html! { @for text in texts { (markdown::render(&String::from_utf8_lossy(&text))) } });
+        storage::traced::blocking(render).await
+    }
+
+    pub(super) async fn artifacts(&self) -> Result<Markup, Problem> {
+        let all = self.visit.get(ListRunArtifacts { run: self.id.to_string() }).await?;
+        let rows = html! {
+            @for one in &all.items {
+                @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
+                tr {
+                    td { a href=(href) { (if one.name.is_empty() { "Kept files" } else { &one.name }) } }
+                    td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
+                    td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
+                }
+            }
+        };
+        Ok(optional_table_card("Artifacts", &["Download", "Job", "Files", "Size", "Expires"], rows))
+    }
+
+    pub(super) fn actions_used(&self) -> Markup {
+        let rows = html! { @for action in &self.view.actions { tr { td { (action.uses) } td { code { (action.commit) } } } } };
+        optional_table_card("Actions used", &["Action", "Commit"], rows)
+    }
+}
+
+fn optional_table_card(title: &str, columns: &[&str], rows: Markup) -> Markup {
+    if rows.0.is_empty() { rows } else { table_card(title, columns, "", rows) }
+}

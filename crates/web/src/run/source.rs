@@ -1,0 +1,89 @@
+//! Links to a run's commit and files on its forge.
+
+use api::query::Queries;
+use domain::Run;
+use url::Url;
+
+use crate::visit::encode;
+
+pub(super) struct SourceLinks {
+    pub(super) commit: String,
+    /// A file's path follows this.
+    files: String,
+    /// A line's number follows this.
+    anchor: &'static str,
+}
+
+impl SourceLinks {
+    /// None unless the kind of forge is known, which it is for repositories that get commit statuses.
+    pub(super) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
+        let repo = queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty())?;
+        Self::on_forge(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
+    }
+
+    fn on_forge(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
+        let (commits, files, anchor) = match forge {
+            "github" => ("commit", "blob", "#L"),
+            "gitea" | "forgejo" => ("commit", "src/commit", "#L"),
+            "gitlab" => ("-/commit", "-/blob", "#L"),
+            "bitbucket" => ("commits", "src", "#lines-"),
+            _ => return None,
+        };
+        let repo_url = repo_url(clone_url)?;
+        Some(Self {
+            commit: format!("{repo_url}/{commits}/{commit}"),
+            files: format!("{repo_url}/{files}/{commit}"),
+            anchor,
+        })
+    }
+
+    /// None for a path outside of the repository.
+    pub(super) fn line(&self, file: &str, line: Option<u32>) -> Option<String> {
+        let parts: Vec<_> = file.split('/').filter(|part| *part != ".").map(encode).collect();
+        let anchor = line.map(|line| format!("{}{line}", self.anchor)).unwrap_or_default();
+        let is_inside = parts.iter().all(|part| !part.is_empty() && part != "..");
+        is_inside.then(|| format!("{}/{}{anchor}", self.files, parts.join("/")))
+    }
+}
+
+/// The repository's own page, without credentials.
+fn repo_url(clone_url: &str) -> Option<String> {
+    let full = if clone_url.contains("://") {
+        clone_url.to_owned()
+    } else {
+        format!("ssh://{}", clone_url.replacen(':', "/", 1))
+    };
+    let url = Url::parse(&full).ok()?;
+    let origin = match url.scheme() {
+        "http" | "https" => url.origin().ascii_serialization(),
+        "ssh" => format!("https://{}", url.host_str()?),
+        _ => return None,
+    };
+    Some(origin + url.path().trim_end_matches('/').trim_end_matches(".git"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_have_no_credentials_and_stay_in_the_repository() {
+        for clone_url in [
+            "https://me:secret@example.com/a/b.git",
+            "git@example.com:a/b.git",
+            "ssh://git@example.com:22/a/b",
+        ] {
+            let source = SourceLinks::on_forge("gitlab", clone_url, "c0").unwrap();
+            assert_eq!(source.commit, "https://example.com/a/b/-/commit/c0");
+            assert_eq!(
+                source.line("./src/a #.rs", Some(3)).unwrap(),
+                "https://example.com/a/b/-/blob/c0/src/a%20%23.rs#L3"
+            );
+            assert_eq!(
+                ["", "/etc/passwd", "../other"].map(|file| source.line(file, None)),
+                [None, None, None]
+            );
+        }
+        assert!(SourceLinks::on_forge("github", "/srv/git/b.git", "c0").is_none());
+    }
+}

@@ -1,0 +1,77 @@
+//! The list of runs, with the filters of the API.
+
+use api::Problem;
+use api::dto::names::{EVENTS, RUN_OUTCOMES};
+use api::operations::run_list::ListRuns;
+use domain::RunId;
+use maud::{Markup, html};
+
+use crate::fragments::run_list;
+use crate::html::widgets::options;
+use crate::html::{Page, Section};
+use crate::visit::{Visit, parse, url};
+
+const FILTERS: [&str; 7] = ["search", "repo", "workflow", "branch", "event", "sender", "outcome"];
+
+/// The runs that `GET /v1/runs` gives for a query, and the cursor of the next ones.
+pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, Option<String>), Problem> {
+    let found = visit.get(query).await?;
+    Ok((found.items.iter().map(|run| parse("run", &run.id)).collect::<Result<_, _>>()?, found.next))
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let (filters, cursor) = (FILTERS.map(|name| (name, visit.query(name))), visit.query("cursor"));
+    let [search, repo, workflow, branch, event, sender, outcome] = filters.map(|(_, value)| non_empty(value));
+    let query = ListRuns {
+        search,
+        repo,
+        workflow,
+        branch,
+        event,
+        sender,
+        outcome,
+        limit: Some(50),
+        cursor: non_empty(cursor),
+        ..ListRuns::default()
+    };
+    let (runs, next) = find(visit, query).await?;
+    let is_filtered = filters.iter().any(|(_, value)| !value.is_empty());
+    let if_empty = if is_filtered {
+        "No run matches these filters."
+    } else {
+        "No runs yet. Push to a repository to start one."
+    };
+    let queries = visit.queries();
+    let body = html! {
+        div.heading { h1 { "Runs" } @if is_filtered { a href="/runs" { "Clear filters" } } }
+        form.filters role="search" {
+            (text(visit, "search", "Search"))
+            (choice(visit, "repo", "Repository", queries.repo_names().map(|(name, _)| name.as_str())))
+            (text(visit, "workflow", "Workflow")) (text(visit, "branch", "Branch"))
+            (choice(visit, "event", "Event", EVENTS.iter().copied()))
+            (text(visit, "sender", "Person")) (choice(visit, "outcome", "Outcome", RUN_OUTCOMES))
+            button { "Filter" }
+        }
+        div.card { (run_list(visit, &queries, &runs, if_empty)) }
+        div.actions {
+            @if !cursor.is_empty() { a.button href=(url("/runs", filters)) { "Newest" } }
+            @if let Some(next) = &next {
+                a.button rel="next" href=(url("/runs", filters.into_iter().chain([("cursor", next.as_str())]))) { "Older" }
+            }
+        }
+    };
+    Ok(Page::new(Section::Runs, "Runs", body).live())
+}
+
+fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+fn text(visit: &Visit, name: &str, label: &str) -> Markup {
+    html! { label.field { (label) input type="search" name=(name) value=(visit.query(name)); } }
+}
+
+fn choice<'a>(visit: &Visit, name: &str, label: &str, all: impl IntoIterator<Item = &'a str>) -> Markup {
+    let all = [("", "Any")].into_iter().chain(all.into_iter().map(|value| (value, value)));
+    html! { label.field { (label) select name=(name) { (options(all, visit.query(name))) } } }
+}

@@ -1,0 +1,143 @@
+//! Signs browsers in and out, and reads their cookie.
+
+use api::operations::sessions::{self, SignedIn};
+use api::request::Request;
+use api::{Answer, Api, Code, Problem};
+use domain::Right;
+use domain::limits::SESSION_MILLIS;
+use maud::html;
+use warp::http::{Method, StatusCode, header};
+use warp::reply::Response;
+
+use crate::html::Page;
+use crate::reply;
+use crate::visit::{Form, Visit, form_value, request_url, url};
+
+/// Anybody may post this form, so it is small.
+const MAX_FORM_BYTES: u64 = 4096;
+
+/// Cookies ignore ports, so the name tells clusters on one host apart.
+fn cookie_name(api: &Api) -> String {
+    format!("troupe_{:08x}", api.queries(None).cluster_id().map_or(0, |cluster| cluster.0 as u32))
+}
+
+pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<SignedIn>, Problem> {
+    let start = cookie_name(api) + "=";
+    // The cookies of other programs on this host need not be ASCII.
+    let lines =
+        request.headers.get_all(header::COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
+    let cookies = lines.collect::<Vec<_>>().join(";");
+    let Some(code) = cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix(&start)) else {
+        return Ok(None);
+    };
+    Ok(sessions::find(api, code).await?.filter(|found| found.session.link_until.is_none()))
+}
+
+/// Sends the browser to the form, and from there back.
+pub(super) fn required(request: &Request) -> Response {
+    let next = if request.method == Method::POST { String::new() } else { request_url(request) };
+    reply::redirect(&url("/sign-in", [("next", if next == "/" { "" } else { &next })]))
+}
+
+/// The page to show after signing in. Never one of another site: browsers read `//` and `/\` as a host.
+fn next(request: &Request) -> &str {
+    let path = form_value(&request.query, "next");
+    let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && path.starts_with('/') && !path.starts_with("//") { path } else { "/" }
+}
+
+pub(super) async fn page(api: &Api, request: &Request) -> Answer {
+    let is_signed_in = session(api, request).await?.is_some();
+    Ok(if is_signed_in { reply::redirect(next(request)) } else { form(request, None) })
+}
+
+fn form(request: &Request, error: Option<&str>) -> Response {
+    let body = html! {
+        form.card.dialog method="post" action=(url("/sign-in", [("next", next(request))])) {
+            h1 { "Sign in" }
+            @if let Some(error) = error { p.notice.failed role="alert" { (error) } }
+            label.field {
+                "API token"
+                input type="password" name="token" autocomplete="current-password" required autofocus;
+            }
+            button.primary { "Sign in" }
+            p.muted {
+                "Ask an administrator for a token. If your command line has one, "
+                code { "troupe ui" } " prints a link that signs you in."
+            }
+        }
+    };
+    let status = if error.is_some() { StatusCode::FORBIDDEN } else { StatusCode::OK };
+    // Live, so that it moves on when another tab has signed in.
+    let page = Page { is_live: error.is_none(), ..Page::new(None, "Sign in", body) };
+    reply::with_status(reply::page(&page, None), status)
+}
+
+/// Browsers send `Sec-Fetch-Site` only over HTTPS and to localhost, and `Origin` with every form.
+fn is_from_another_site(api: &Api, request: &Request) -> bool {
+    match (request.header("sec-fetch-site"), request.header("origin")) {
+        (Some(site), _) => site != "same-origin",
+        (None, Some(origin)) => {
+            let is_direct = origin.split_once("://").map(|(_, host)| host) == request.header("host");
+            !is_direct && origin != api.http.public_url.trim_end_matches('/')
+        }
+        (None, None) => false,
+    }
+}
+
+pub(super) async fn with_token(api: &Api, request: &mut Request) -> Answer {
+    if is_from_another_site(api, request) {
+        let why = "this form was sent from another site; if Troupe is behind a proxy, set http.public_url";
+        return Err(Problem::new(Code::Forbidden, why));
+    }
+    let fields = Form::read(api, request, MAX_FORM_BYTES).await?;
+    match api.authorize_secret(fields.get("token"), Right::Read, "sign-in") {
+        Ok(caller) => Ok(set_cookie(api, request, &sessions::open(api, &caller, None, None).await?)),
+        Err(problem) => Ok(form(request, Some(&format!("Cannot sign in: {problem}.")))),
+    }
+}
+
+pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answer {
+    // A program that only checks the link must not use it up.
+    if request.method == Method::HEAD {
+        return session(api, request).await?.map_or_else(|| Ok(required(request)), |_| Err(reply::no_page()));
+    }
+    let link = sessions::find(api, code).await?.filter(|found| found.session.link_until.is_some());
+    match (link, session(api, request).await?) {
+        // Otherwise somebody else's link could switch the reader's identity unnoticed.
+        (Some(link), Some(own)) if link.caller.token != own.caller.token => {
+            let why = "you are signed in with another token; sign out, then open this link again";
+            Err(Problem::new(Code::Conflict, why))
+        }
+        (Some(link), _) => {
+            Ok(set_cookie(api, request, &sessions::open(api, &link.caller, None, Some(link.key)).await?))
+        }
+        (None, Some(_)) => Ok(reply::redirect(next(request))),
+        (None, None) => Ok(form(request, Some("This link has been used or has expired."))),
+    }
+}
+
+/// An empty code removes the cookie.
+fn set_cookie(api: &Api, request: &Request, code: &str) -> Response {
+    let public_host = api.http.public_url.trim_end_matches('/').strip_prefix("https://");
+    let is_https = api.http.is_tls()
+        || request.header("x-forwarded-proto") == Some("https")
+        || public_host.is_some_and(|host| request.header("host") == Some(host));
+    let (name, secure) = (cookie_name(api), if is_https { "; Secure" } else { "" });
+    let seconds = if code.is_empty() { 0 } else { SESSION_MILLIS / 1000 };
+    // Lax, so that a link from the forge arrives signed in.
+    let cookie = format!("{name}={code}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}");
+    reply::with_header(reply::redirect(next(request)), header::SET_COOKIE, &cookie)
+}
+
+pub(super) async fn sign_out(visit: &Visit) -> Answer {
+    sessions::close(&visit.api, &visit.signed_in.caller, visit.signed_in.key).await?;
+    Ok(set_cookie(&visit.api, &visit.request, ""))
+}
+
+/// The link with which app.js signs in at another node. It ends with this session.
+pub(super) async fn spare_link(visit: &Visit) -> Answer {
+    let SignedIn { key, session, caller } = &visit.signed_in;
+    let link = sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await?;
+    api::response::json(StatusCode::CREATED, &link)
+}

@@ -1,0 +1,154 @@
+//! Finds everything in a workflow that Troupe does not support.
+
+use domain::{ActionSource, EventKind, limits};
+
+use super::job;
+use super::uses::ActionInliner;
+use crate::diagnostic::{Position, excerpt};
+use crate::diagnostic_list::Diagnostics;
+use crate::file_cache::{FileTracker, qualify_uses};
+use crate::filter::{Filter, MAX_BYTES};
+use crate::model::{
+    Call, Job, Located, Patterns, Permissions, PinResult, Trigger, Work, Workflow, check_and_record_calls,
+};
+use crate::remote::Remote;
+
+/// Each pattern is tried on every changed file, so both their number and their length are limited.
+const MAX_PATTERNS: usize = 100;
+
+/// Events that never start a workflow, and why.
+const UNSUPPORTED_EVENTS: [(&str, &str); 2] = [
+    ("image_version", "no forge sends it"),
+    ("pull_request_comment", "GitHub has no such event; use issue_comment"),
+];
+
+pub(crate) fn check(
+    workflow: &Workflow,
+    source: Option<&ActionSource>,
+    files: &FileTracker<'_>,
+    diags: &mut Diagnostics,
+) {
+    for event in &workflow.on {
+        check_trigger(event, diags);
+    }
+    warn_of_untrusted_cache_writes(workflow, diags);
+    let count = workflow.jobs.len();
+    if count > limits::MAX_JOBS_PER_RUN {
+        diags.unsupported(
+            workflow.jobs_at,
+            format!("{count} jobs, the limit is {}", limits::MAX_JOBS_PER_RUN),
+        );
+        return;
+    }
+    let mut inliner = ActionInliner::new(files, source);
+    for one in &workflow.jobs {
+        match &one.work {
+            Work::Steps(work) => job::check(workflow, one, work, &mut inliner, diags),
+            Work::Call(_) => {}
+        }
+    }
+    let missing = |one: &Job| match &one.work {
+        Work::Steps(_) => None,
+        Work::Call(call) => why_call_is_unavailable(call, source, files).map(|why| (call.workflow.at, why)),
+    };
+    let missing: Vec<_> = workflow.jobs.iter().filter_map(missing).collect();
+    let is_complete = missing.is_empty();
+    missing.into_iter().for_each(|(at, why)| diags.unsupported(at, why));
+    if is_complete {
+        // A called workflow that asks for more permissions than its caller has does not get them.
+        check_and_record_calls(workflow, source, files, &Permissions::WriteAll)
+            .into_iter()
+            .for_each(|one| diags.add(one));
+    }
+}
+
+/// GitHub warns here too: there, every later run of the default branch restores such caches.
+fn warn_of_untrusted_cache_writes(workflow: &Workflow, diags: &mut Diagnostics) {
+    let mut events = workflow.on.iter().map(|trigger| trigger.event.value.as_str());
+    let Some(event) = events.find(|name| EventKind::from_name(name).is_some_and(EventKind::is_outside))
+    else {
+        return;
+    };
+    let modes = workflow.jobs.iter().flat_map(|job| &job.cache_mode).chain(&workflow.cache_mode);
+    for mode in modes.filter(|mode| mode.value.saves()) {
+        let why = "so only outside events and forks restore the caches that its runs save";
+        diags.warn(mode.at, format!("strangers can cause {event}, {why}"));
+    }
+}
+
+/// Why a called workflow is not available. None if it is, or if nobody can tell here.
+fn why_call_is_unavailable(
+    call: &Call,
+    source: Option<&ActionSource>,
+    files: &FileTracker<'_>,
+) -> Option<String> {
+    let (uses, name) = (&qualify_uses(&call.workflow.value, source), excerpt(&call.workflow.value));
+    match Remote::parse(uses).map(|remote| files.pin(&remote)) {
+        Some(PinResult::Unknown) => return None,
+        Some(PinResult::Refused(why)) => return Some(format!("cannot call the workflow {name:?}: {why}")),
+        Some(PinResult::At(_)) | None => {}
+    }
+    files.workflow(uses).is_none().then(|| format!("there is no workflow {name:?} at this commit"))
+}
+
+fn check_trigger(trigger: &Trigger, diags: &mut Diagnostics) {
+    let event = trigger.event.value.as_str();
+    if let Some((_, why)) = UNSUPPORTED_EVENTS.iter().find(|(name, _)| *name == event) {
+        diags.warn(trigger.event.at, format!("the event {event:?} does not start runs: {why}"));
+    }
+    for (patterns, key_path) in
+        [(&trigger.branches, "branches"), (&trigger.tags, "tags"), (&trigger.paths, "paths")]
+    {
+        check_filter_pair(patterns, &format!("on.{event}.{key_path}"), trigger.event.at, diags);
+    }
+    let kinds: &[&str] = if event == "workflow_run" { &["completed", "requested"] } else { &[] };
+    for kind in trigger.types.iter().filter(|kind| !kinds.is_empty() && !kinds.contains(&kind.value.as_str()))
+    {
+        let (kind_shown, kinds) = (excerpt(&kind.value), kinds.join(", "));
+        diags.warn(
+            kind.at,
+            format!("{event} with the type {kind_shown:?} does not start runs here. Supported: {kinds}"),
+        );
+    }
+    if trigger.schedules.len() > limits::MAX_SCHEDULES {
+        let found = trigger.schedules.len();
+        diags.unsupported(
+            trigger.event.at,
+            format!("{found} schedules, the limit is {}", limits::MAX_SCHEDULES),
+        );
+    }
+}
+
+fn check_filter_pair(patterns: &Patterns, key_path: &str, at: Position, diags: &mut Diagnostics) {
+    if patterns.only.is_some() && patterns.ignored.is_some() {
+        diags.invalid(
+            at,
+            format!("{key_path} and {key_path}-ignore cannot be used together; exclude with ! patterns in {key_path}"),
+        );
+    }
+    for list in [&patterns.only, &patterns.ignored].into_iter().flatten() {
+        check_filter(list, key_path, at, diags);
+    }
+}
+
+fn check_filter(patterns: &[Located<String>], key_path: &str, at: Position, diags: &mut Diagnostics) {
+    let at = patterns.first().map_or(at, |first| first.at);
+    if patterns.len() > MAX_PATTERNS {
+        diags.unsupported(
+            at,
+            format!("{} patterns in {key_path}, the limit is {MAX_PATTERNS}", patterns.len()),
+        );
+        return;
+    }
+    if let Some(long) = patterns.iter().find(|pattern| pattern.value.len() > MAX_BYTES) {
+        let bytes = long.value.len();
+        diags.unsupported(
+            long.at,
+            format!("a pattern of {bytes} bytes in {key_path}, the limit is {MAX_BYTES}"),
+        );
+        return;
+    }
+    if let Err(error) = Filter::new(patterns.iter().map(|pattern| pattern.value.as_str())) {
+        diags.invalid(at, error.to_string());
+    }
+}

@@ -1,0 +1,331 @@
+//! Reads a job's `x-troupe`: settings that GitHub's language does not have.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use common::{duration, size};
+use domain::{Requirements, Resources, Retry, check_identifier, limits};
+use globset::GlobBuilder;
+
+use super::fields::{Fields, boolean, number, text, texts};
+use super::placement::Placement;
+use crate::diagnostic::{Position, excerpt};
+use crate::diagnostic_list::Diagnostics;
+use crate::yaml::Node;
+
+/// Default for `retry.attempts`.
+const DEFAULT_ATTEMPTS: u16 = 3;
+/// Patterns per job.
+const MAX_PATTERNS: usize = 64;
+const MAX_PATTERN_BYTES: usize = 1024;
+/// Thousandths of a CPU.
+const CPU_MILLIS: std::ops::RangeInclusive<u32> = 100..=256_000;
+/// Less than 16 MiB cannot run a shell. The maximum is 4 TiB.
+const MEMORY_MIB: std::ops::RangeInclusive<u32> = 16..=4 * 1024 * 1024;
+/// The maximum is 1 PiB.
+const DISK_MIB: std::ops::RangeInclusive<u32> = 1..=1 << 30;
+const KEYS: [&str; 9] =
+    ["artifacts", "priority", "resources", "retry", "spread", "require", "prefer", "tolerate", "preemptible"];
+
+/// The defaults apply to jobs without `x-troupe`.
+#[derive(Debug)]
+pub(crate) struct Extension {
+    pub artifacts: Vec<String>,
+    pub priority: i8,
+    pub resources: Resources,
+    /// The job names neither CPUs nor memory.
+    pub is_unsized: bool,
+    pub retry: Retry,
+    pub spread: bool,
+    /// The requirements that all jobs of a matrix share. `placement` has the others.
+    pub requirements: Requirements,
+    pub placement: Placement,
+}
+
+impl Default for Extension {
+    fn default() -> Self {
+        Self {
+            artifacts: Vec::new(),
+            priority: 0,
+            resources: Resources::DEFAULT,
+            is_unsized: true,
+            retry: Retry::only_on_loss(DEFAULT_ATTEMPTS),
+            spread: false,
+            requirements: Requirements::default(),
+            placement: Placement::default(),
+        }
+    }
+}
+
+pub(crate) fn parse_extension(node: &Node, diags: &mut Diagnostics) -> Extension {
+    let mut read = Extension::default();
+    let Some(mut fields) = Fields::from_node(node, "x-troupe", diags) else { return read };
+    if let Some(node) = fields.take("artifacts") {
+        read.artifacts = parse_artifacts(node, diags);
+    }
+    if let Some(priority) =
+        fields.take("priority").and_then(|node| number(node, "x-troupe.priority", -100, 100, diags))
+    {
+        read.priority = priority;
+    }
+    if let Some(node) = fields.take("resources") {
+        parse_resources(node, diags, &mut read);
+    }
+    if let Some(node) = fields.take("retry") {
+        read.retry = parse_retry(node, diags);
+    }
+    if let Some(spread) = fields.take("spread").and_then(|node| boolean(node, "x-troupe.spread", diags)) {
+        read.spread = spread;
+    }
+    if let Some(node) = fields.take("preemptible") {
+        read.requirements.preemptible = boolean(node, "x-troupe.preemptible", diags).unwrap_or_default();
+    }
+    read.placement = Placement::read(&mut fields, diags);
+    fields.refuse_remaining(&KEYS, diags);
+    read
+}
+
+/// Checks artifact patterns, for jobs of workflows and for single jobs. The error names the bad pattern and
+/// what is allowed.
+pub fn check_artifacts(patterns: &[String]) -> Result<(), String> {
+    if patterns.len() > MAX_PATTERNS {
+        return Err(format!("{} patterns, the limit is {MAX_PATTERNS}", patterns.len()));
+    }
+    patterns.iter().try_for_each(|pattern| match pattern_problem(pattern) {
+        Some(why) => Err(format!("{:?}: {why}", excerpt(pattern))),
+        None => Ok(()),
+    })
+}
+
+fn parse_artifacts(node: &Node, diags: &mut Diagnostics) -> Vec<String> {
+    let patterns = texts(node, "x-troupe.artifacts", diags);
+    if patterns.len() > MAX_PATTERNS {
+        diags.unsupported(
+            node.at,
+            format!("{} patterns in x-troupe.artifacts, the limit is {MAX_PATTERNS}", patterns.len()),
+        );
+        return Vec::new();
+    }
+    patterns.into_iter().filter_map(|(at, pattern)| parse_artifact_pattern(pattern, at, diags)).collect()
+}
+
+fn parse_artifact_pattern(pattern: String, at: Position, diags: &mut Diagnostics) -> Option<String> {
+    let Some(why) = pattern_problem(&pattern) else { return Some(pattern) };
+    diags.unsupported(at, format!("x-troupe.artifacts has {:?}: {why}", excerpt(&pattern)));
+    None
+}
+
+/// Why a pattern is refused. It must be a glob that can match something in the workspace.
+fn pattern_problem(pattern: &str) -> Option<String> {
+    let below = pattern.trim_start_matches("./").trim_end_matches('/');
+    // Percent-encoded dots and slashes count as such, because some readers decode them.
+    let decoded = below.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/");
+    // `globset` would take `!` as the first letter of a name.
+    Some(if pattern.len() > MAX_PATTERN_BYTES {
+        format!("at most {MAX_PATTERN_BYTES} bytes are allowed")
+    } else if pattern.starts_with('/') {
+        "expected a path or glob relative to the workspace".to_owned()
+    } else if pattern.starts_with('!') {
+        "exclude patterns (!) are not supported".to_owned()
+    } else if pattern.contains(char::is_control) {
+        "control characters are not allowed".to_owned()
+    } else if decoded.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        "path segments must not be empty, . or ..; use ** for everything".to_owned()
+    } else if let Err(error) = GlobBuilder::new(below).literal_separator(true).build() {
+        format!("invalid glob: {}", error.kind())
+    } else {
+        return None;
+    })
+}
+
+/// Without `on`, all outcomes are retried.
+fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
+    let mut read = Retry { failed: true, timed_out: true, ..Retry::only_on_loss(DEFAULT_ATTEMPTS) };
+    let Some(mut fields) = Fields::from_node(node, "x-troupe.retry", diags) else { return read };
+    if let Some(node) = fields.take("attempts") {
+        let attempts = number(node, "x-troupe.retry.attempts", 1, limits::MAX_ATTEMPTS, diags);
+        read.attempts = attempts.unwrap_or(read.attempts);
+    }
+    if let Some(node) = fields.take("backoff") {
+        let expected = "a number of seconds or a duration such as 30s, 5m or 1m30s, at most 1h";
+        let backoff = parse_amount(node, "x-troupe.retry.backoff", expected, diags, |text| {
+            duration::parse_seconds(text).ok().filter(|seconds| *seconds <= limits::MAX_BACKOFF_SECONDS)
+        });
+        read.backoff_seconds = backoff.unwrap_or(read.backoff_seconds);
+    }
+    if let Some(node) = fields.take("on") {
+        (read.failed, read.timed_out, read.lost) = (false, false, false);
+        for (at, outcome) in texts(node, "x-troupe.retry.on", diags) {
+            match outcome.as_str() {
+                "failed" => read.failed = true,
+                "timed_out" => read.timed_out = true,
+                "lost" => read.lost = true,
+                other => {
+                    let found = excerpt(other);
+                    let allowed = "failed, timed_out, lost";
+                    diags.unsupported(at, format!("x-troupe.retry.on has {found:?}. Allowed: {allowed}"));
+                }
+            }
+        }
+    }
+    fields.refuse_remaining(&["attempts", "backoff", "on"], diags);
+    read
+}
+
+fn parse_resources(node: &Node, diags: &mut Diagnostics, extension: &mut Extension) {
+    let Extension { resources: read, is_unsized, requirements, .. } = extension;
+    let Some(mut fields) = Fields::from_node(node, "x-troupe.resources", diags) else { return };
+    if let Some(node) = fields.take("cpus") {
+        let expected = "a number from 0.1 to 256 with at most three decimals, such as 2 or 0.5";
+        let wanted = parse_amount(node, "x-troupe.resources.cpus", expected, diags, |text| {
+            parse_thousandths(text).filter(|millis| CPU_MILLIS.contains(millis))
+        });
+        (read.cpu_millis, *is_unsized) = (wanted.unwrap_or(read.cpu_millis), false);
+    }
+    if let Some(node) = fields.take("memory") {
+        let expected = "a whole number of MiB or a size such as 512Mi, 2Gi or 1.5g, from 16Mi to 4096Gi";
+        let wanted = parse_amount(node, "x-troupe.resources.memory", expected, diags, |text| {
+            mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
+        });
+        (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
+    }
+    if let Some(node) = fields.take("disk") {
+        let expected = "a whole number of MiB or a size such as 512Mi, 20Gi or 1.5g, from 1Mi to 1048576Gi";
+        let wanted = parse_amount(node, "x-troupe.resources.disk", expected, diags, |text| {
+            mebibytes(text).filter(|mib| DISK_MIB.contains(mib))
+        });
+        requirements.disk_mib = wanted.unwrap_or_default();
+    }
+    if let Some(node) = fields.take("devices") {
+        requirements.devices = parse_devices(node, diags);
+    }
+    fields.refuse_remaining(&["cpus", "memory", "disk", "devices"], diags);
+}
+
+fn parse_devices(node: &Node, diags: &mut Diagnostics) -> BTreeMap<Arc<str>, u16> {
+    const KEY_PATH: &str = "x-troupe.resources.devices";
+    let mut read = BTreeMap::new();
+    for (kind, count) in
+        Fields::from_node(node, KEY_PATH, diags).map(Fields::into_entries).unwrap_or_default()
+    {
+        if let Err(why) = check_identifier("kind of device", &kind.text) {
+            diags.unsupported(kind.at, format!("{KEY_PATH} has an {why}"));
+            continue;
+        }
+        let count = number(count, &format!("{KEY_PATH}.{}", kind.text), 1, limits::MAX_DEVICES as u16, diags);
+        read.extend(count.map(|count| (kind.text.as_str().into(), count)));
+    }
+    if read.len() > limits::MAX_NODE_PROPERTIES {
+        diags.unsupported(
+            node.at,
+            format!("{} kinds in {KEY_PATH}, the limit is {}", read.len(), limits::MAX_NODE_PROPERTIES),
+        );
+    }
+    read
+}
+
+fn parse_amount(
+    node: &Node,
+    key_path: &str,
+    expected: &str,
+    diags: &mut Diagnostics,
+    parse: impl Fn(&str) -> Option<u32>,
+) -> Option<u32> {
+    let text = text(node, key_path, diags)?;
+    let amount = parse(&text);
+    if amount.is_none() {
+        diags.unsupported(node.at, format!("{key_path} is {:?}, expected {expected}", excerpt(&text)));
+    }
+    amount
+}
+
+/// Parses a decimal number into exact thousandths.
+fn parse_thousandths(text: &str) -> Option<u32> {
+    let (whole, decimals) = match text.split_once('.') {
+        Some((whole, decimals)) => (whole, decimals),
+        None => (text, "0"),
+    };
+    if !(1..=3).contains(&decimals.len()) {
+        return None;
+    }
+    let scale = 10_u32.pow(3 - decimals.len() as u32);
+    parse_digits(whole)?.checked_mul(1000)?.checked_add(parse_digits(decimals)? * scale)
+}
+
+/// Digits only: no sign and no spaces.
+fn parse_digits(text: &str) -> Option<u32> {
+    let all = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
+    all.then(|| text.parse().ok()).flatten()
+}
+
+/// Parses a size such as `512`, `512Mi` or `1.5Gi` into MiB, rounded up.
+#[must_use]
+pub fn mebibytes(text: &str) -> Option<u32> {
+    // In `1.5`, somebody has forgotten the unit.
+    if text.contains('.') && !text.ends_with(char::is_alphabetic) {
+        return None;
+    }
+    size::parse(text, size::MIB).ok()?.div_ceil(size::MIB).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_are_read_exactly() {
+        for (text, wanted) in [
+            ("2", Some(2000)),
+            ("0.5", Some(500)),
+            ("1.25", Some(1250)),
+            ("0.001", Some(1)),
+            ("256.0", Some(256_000)),
+            ("4294967", Some(4_294_967_000)),
+            ("4294968", None),
+            ("99999999999", None),
+            ("0.0001", None),
+            ("1.", None),
+            (".5", None),
+            ("-1", None),
+            ("+1", None),
+            ("1e3", None),
+            ("1,5", None),
+            ("1.-5", None),
+            ("٣", None),
+            ("", None),
+        ] {
+            assert_eq!(parse_thousandths(text), wanted, "{text:?}");
+        }
+        for (text, wanted) in [
+            ("512", Some(512)),
+            ("512Mi", Some(512)),
+            ("2Gi", Some(2048)),
+            ("4194304Gi", None),
+            ("1.5Gi", Some(1536)),
+            ("2 Gi", Some(2048)),
+            ("2G", Some(2048)),
+            ("2GiB", Some(2048)),
+            ("MiGi", None),
+            ("Gi", None),
+            ("-1", None),
+        ] {
+            assert_eq!(mebibytes(text), wanted, "{text:?}");
+        }
+        for (text, wanted) in [
+            ("30", Some(30)),
+            ("30s", Some(30)),
+            ("5m", Some(300)),
+            ("1h", Some(3600)),
+            ("1h30m", Some(5400)),
+            ("500ms", None),
+            ("1.5m", Some(90)),
+            ("1 m", Some(60)),
+            ("m", None),
+            ("1d", Some(86400)),
+            ("-1s", None),
+            ("2000000h", None),
+        ] {
+            assert_eq!(duration::parse_seconds::<u32>(text).ok(), wanted, "{text:?}");
+        }
+    }
+}

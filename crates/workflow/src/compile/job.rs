@@ -1,0 +1,125 @@
+//! Converts a job with steps to a `domain::JobSpec`.
+
+use domain::{JobSpec, limits};
+
+use super::container::{compile_container, compile_services};
+use super::extension::parse_extension;
+use super::step::{Defaults, compile_steps};
+use super::text::{env, optional_source_text, variables};
+use super::uses::ActionInliner;
+use crate::diagnostic::{Position, excerpt};
+use crate::diagnostic_list::Diagnostics;
+use crate::model::{self, Dynamic, Steps, Workflow};
+
+/// A week.
+pub(crate) const MAX_TIMEOUT_MINUTES: f64 = 7.0 * 24.0 * 60.0;
+/// Matches GitHub's value.
+pub(crate) const DEFAULT_TIMEOUT_MINUTES: f64 = 360.0;
+
+/// Keys that GitHub accepts but Troupe has no equivalent for, with the reason.
+const UNSUPPORTED_KEYS: [(&str, &str); 2] = [
+    ("cancel-timeout-minutes", "each node has its own limit for how long a cancelled job may take to stop"),
+    ("snapshot", "jobs run in containers, and no image is made of them"),
+];
+
+/// Reports what is not supported in a job.
+pub(super) fn check(
+    workflow: &Workflow,
+    job: &model::Job,
+    work: &Steps,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) {
+    if let Some(group) = work.runs_on.as_ref().and_then(|runs_on| runs_on.group.as_ref()) {
+        diags.unsupported(group.at, "runner groups are not supported; use labels");
+    }
+    if let Some(environment) = &work.environment
+        && let Dynamic::Literal(name) = &environment.name.value
+        && (name.len() > limits::MAX_ENVIRONMENT_NAME_BYTES || name.contains(char::is_control))
+    {
+        let max = limits::MAX_ENVIRONMENT_NAME_BYTES;
+        diags.unsupported(
+            environment.name.at,
+            format!(
+                "invalid environment name {:?}, expected at most {max} bytes without control characters",
+                excerpt(name)
+            ),
+        );
+    }
+    if let Some(minutes) = &work.timeout_minutes
+        && let Dynamic::Literal(value) = minutes.value
+    {
+        let shown = crate::yaml::number_text(value);
+        if value > MAX_TIMEOUT_MINUTES {
+            let limit = format!("the limit is {MAX_TIMEOUT_MINUTES}, so the job gets {MAX_TIMEOUT_MINUTES}");
+            diags.warn(minutes.at, format!("timeout-minutes is {shown}; {limit}"));
+        } else if value.is_nan() || value <= 0.0 {
+            diags.unsupported(minutes.at, format!("timeout-minutes is {shown:?}, expected a number above 0"));
+        }
+    }
+    for (name, why) in UNSUPPORTED_KEYS {
+        if let Some(key) = job.keys.iter().find(|key| key.value == name) {
+            diags.unsupported(key.at, format!("{name} is not supported: {why}"));
+        }
+    }
+    // If the job has errors, its steps may be there but unreadable: do not report them as missing.
+    let next = workflow.jobs.iter().map(|other| other.id.at).filter(|at| *at > job.id.at).min();
+    let is_read = !diags.is_invalid_within(job.id.at, next);
+    // GitHub reports unknown needs, too, but only if the rest of the file is valid.
+    for need in job.needs.iter().filter(|need| workflow.jobs.iter().all(|job| job.id.value != need.value)) {
+        if !diags.is_invalid_within(need.at, Some(Position { column: need.at.column + 1, ..need.at })) {
+            diags.invalid(need.at, model::unknown_need(job, &need.value, &workflow.jobs));
+        }
+    }
+    if is_read && job.keys.iter().all(|key| key.value != "steps") {
+        diags.unsupported(job.at, format!("\"steps\" is missing in job {:?}", excerpt(&job.id.value)));
+    } else if is_read && work.steps.is_empty() {
+        diags.unsupported(job.at, format!("steps is empty in job {:?}", excerpt(&job.id.value)));
+    }
+    let count = super::background::count(&work.steps);
+    if count > limits::MAX_STEPS {
+        let at = work.steps.get(limits::MAX_STEPS).map_or(job.at, |over| over.at);
+        diags.unsupported(at, format!("{count} steps, the limit is {}", limits::MAX_STEPS));
+        return;
+    }
+    compile_job(workflow, job, work, inliner, diags);
+}
+
+/// The timeout is the one written in the file. If that is an expression, the default is used here.
+pub(crate) fn compile_job(
+    workflow: &Workflow,
+    job: &model::Job,
+    work: &Steps,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) -> JobSpec {
+    inliner.begin_job();
+    let mut all = env(workflow.env.as_ref(), "env", diags);
+    all.extend(env(work.env.as_ref(), "env", diags));
+    let defaults = Defaults::default().with(&workflow.defaults, diags).with(&work.defaults, diags);
+    let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, diags)).unwrap_or_default();
+    let minutes = work.timeout_minutes.as_ref().and_then(|minutes| minutes.value.literal().copied());
+    JobSpec {
+        expressions: true,
+        id: job.id.value.clone(),
+        container: work
+            .container
+            .as_ref()
+            .map(|one| compile_container(one, "container", diags))
+            .unwrap_or_default(),
+        services: compile_services(&work.services, diags),
+        env: all,
+        timeout_seconds: timeout_seconds(minutes.unwrap_or(DEFAULT_TIMEOUT_MINUTES)),
+        steps: compile_steps(&work.steps, &defaults, inliner, diags),
+        outputs: variables(work.outputs.as_ref()),
+        environment_url: optional_source_text(
+            work.environment.as_ref().and_then(|environment| environment.url.as_ref()),
+        ),
+        artifacts: extension.artifacts,
+    }
+}
+
+/// At least one second.
+pub(crate) fn timeout_seconds(minutes: f64) -> u32 {
+    (minutes * 60.0).clamp(1.0, MAX_TIMEOUT_MINUTES * 60.0) as u32
+}

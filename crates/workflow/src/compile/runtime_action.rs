@@ -1,0 +1,44 @@
+//! Converts the action of a step when the step is reached. See [`DeferredAction`].
+
+use domain::{Action, DeferredAction, Variables};
+
+use super::uses::{ActionInliner, compile_published_action, inline_action};
+use crate::diagnostic::Position;
+use crate::diagnostic_list::Diagnostics;
+use crate::file_cache::{ActionLocation, FileCache, FileTracker};
+use crate::model::{Files, Located};
+
+/// The `digest` of [`DeferredAction::InWorkspace`] for the action that `files` has at this path. Parses nothing.
+#[must_use]
+pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
+    FileTracker::new(&FileCache::new(files)).digest(&ActionLocation { source: None, path: path.to_owned() })
+}
+
+/// Reads an action. `files` has the workspace in place of a commit, and `inputs` are those of the built-in action,
+/// if the step has one.
+///
+/// # Errors
+/// The first thing that is wrong with the action, or with one that it uses.
+pub fn compile_runtime_action(
+    late: &DeferredAction,
+    inputs: &Variables,
+    files: &dyn Files,
+) -> Result<Action, String> {
+    let cache = FileCache::new(files);
+    let used = FileTracker::new(&cache);
+    let (mut inliner, mut diags) = (ActionInliner::new(&used, None), Diagnostics::default());
+    let located = |value: &String| Located { at: Position::START, value: value.clone() };
+    let action = match late {
+        DeferredAction::InWorkspace { path, with, .. } => {
+            let place = ActionLocation { source: None, path: path.clone() };
+            inline_action(place, &located(path), with.clone(), &mut inliner, &mut diags)
+        }
+        DeferredAction::Published { uses } => {
+            compile_published_action(&located(uses), inputs.clone(), &mut inliner, &mut diags)
+        }
+    };
+    match diags.into_errors().into_iter().next() {
+        Some(first) => Err(first.message),
+        None => action.ok_or_else(|| "cannot read the action".to_owned()),
+    }
+}

@@ -1,0 +1,271 @@
+//! Converts `uses` of a step: actions built into Troupe, images, and actions of this and other repositories.
+
+use domain::{Action, ActionSource, BuiltinAction, DeferredAction, Program, Runtime, Variables};
+
+use super::step::{Defaults, compile_steps, inputs};
+use crate::budget::Budget;
+use crate::built_in;
+use crate::diagnostic::{Position, closest_match, excerpt};
+use crate::diagnostic_list::Diagnostics;
+use crate::file_cache::{ActionLocation, FileTracker, LoadError};
+use crate::model::{ActionInput, Files, Located, PinResult, Runs};
+use crate::remote::{Remote, local_directory};
+use crate::template::Template;
+
+/// Matches GitHub's value.
+const MAX_DEPTH: usize = 10;
+/// Per workflow file. The steps of an action count each time it is used.
+const MAX_STEPS: usize = 10_000;
+/// Limits the steps of one job. Each has its own copy of its defaults, and of the action that it uses.
+const STEPS_BUDGET: Budget = Budget::mebibytes(8);
+
+/// Name prefixes of actions that only work in a run on GitHub.
+const GITHUB_ONLY_ACTIONS: [&str; 3] = ["github/codeql-action/", "actions/deploy-pages", "actions/attest"];
+
+/// Expands actions into their steps, which may use actions themselves. One limit covers all steps, however
+/// they are nested.
+pub(crate) struct ActionInliner<'a> {
+    pub(super) files: &'a FileTracker<'a>,
+    remaining_steps: usize,
+    budget: Budget,
+    /// The actions that are being expanded, the outermost first.
+    stack: Vec<ActionLocation>,
+    /// Where the workflow is, if it is in another repository.
+    source: Option<&'a ActionSource>,
+}
+
+impl<'a> ActionInliner<'a> {
+    pub(crate) fn new(files: &'a FileTracker<'a>, source: Option<&'a ActionSource>) -> Self {
+        Self { files, remaining_steps: MAX_STEPS, budget: STEPS_BUDGET, stack: Vec::new(), source }
+    }
+
+    pub(super) fn begin_job(&mut self) {
+        self.budget = STEPS_BUDGET;
+    }
+
+    /// Counts the bytes of a step. Reports an error and returns false if the job's steps are too large.
+    pub(super) fn count_bytes(&mut self, bytes: usize, at: Position, diags: &mut Diagnostics) -> bool {
+        let Err(over) = self.budget.take(bytes) else { return true };
+        diags.unsupported(at, format!("the steps of the job take {over}, those of actions included"));
+        false
+    }
+
+    /// Counts one more step. Reports an error and returns false if that is too many.
+    pub(super) fn count_step(&mut self, at: Position, diags: &mut Diagnostics) -> bool {
+        if self.remaining_steps == 0 {
+            diags.unsupported(at, format!("more than {MAX_STEPS} steps, those of actions included"));
+            return false;
+        }
+        self.remaining_steps -= 1;
+        true
+    }
+}
+
+/// For workflows without a repository.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NoFiles;
+
+impl Files for NoFiles {
+    fn file(&self, _: &str) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+/// The step's action, and how to look up a replacement at run time, if it may need one.
+pub(super) fn compile_uses(
+    action: &Located<String>,
+    with: Option<&Template>,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) -> Option<(Action, Option<DeferredAction>)> {
+    let name = action.value.as_str();
+    if let Some(image) = name.strip_prefix("docker://") {
+        if image.is_empty() || image.starts_with('-') || image.contains(char::is_whitespace) {
+            diags.unsupported(action.at, format!("invalid image name {:?}", excerpt(image)));
+            return None;
+        }
+        return Some((Action::Docker { image: image.to_owned(), with: inputs(with) }, None));
+    }
+    if let Some(path) = local_directory(name) {
+        if name.starts_with("./") {
+            return compile_workspace_action(path, action, inputs(with), inliner, diags);
+        }
+        // `$/` is the repository of the file that says it.
+        let source = match inliner.stack.last() {
+            Some(around) => around.source.clone(),
+            None => inliner.source.cloned(),
+        };
+        let found = inline_action(ActionLocation { source, path }, action, inputs(with), inliner, diags)?;
+        if matches!(&found, Action::Program(program) if program.source.is_none()) {
+            diags.warn(
+                action.at,
+                "only action.yml comes from the commit here; the action's program is read from the workspace"
+                    .to_owned(),
+            );
+        }
+        return Some((found, None));
+    }
+    // The same action is built in under the URL of any server.
+    let path =
+        name.split_once("://").and_then(|(_, rest)| rest.split_once('/')).map_or(name, |(_, path)| path);
+    let known = path.split_once('@').map_or(path, |(name, _)| name);
+    if let Some(what) =
+        BuiltinAction::ALL.into_iter().find(|native| native.as_str().eq_ignore_ascii_case(known))
+        && (what == BuiltinAction::Checkout
+            || !Remote::parse(name).is_some_and(|at| inliner.files.prefers_javascript(&at)))
+    {
+        let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
+        let version = super::versions::behaviour_version(what, git_ref);
+        let (used, ignored) = built_in::input_names(what);
+        check_inputs(&with, &Vec::from_iter(used.split(' ').chain(ignored.split(' '))), action.at, diags);
+        super::versions::add_defaults(what, git_ref, &mut with);
+        // The published artifact actions up to version 3 need a service that nodes do not have.
+        let late = (version != 3 && built_in::may_be_unsupported(what, &with))
+            .then(|| DeferredAction::Published { uses: name.to_owned() });
+        return Some((Action::Native { what, with, version: version.into() }, late));
+    }
+    if GITHUB_ONLY_ACTIONS.iter().any(|start| known.to_ascii_lowercase().starts_with(start)) {
+        diags
+            .warn(action.at, "this action works only in runs on GitHub; see docs/guides/move-from-github.md");
+    }
+    Some((compile_published_action(action, inputs(with), inliner, diags)?, None))
+}
+
+/// Warns of an unknown input. The action still gets it, as on GitHub.
+fn check_inputs(provided: &Variables, known: &[&str], at: Position, diags: &mut Diagnostics) {
+    let is_unknown =
+        |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
+    if let Some((name, _)) = provided.iter().find(|(name, _)| is_unknown(name)) {
+        let hint = closest_match(known.iter().copied(), name).map(|near| format!(". Did you mean {near:?}?"));
+        diags.warn(at, format!("the action has no input {:?}{}", excerpt(name), hint.unwrap_or_default()));
+    }
+}
+
+/// Compiles the commit's version of a local action. At run time, the workspace's version takes precedence.
+fn compile_workspace_action(
+    path: String,
+    action: &Located<String>,
+    with: Variables,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) -> Option<(Action, Option<DeferredAction>)> {
+    let location = ActionLocation { source: None, path: path.clone() };
+    let expected = match inliner.files.action(&location) {
+        Err(LoadError::NotFound) => {
+            let why = "the step fails unless an earlier one puts it into the workspace";
+            diags.warn(
+                action.at,
+                format!("there is no action.yml in {:?} at this commit; {why}", excerpt(&path)),
+            );
+            Action::default()
+        }
+        _ => inline_action(location.clone(), action, with.clone(), inliner, diags)?,
+    };
+    Some((
+        expected,
+        Some(DeferredAction::InWorkspace { path, with, digest: inliner.files.digest(&location) }),
+    ))
+}
+
+pub(super) fn compile_published_action(
+    action: &Located<String>,
+    with: Variables,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) -> Option<Action> {
+    let name = action.value.as_str();
+    let Some(remote) = Remote::parse(name) else {
+        diags.invalid(
+            action.at,
+            format!("{:?} names no action. Expected OWNER/NAME[/PATH]@REF", excerpt(name)),
+        );
+        return None;
+    };
+    match inliner.files.pin(&remote) {
+        PinResult::At(source) => {
+            let location = ActionLocation { source: Some(source), path: remote.path };
+            inline_action(location, action, with, inliner, diags)
+        }
+        PinResult::Refused(why) => {
+            diags.unsupported(action.at, format!("cannot use the action {:?}: {why}", excerpt(name)));
+            None
+        }
+        // The file is only checked here. Nothing can be said about this step, and nobody runs it.
+        PinResult::Unknown => Some(Action::default()),
+    }
+}
+
+/// The inputs of an action: first the defaults, then the given values, which win because later ones do. Names
+/// are matched without case and spelled as the action declares them.
+fn inputs_with_defaults(declared: &[ActionInput], provided: Variables) -> Variables {
+    let defaults =
+        declared.iter().map(|input| (input.name.clone(), input.default.clone().unwrap_or_default()));
+    let provided = provided.into_iter().map(|(name, value)| {
+        let known = declared.iter().find(|input| input.name.eq_ignore_ascii_case(&name));
+        (known.map_or(name, |input| input.name.clone()), value)
+    });
+    defaults.chain(provided).collect()
+}
+
+pub(super) fn inline_action(
+    location: ActionLocation,
+    action: &Located<String>,
+    provided: Variables,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
+) -> Option<Action> {
+    if let Some(first) = inliner.stack.iter().position(|around| *around == location) {
+        let around = inliner.stack[first..].iter().chain([&location]);
+        let circle: Vec<_> = around.map(|location| excerpt(&location.to_string())).collect();
+        diags.invalid(action.at, format!("the action uses itself: {}", circle.join(", ")));
+        return None;
+    }
+    if inliner.stack.len() >= MAX_DEPTH {
+        diags.invalid(action.at, format!("actions are nested more than {MAX_DEPTH} levels deep"));
+        return None;
+    }
+    let (file, read) = match inliner.files.action(&location) {
+        Ok(found) => found,
+        Err(LoadError::NotFound) => {
+            let shown = location.to_string();
+            let shown = shown.strip_prefix("./").unwrap_or(&shown);
+            diags
+                .invalid(action.at, format!("there is no action.yml in {:?} at this commit", excerpt(shown)));
+            return None;
+        }
+        Err(LoadError::TooMany) => {
+            diags.unsupported(action.at, LoadError::too_many());
+            return None;
+        }
+    };
+    let (read, errors) = &*read;
+    if let Some(first) = errors.first() {
+        diags.add(action.at.diagnostic(first.kind, format!("in {file}:{first}")));
+        return None;
+    }
+    let read = read.as_ref()?;
+    let is_container = matches!(&read.runs, Runs::Program { runtime: Runtime::Container { .. }, .. });
+    let built_in = ["args", "entrypoint"].into_iter().filter(|_| is_container);
+    let known: Vec<_> = read.inputs.iter().map(|input| input.name.as_str()).chain(built_in).collect();
+    check_inputs(&provided, &known, action.at, diags);
+    let inputs = inputs_with_defaults(&read.inputs, provided);
+    let (read, outputs) = match &read.runs {
+        Runs::Steps { steps, outputs } => (steps, outputs.clone()),
+        Runs::Program { runtime, pre, main, post } => {
+            let ActionLocation { source, path } = location;
+            let (runtime, pre, main, post) = (runtime.clone(), pre.clone(), main.clone(), post.clone());
+            let program = Program { source, path, inputs, runtime, pre, main, post };
+            return Some(Action::Program(Box::new(program)));
+        }
+    };
+    let mut errors = Diagnostics::default();
+    inliner.stack.push(location.clone());
+    let steps = compile_steps(read, &Defaults::default(), inliner, &mut errors);
+    inliner.stack.pop();
+    if let Some(first) = errors.into_errors().first() {
+        diags.add(action.at.diagnostic(first.kind, format!("in {file}:{first}")));
+        return None;
+    }
+    let ActionLocation { source, path } = location;
+    Some(Action::Composite { path, inputs, steps, outputs, source: source.into() })
+}

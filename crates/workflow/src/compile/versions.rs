@@ -1,0 +1,111 @@
+//! What the built-in actions do differently for old versions of the published ones.
+
+use domain::{BuiltinAction, Variables};
+
+/// Major and minor.
+type Version = (u16, u16);
+
+const NEWEST: Version = (u16::MAX, u16::MAX);
+
+/// The first digits of the commits of old releases, by the last version that behaves like them. Workflows that name a
+/// commit have the version only in a comment.
+const COMMITS: [(BuiltinAction, Version, &str); 5] = [
+    (
+        BuiltinAction::DownloadArtifact,
+        (3, 1),
+        "158ca71f7c 18f0f591fb 1ac47ba4b6 1de1dea89c 246d7188e7 381af06b42 3be87be14a 4a7a711286 80d2d4023c \
+         9782bd6a98 9bc31d5ccc a9bc5e6ef2 ad191675b4 b3cedea9be c3f5d00c87 cbed621e49 f023be2c48 f144d3c391 \
+         f8e41fbffe fb598a63ae",
+    ),
+    (
+        BuiltinAction::DownloadArtifact,
+        (4, 3),
+        "65a9edc588 6b208ae046 7a1cd3216c 87c55149d9 8caf195ad4 95815c38cf 9c19ed7fe5 b14cf4c926 c850b930e6 \
+         cc20338598 d3f86a106a eaceaf801f f44cd7b40b fa0a91b85d",
+    ),
+    (
+        BuiltinAction::UploadArtifact,
+        (3, 1),
+        "0b7f8abb15 268d754764 27121b0bdf 27bce4eee7 3446296876 3cea537223 58740802ef 5f948bc1f0 6673cd052c \
+         726a6dcd01 82c141cc51 83fd05a356 97b7dace6c a8a3f3ad30 c8879bf5ae da838ae959 e448a9b857 ebad382c09 \
+         ee69f02b3d",
+    ),
+    (BuiltinAction::UploadArtifact, (3, 2), "672174a5ba 9ee08a3b00 c24449f33c ff15f0306b"),
+    (
+        BuiltinAction::UploadArtifact,
+        (4, 3),
+        "0b2256b8c0 1746f4ab65 1eb3cb2b3e 26f96dfa69 5d5d22a312 65462800fd 694cdabd8b 834a144ee9 89ef406dd8 \
+         c7d193f32e",
+    ),
+];
+
+/// A branch or an unknown commit counts as the newest version, and `v4` as the newest of its major version.
+fn resolve_version(what: BuiltinAction, git_ref: &str) -> Version {
+    let mut numbers = git_ref.strip_prefix('v').unwrap_or_default().split(['.', '-']).map(str::parse);
+    if let Some(Ok(major)) = numbers.next() {
+        return (major, numbers.next().and_then(Result::ok).unwrap_or(NEWEST.1));
+    }
+    let has_it = |commits: &str| commits.split_whitespace().any(|commit| git_ref.starts_with(commit));
+    COMMITS.iter().find(|(of, _, commits)| *of == what && has_it(commits)).map_or(NEWEST, |found| found.1)
+}
+
+/// See `version` of [`domain::Action::Native`].
+pub(super) fn behaviour_version(what: BuiltinAction, git_ref: &str) -> u16 {
+    match (what, resolve_version(what, git_ref).0) {
+        (BuiltinAction::UploadArtifact | BuiltinAction::DownloadArtifact, ..=3) => 3,
+        (BuiltinAction::DownloadArtifact, 5..) => 5,
+        _ => 0,
+    }
+}
+
+/// Adds the inputs whose defaults were different in an old version.
+pub(super) fn add_defaults(what: BuiltinAction, git_ref: &str, with: &mut Variables) {
+    let given = |name: &str| with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+    let (name, value) = match (what, resolve_version(what, git_ref), given("name")) {
+        (BuiltinAction::Checkout, (1, _), _) => ("fetch-depth", "0"),
+        (BuiltinAction::UploadArtifact, (..=2, _) | (3, ..=1) | (4, ..=3), _) => {
+            ("include-hidden-files", "true")
+        }
+        (BuiltinAction::DownloadArtifact, (1, _), Some((_, artifact))) => ("path", artifact.as_str()),
+        _ => return,
+    };
+    if given(name).is_none() {
+        with.insert(0, (name.to_owned(), value.to_owned()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tags_commits_and_branches_have_a_version() {
+        let old = ["v3", "v4.3.0", "v3-node20", "d3f86a106a0bac45b974a628896c90dbdf5c8093"];
+        assert_eq!(
+            old.map(|git_ref| behaviour_version(BuiltinAction::DownloadArtifact, git_ref)),
+            [3, 0, 3, 0]
+        );
+        let new = ["v5", "v10.1", "main", "0123456789012345678901234567890123456789"];
+        assert_eq!(new.map(|git_ref| behaviour_version(BuiltinAction::DownloadArtifact, git_ref)), [5; 4]);
+        assert_eq!(behaviour_version(BuiltinAction::Checkout, "v7"), 0);
+    }
+
+    #[test]
+    fn old_versions_have_their_own_defaults() {
+        let added = |what, git_ref, given: &str| {
+            let mut with = vec![(given.to_owned(), "x".to_owned())];
+            add_defaults(what, git_ref, &mut with);
+            with.pop();
+            with.pop().map(|(name, value)| format!("{name}={value}"))
+        };
+        let has_hidden = |git_ref| added(BuiltinAction::UploadArtifact, git_ref, "path").is_some();
+        assert_eq!(
+            ["v2", "v3.1.3", "v4.3.6", "5d5d22a31266ced268874388b861e4b58bb5c2f3"].map(has_hidden),
+            [true; 4]
+        );
+        assert_eq!(["v3", "v4", "v4.4.0", "main"].map(has_hidden), [false; 4]);
+        assert_eq!(added(BuiltinAction::Checkout, "v1", "ref").as_deref(), Some("fetch-depth=0"));
+        assert_eq!(added(BuiltinAction::Checkout, "v1", "Fetch-Depth"), None);
+        assert_eq!(added(BuiltinAction::DownloadArtifact, "v1", "name").as_deref(), Some("path=x"));
+    }
+}

@@ -1,0 +1,124 @@
+//! Problems in a file, with their line and column.
+
+use std::fmt;
+
+/// In characters.
+const MAX_MESSAGE_CHARS: usize = 500;
+/// In characters. An action pinned to a commit has about 90.
+const MAX_NAME_CHARS: usize = 120;
+
+/// A place in a file. Both numbers start at 1, and columns count characters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Position {
+    pub line: usize,
+    pub column: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// GitHub refuses the file, too.
+    Invalid,
+    /// Valid for GitHub, but Troupe does not support it, or it exceeds a limit.
+    Unsupported,
+    /// The file runs, but probably not as intended.
+    Warning,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub struct Diagnostic {
+    /// Starts at 1.
+    pub line: usize,
+    /// Starts at 1, in characters.
+    pub column: usize,
+    pub kind: Kind,
+    /// What was found and what is allowed.
+    pub message: String,
+}
+
+impl fmt::Display for Diagnostic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}: {}", self.line, self.column, self.message)
+    }
+}
+
+impl Diagnostic {
+    pub(crate) fn at(&self) -> Position {
+        Position { line: self.line, column: self.column }
+    }
+}
+
+impl Position {
+    pub const START: Self = Self { line: 1, column: 1 };
+
+    pub(crate) fn invalid(self, message: impl Into<String>) -> Diagnostic {
+        self.truncated_diagnostic(Kind::Invalid, message.into())
+    }
+
+    pub(crate) fn unsupported(self, message: impl Into<String>) -> Diagnostic {
+        self.truncated_diagnostic(Kind::Unsupported, message.into())
+    }
+
+    pub(crate) fn diagnostic(self, kind: Kind, message: impl Into<String>) -> Diagnostic {
+        self.truncated_diagnostic(kind, message.into())
+    }
+
+    /// Cuts long messages, because they may quote the file.
+    fn truncated_diagnostic(self, kind: Kind, mut message: String) -> Diagnostic {
+        if message.chars().nth(MAX_MESSAGE_CHARS).is_some() {
+            message = truncate(&message, MAX_MESSAGE_CHARS - 1);
+        }
+        Diagnostic { line: self.line, column: self.column, kind, message }
+    }
+}
+
+/// Shortens a long name for a message.
+pub(crate) fn excerpt(text: &str) -> String {
+    truncate(text, MAX_NAME_CHARS)
+}
+
+/// Shortens a text to `max` characters, and marks that.
+pub(crate) fn truncate(text: &str, max: usize) -> String {
+    match text.char_indices().nth(max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// The known word closest to `found`, at most two edits away, for "Did you mean".
+pub(crate) fn closest_match<'a>(known: impl IntoIterator<Item = &'a str>, found: &str) -> Option<&'a str> {
+    let near = |word: &'a str| Some((edit_distance(word, found).filter(|distance| *distance <= 2)?, word));
+    known.into_iter().filter_map(near).min_by_key(|(distance, _)| *distance).map(|(_, word)| word)
+}
+
+/// Levenshtein distance. None for long words, which would be slow and never match.
+fn edit_distance(a: &str, b: &str) -> Option<usize> {
+    if b.len() > 40 {
+        return None;
+    }
+    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
+    let mut row: Vec<usize> = (0..=b.len()).collect();
+    for (i, x) in a.iter().enumerate() {
+        let mut before = row[0];
+        row[0] = i + 1;
+        for (j, y) in b.iter().enumerate() {
+            let here = row[j + 1];
+            row[j + 1] = (before + usize::from(x != y)).min(here + 1).min(row[j] + 1);
+            before = here;
+        }
+    }
+    row.last().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::closest_match;
+
+    #[test]
+    fn the_nearest_word_is_found() {
+        let known = ["steps", "step", "strategy"];
+        assert_eq!(closest_match(known, "stepps"), Some("steps"));
+        assert_eq!(closest_match(known, "stragety"), Some("strategy"));
+        assert_eq!(closest_match(known, "services"), None);
+        assert_eq!(closest_match(known, &"s".repeat(1000)), None);
+    }
+}

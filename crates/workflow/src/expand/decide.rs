@@ -1,0 +1,121 @@
+//! Decides what an undecided job becomes once the jobs that it needs have ended.
+
+use domain::{ActionSource, Event, UndecidedSpec, Verdict};
+
+use super::Mint;
+use super::jobs::{RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
+use crate::contexts::{self, RunFacts};
+use crate::expression::{Object, Value};
+use crate::file_cache::{FileCache, FileTracker, read_pin, remote_key};
+use crate::graph::{Outcome, UpstreamJobs};
+use crate::model::{Condition, Files, PinResult};
+use crate::read;
+use crate::remote::Remote;
+
+/// The job to decide, and everything its decision depends on.
+#[derive(Clone, Copy)]
+pub struct DecisionInput<'a> {
+    pub undecided: &'a UndecidedSpec,
+    pub key: &'a str,
+    /// JSON, as stored by the cluster.
+    pub contexts: &'a str,
+    pub event: &'a Event,
+    pub facts: &'a RunFacts,
+    /// How each earlier job ended, by id.
+    pub before: &'a UpstreamJobs<'a>,
+    /// The context `needs`.
+    pub needs: &'a Value,
+}
+
+struct StoredFiles<'a>(&'a [(String, String)]);
+
+impl StoredFiles<'_> {
+    fn text(&self, name: &str) -> Option<&String> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, text)| text)
+    }
+}
+
+impl Files for StoredFiles<'_> {
+    fn file(&self, uses: &str) -> Option<Vec<u8>> {
+        self.text(uses).map(|text| text.clone().into_bytes())
+    }
+
+    fn pin(&self, at: &Remote) -> PinResult {
+        let found = self.text(&at.repository_at_ref()).and_then(|text| read_pin(at, text));
+        found.map_or_else(|| PinResult::Refused("it was not stored with the job".to_owned()), PinResult::At)
+    }
+
+    fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
+        self.file(&remote_key(source, path))
+    }
+
+    /// As when the run was created: the file of a built-in action is not stored.
+    fn prefers_javascript(&self, at: &Remote) -> bool {
+        let PinResult::At(source) = self.pin(at) else { return false };
+        let is_stored = |name| {
+            self.text(&remote_key(&source, format!("{}/{name}", at.path).trim_start_matches('/'))).is_some()
+        };
+        is_stored("action.yml") || is_stored("action.yaml")
+    }
+}
+
+/// Errors become verdicts, too, so that they are shown with the run.
+#[must_use]
+pub fn decide(input: &DecisionInput<'_>, mint: &dyn Mint) -> Verdict {
+    verdict(input, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
+}
+
+fn verdict(input: &DecisionInput<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
+    let UndecidedSpec { path, files } = input.undecided;
+    let files = StoredFiles(files);
+    let bytes =
+        files.file(&format!("./{path}")).ok_or_else(|| format!("{path} was not stored with the job"))?;
+    let workflow = read(&bytes).0.ok_or_else(|| format!("{path} can no longer be read"))?;
+    let (prefix, id) = match input.key.rsplit_once('/') {
+        Some((prefix, id)) => (format!("{prefix}/"), id),
+        None => (String::new(), input.key),
+    };
+    let job = workflow.jobs.iter().find(|job| job.id.value == id);
+    let job = job.ok_or_else(|| format!("{path} no longer has a job {id:?}"))?;
+    let mut known = Object::default();
+    known.insert("github", Value::Object(contexts::github(input.event, input.facts).into()));
+    known.insert("vars", input.facts.vars());
+    known.insert("needs", input.needs.clone());
+    for (name, value) in contexts::read(input.contexts).iter() {
+        known.insert(name, value.clone());
+    }
+    let runs = |before: &UpstreamJobs<'_>| {
+        condition_holds(job, before, &known).map_err(|found| format!("{path}:{found}"))
+    };
+    if !runs(input.before)? {
+        let condition = job.condition.as_ref();
+        let condition = condition.filter(|found| found.written != "success()");
+        // If an earlier job is the reason, its own outcome explains the skip.
+        let is_own = |found: &&Condition| {
+            found.expression.text() == found.written
+                || input.before.jobs.iter().all(|(_, ended)| *ended == Outcome::Success)
+        };
+        return Ok(match condition.filter(is_own) {
+            Some(found) => Verdict::SkipBecause { reason: false_condition_reason(&found.written) },
+            None => Verdict::Skip,
+        });
+    }
+    let lasting = runs(&UpstreamJobs { cancelled: true, ..input.before.clone() })?;
+    let cache = FileCache::new(&files);
+    let used = FileTracker::new(&cache);
+    let source = used.resolve_source(path);
+    let mut builder = RunBuilder::new(path, used, mint, &input.facts.labels);
+    let scope = WorkflowScope {
+        path,
+        bytes: &bytes,
+        workflow: &workflow,
+        contexts: &known,
+        prefix: &prefix,
+        group: None,
+        depth: 1,
+        source: source.as_ref(),
+    };
+    builder.add_decided_job(job, &scope, lasting)?;
+    let (jobs, specs, _) = builder.finish();
+    Ok(Verdict::Become { jobs, specs })
+}

@@ -1,0 +1,135 @@
+//! Checks the given inputs of workflows and converts them to their types. Rules: GitHub, "Providing inputs".
+
+use domain::{Event, EventKind, limits};
+
+use crate::contexts::payload;
+use crate::diagnostic::{Diagnostic, closest_match, excerpt};
+use crate::expression::{NoEnvironment, Object, Value, to_json};
+use crate::model::{Input, InputKind, Trigger, Workflow};
+use crate::read;
+use crate::template::Template;
+
+/// GitHub's limit for all inputs together.
+const MAX_BYTES: usize = 65_535;
+
+/// The inputs of a run that was started by hand. Null for other events. The error names the input and what is
+/// expected.
+pub(super) fn dispatch_inputs(workflow: &Workflow, event: &Event) -> Result<Value, String> {
+    if event.kind != EventKind::WorkflowDispatch {
+        return Ok(Value::Null);
+    }
+    let provided = match payload(event) {
+        Value::Object(payload) => payload.get("inputs").cloned().unwrap_or(Value::Null),
+        _ => Value::Null,
+    };
+    let provided = match provided {
+        Value::Object(provided) => provided,
+        _ => Default::default(),
+    };
+    let declared = workflow.on.iter().find(|trigger| trigger.event.value == "workflow_dispatch");
+    let declared = declared.map(|trigger| trigger.inputs.as_slice()).unwrap_or_default();
+    validate_inputs(declared, &provided, &Object::default())
+}
+
+/// Completes the event of a dispatch as GitHub does: `github.event.inputs` gets every input of the workflow
+/// as text, with defaults for those not given. Other events, and those with invalid inputs, are returned
+/// unchanged: [`super::expand`] reports the error.
+#[must_use]
+pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
+    let filled = || {
+        let workflow = read(workflow).0?;
+        let Value::Object(inputs) = dispatch_inputs(&workflow, &event).ok()? else { return None };
+        let texts = inputs.iter().map(|(name, value)| (name.to_owned(), Value::text(&*value.as_text())));
+        let Value::Object(payload) = payload(&event) else { return None };
+        // Of duplicate names, the first value is kept, so this replaces `inputs`.
+        let others = payload.iter().map(|(name, value)| (name.to_owned(), value.clone()));
+        let filled = [("inputs".to_owned(), Value::object(texts))].into_iter().chain(others);
+        to_json(&Value::object(filled), limits::MAX_PAYLOAD_BYTES)
+    };
+    match filled() {
+        Some(payload) => Event { payload, ..event },
+        None => event,
+    }
+}
+
+pub(super) fn call_inputs(
+    trigger: &Trigger,
+    with: Option<&Template>,
+    contexts: &Object,
+) -> Result<Value, Diagnostic> {
+    let at = with.map_or(trigger.event.at, |with| with.at);
+    let provided = match with {
+        None => Value::Null,
+        Some(with) => {
+            with.resolve(contexts, &NoEnvironment).map_err(|(at, error)| at.invalid(error.to_string()))?
+        }
+    };
+    let provided = match provided {
+        Value::Object(provided) => provided,
+        _ => Default::default(),
+    };
+    validate_inputs(&trigger.inputs, &provided, contexts).map_err(|why| at.invalid(why))
+}
+
+fn validate_inputs(declared: &[Input], provided: &Object, contexts: &Object) -> Result<Value, String> {
+    let names: Vec<_> = declared.iter().map(|input| input.name.value.as_str()).collect();
+    for (name, _) in provided.iter() {
+        if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            let near = closest_match(names.iter().copied(), name);
+            let hint = near.map(|near| format!(" Did you mean {near:?}?")).unwrap_or_default();
+            let allowed = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            return Err(format!("inputs.{}: unknown input.{hint} Allowed: {allowed}", excerpt(name)));
+        }
+    }
+    let (mut validated, mut bytes) = (Object::default(), 0);
+    for input in declared {
+        let name = input.name.value.as_str();
+        let value = match (provided.get(name), &input.default) {
+            (Some(value), _) => Some(value.clone()),
+            (None, Some(default)) => Some(
+                default
+                    .resolve(contexts, &NoEnvironment)
+                    .map_err(|(_, error)| format!("inputs.{name}: {error}"))?,
+            ),
+            (None, None) if input.required => {
+                return Err(format!("inputs.{name}: required, but not given"));
+            }
+            (None, None) => None,
+        };
+        let value = convert_to_type(&input.kind, value).map_err(|why| format!("inputs.{name}: {why}"))?;
+        bytes += name.len() + value.as_text().len();
+        if bytes > MAX_BYTES {
+            return Err(format!("inputs: more than {MAX_BYTES} bytes in total"));
+        }
+        validated.insert(name, value);
+    }
+    Ok(Value::Object(validated.into()))
+}
+
+/// Converts a value to the input's type. A missing value becomes the type's empty value.
+fn convert_to_type(kind: &InputKind, value: Option<Value>) -> Result<Value, String> {
+    let text = value.as_ref().map(|value| value.as_text().to_string());
+    let shown = || excerpt(text.as_deref().unwrap_or_default());
+    match (kind, &value) {
+        (_, Some(Value::Array(_) | Value::Object(_))) => {
+            Err("expected a single value, found a list or a map".to_owned())
+        }
+        (InputKind::Boolean, None) => Ok(Value::Boolean(false)),
+        (InputKind::Boolean, Some(_)) => match text.as_deref() {
+            Some("true") => Ok(Value::Boolean(true)),
+            Some("false" | "") => Ok(Value::Boolean(false)),
+            _ => Err(format!("expected true or false, found {:?}", shown())),
+        },
+        (InputKind::Number, None) => Ok(Value::Number(0.0)),
+        (InputKind::Number, Some(value)) => match value.as_number() {
+            number if number.is_finite() => Ok(Value::Number(number)),
+            _ => Err(format!("expected a number, found {:?}", shown())),
+        },
+        (InputKind::Choice(options), None) => Ok(Value::text(options.first().map_or("", String::as_str))),
+        (InputKind::Choice(options), Some(_)) => match text.as_ref().filter(|text| options.contains(text)) {
+            Some(text) => Ok(Value::text(text)),
+            None => Err(format!("unknown option {:?}. Allowed: {}", shown(), options.join(", "))),
+        },
+        (InputKind::Text | InputKind::Environment, _) => Ok(Value::text(text.unwrap_or_default())),
+    }
+}

@@ -1,0 +1,101 @@
+//! Gives a job with steps its specification, labels and resources.
+
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
+
+use domain::JobSpec;
+
+use super::{RunBuilder, WorkflowScope};
+use crate::compile::{
+    ActionInliner, DEFAULT_TIMEOUT_MINUTES, Extension, compile_job, parse_extension, timeout_seconds,
+};
+use crate::diagnostic::Diagnostic;
+use crate::diagnostic_list::Diagnostics;
+use crate::expand::Spec;
+use crate::expand::values::{evaluate_bool, evaluate_image_hint, evaluate_minutes, evaluate_text};
+use crate::model::{Job, Steps};
+use crate::variants::Variant;
+
+/// A job with steps, whose expressions are still text.
+pub(super) struct ConvertedJob {
+    /// Has the timeout written in the file. Jobs of a matrix may have a different one.
+    spec: JobSpec,
+    extension: Extension,
+    /// Indexes into the run's specifications, by timeout in seconds.
+    spec_by_timeout: RefCell<HashMap<u32, u16>>,
+}
+
+impl RunBuilder<'_> {
+    pub(super) fn expand_steps(
+        &mut self,
+        index: usize,
+        job: &Job,
+        work: &Steps,
+        scope: &WorkflowScope<'_>,
+        variant: &Variant,
+    ) -> Result<(), String> {
+        let at = |found: Diagnostic| format!("{}:{found}", scope.path);
+        let may_fail = match &work.continue_on_error {
+            Some(found) => evaluate_bool(found, &variant.contexts).map_err(at)?,
+            None => false,
+        };
+        let environment = match &work.environment {
+            Some(found) => Some(evaluate_text(&found.name, &variant.contexts).map_err(at)?)
+                .filter(|name| !name.is_empty()),
+            None => None,
+        };
+        let limit = timeout_seconds(match &work.timeout_minutes {
+            Some(found) => evaluate_minutes(found, &variant.contexts).map_err(at)?,
+            None => DEFAULT_TIMEOUT_MINUTES,
+        });
+        let converted = self.convert_cached(job, work, scope);
+        let known = converted.spec_by_timeout.borrow().get(&limit).copied();
+        let spec = match known {
+            Some(known) => known,
+            None => {
+                self.intern_spec(Spec::Job(&JobSpec { timeout_seconds: limit, ..converted.spec.clone() }))?
+            }
+        };
+        converted.spec_by_timeout.borrow_mut().insert(limit, spec);
+        let new = &mut self.jobs[index];
+        new.labels = variant.labels.iter().map(|label| canonical_label(label, self.labels)).collect();
+        (new.resources, new.priority) = (converted.extension.resources, converted.extension.priority);
+        (new.retry, new.spread, new.environment) =
+            (converted.extension.retry, converted.extension.spread, environment);
+        (new.may_fail, new.spec, new.is_unsized) = (may_fail, spec, converted.extension.is_unsized.into());
+        let Extension { placement, requirements, .. } = &converted.extension;
+        new.requirements = placement.resolve(&variant.contexts, requirements.clone()).map_err(at)?.stored();
+        new.image = evaluate_image_hint(work, &variant.contexts).into();
+        Ok(())
+    }
+
+    /// Converts a job once for all its variants. Errors are ignored, because the file was checked before.
+    fn convert_cached(&mut self, job: &Job, work: &Steps, scope: &WorkflowScope<'_>) -> Rc<ConvertedJob> {
+        let Self { converted, files, .. } = self;
+        let convert = || {
+            let mut ignored = Diagnostics::default();
+            let spec = compile_job(
+                scope.workflow,
+                job,
+                work,
+                &mut ActionInliner::new(files, scope.source),
+                &mut ignored,
+            );
+            let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, &mut ignored));
+            Rc::new(ConvertedJob {
+                spec,
+                extension: extension.unwrap_or_default(),
+                spec_by_timeout: RefCell::default(),
+            })
+        };
+        let key = (scope.path.to_owned(), job.id.value.clone());
+        Rc::clone(converted.entry(key).or_insert_with(convert))
+    }
+}
+
+/// Returns the label in the case that the nodes use. GitHub ignores case, but the queue does not.
+fn canonical_label<'a>(label: &'a str, known: &'a BTreeSet<String>) -> &'a str {
+    let found = known.get(label).or_else(|| known.iter().find(|known| known.eq_ignore_ascii_case(label)));
+    found.map_or(label, String::as_str)
+}

@@ -1,0 +1,416 @@
+//! Creates runs from workflow files and an event.
+
+mod cache_mode;
+mod decide;
+mod inputs;
+mod jobs;
+mod needs;
+mod permissions;
+mod triggers;
+mod values;
+
+use domain::{
+    Concurrency, Event, EventKind, GroupSpec, JobSpec, NewRun, RunId, SpecBytes, UndecidedSpec, limits,
+};
+
+pub use decide::{DecisionInput, decide};
+pub use inputs::with_inputs;
+pub use triggers::triggers;
+
+use crate::compile::lint_with_warnings;
+use crate::contexts::{self, RunFacts};
+use crate::diagnostic::truncate;
+use crate::events::{TriggerEvent, skip_reason as held_back_by};
+use crate::expression::{NoEnvironment, Object, Value};
+use crate::file_cache::{FileCache, FileTracker};
+use crate::model::{Dynamic, Files, Queue, Workflow};
+use jobs::RunBuilder;
+
+/// In bytes. A failed run with a longer workflow name shows the path instead, because the name may be why it
+/// failed.
+const MAX_SHOWN_NAME: usize = 200;
+
+/// In characters. An error may quote long parts of the file.
+const MAX_ERROR_CHARS: usize = 16 * 1024;
+
+/// Errors shown with a failed run.
+const MAX_ERROR_LINES: usize = 20;
+
+/// A specification to be encoded and stored.
+#[derive(Debug, Clone, Copy)]
+pub enum Spec<'a> {
+    Job(&'a JobSpec),
+    Group(&'a GroupSpec),
+    /// A job that is decided later.
+    Undecided(&'a UndecidedSpec),
+}
+
+/// Provides run ids and encoding, so that this crate stays pure.
+pub trait Mint {
+    fn run_id(&mut self) -> RunId;
+    /// What the jobs of a new run see as `github.run_id`.
+    fn github_run_id(&self, id: RunId) -> String {
+        id.to_string()
+    }
+    /// Encodes a specification as the cluster stores it.
+    fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String>;
+}
+
+/// An event, with access to its repository's files and changed paths.
+#[derive(Clone, Copy)]
+pub struct ExpansionInput<'a> {
+    /// Includes the commit.
+    pub event: &'a Event,
+    /// Runs only the workflow with this path or file name, because it was requested by name. If empty, all
+    /// workflows are considered.
+    pub only_path: &'a str,
+    /// `run_number` is the number of the first run, and further runs count up from there. 0 if it is not
+    /// known.
+    pub facts: &'a RunFacts,
+    /// The repository's files at the commit of the workflows.
+    pub files: &'a dyn Files,
+    /// The paths that changed. None if they are not known, and then path filters match. Called only if a
+    /// workflow filters by path.
+    pub changed: &'a dyn Fn() -> Option<Vec<String>>,
+}
+
+/// Creates the runs that an event starts, from a commit's workflow files (path and bytes each): one for each
+/// workflow that the event triggers, and a failed one for each invalid file, so that the person who pushed
+/// sees the error.
+///
+/// With `only_path`, there is always a run, except for `workflow_run` events. It has failed if the workflow
+/// does not exist or does not accept the event.
+pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
+    let only = input.only_path;
+    let (cache, payload) = (FileCache::new(input.files), contexts::payload(input.event));
+    if only.is_empty() {
+        let mut runs = Vec::new();
+        for (path, bytes) in files {
+            runs.extend(expand_file(path, bytes, &cache, runs.len(), input, &payload, mint).ok());
+        }
+        return runs;
+    }
+    let Some((path, bytes)) = files.iter().find(|(path, _)| matches_workflow_path(path, only)) else {
+        let paths: Vec<_> = files.iter().map(|(path, _)| path.as_str()).collect();
+        let there = if paths.is_empty() { "none".to_owned() } else { paths.join(", ") };
+        let why = format!("there is no workflow {only} at this commit. Available: {there}");
+        return vec![NewRun::failed(mint.run_id(), only.to_owned(), why)];
+    };
+    match expand_file(path, bytes, &cache, 0, input, &payload, mint) {
+        Ok(run) => vec![run],
+        // Nobody requested this run, and the workflow's filters may exclude it.
+        Err(_) if input.event.kind == EventKind::WorkflowRun => Vec::new(),
+        Err(why) => {
+            vec![NewRun::failed(mint.run_id(), path.clone(), format!("{path}: not run, because {why}"))]
+        }
+    }
+}
+
+/// Why a run of a valid workflow would be too large, if that shows without an event.
+#[must_use]
+pub fn size_problem(path: &str, bytes: &[u8], files: &dyn Files, mint: &dyn Mint) -> Option<String> {
+    let cache = FileCache::new(files);
+    let files = FileTracker::new(&cache);
+    let workflow = lint_with_warnings(bytes, None, &files).0.ok()?;
+    let (event, facts) = (Event::new(EventKind::Push), RunFacts::default());
+    let input = ExpansionInput {
+        event: &event,
+        only_path: "",
+        facts: &facts,
+        files: &crate::NoFiles,
+        changed: &|| None,
+    };
+    let run = new_run(
+        RunId(0),
+        1,
+        ParsedFile { path, bytes, workflow: &workflow, files },
+        &input,
+        &contexts::payload(&event),
+        mint,
+    );
+    let why = run.and_then(check_run_size).err()?;
+    Some(why.strip_prefix(&format!("{path}: "))?.to_owned()).filter(|why| why.starts_with(jobs::TOO_LARGE))
+}
+
+/// Why an event does not start a valid workflow. None if it does.
+#[must_use]
+pub fn skip_reason(workflow: &Workflow, input: &ExpansionInput<'_>) -> Option<String> {
+    match_triggers(workflow, input, &contexts::payload(input.event)).unwrap_or_else(Some)
+}
+
+/// Whether `wanted` names the workflow at `path`: by the whole path or by the file name.
+#[must_use]
+pub fn matches_workflow_path(path: &str, wanted: &str) -> bool {
+    path == wanted || path.rsplit_once('/').is_some_and(|(_, name)| name == wanted)
+}
+
+fn expand_file(
+    path: &str,
+    bytes: &[u8],
+    cache: &FileCache<'_>,
+    before: usize,
+    input: &ExpansionInput<'_>,
+    payload: &Value,
+    mint: &mut dyn Mint,
+) -> Result<NewRun, String> {
+    let files = FileTracker::new(cache);
+    let (found, warnings) = lint_with_warnings(bytes, None, &files);
+    match found {
+        Ok(workflow) => match match_triggers(&workflow, input, payload) {
+            Ok(Some(why)) => Err(why),
+            Ok(None) => {
+                let id = mint.run_id();
+                let own =
+                    input.facts.run_numbers.iter().find(|(of, _)| of == path).map(|(_, number)| *number);
+                let number = match input.facts.run_number {
+                    0 => 0,
+                    first => own.unwrap_or(first + before as u64),
+                };
+                let created = new_run(
+                    id,
+                    number,
+                    ParsedFile { path, bytes, workflow: &workflow, files },
+                    input,
+                    payload,
+                    mint,
+                );
+                let mut notices = truncation_warnings(payload);
+                notices.extend(warnings.iter().map(|one| format!("{path}:{one}")));
+                let run =
+                    created.and_then(check_run_size).map(|run| NewRun { warnings: notices.into(), ..run });
+                Ok(run.unwrap_or_else(|why| {
+                    let name =
+                        Some(workflow_name(&workflow, path)).filter(|name| name.len() <= MAX_SHOWN_NAME);
+                    let failed = NewRun::failed(id, path.to_owned(), truncate(&why, MAX_ERROR_CHARS));
+                    NewRun { name: name.unwrap_or_else(|| path.to_owned()), ..failed }
+                }))
+            }
+            Err(why) => Ok(NewRun::failed(mint.run_id(), path.to_owned(), format!("{path}: {why}"))),
+        },
+        // The push that brought the file has already reported its errors. Events that are about something
+        // else, such as a comment, report them only if the workflow listens for them.
+        Err(_) if !reports_all_errors(input.event.kind) && !has_matching_trigger(bytes, input, payload) => {
+            Err("the workflow cannot be read".to_owned())
+        }
+        // Errors are reported even if the file is only called by other workflows.
+        Err(found) => {
+            let mut lines: Vec<_> =
+                found.iter().take(MAX_ERROR_LINES).map(|one| format!("{path}:{one}")).collect();
+            if found.len() > MAX_ERROR_LINES {
+                lines
+                    .push(format!("{path}: more errors are not shown; run troupe workflow lint to see them"));
+            }
+            Ok(NewRun::failed(mint.run_id(), path.to_owned(), lines.join("\n")))
+        }
+    }
+}
+
+/// The warning for an event whose payload was shortened because it was too large.
+fn truncation_warnings(payload: &Value) -> Vec<String> {
+    let Value::Object(payload) = payload else { return Vec::new() };
+    let Some(Value::Array(lists)) = payload.get("shortened") else { return Vec::new() };
+    let lists: Vec<_> = lists.items.iter().map(|list| list.as_text().to_string()).collect();
+    let why = "github.event was too large and was shortened; only the first elements of these lists are kept";
+    vec![format!("{why}: {}", lists.join(", "))]
+}
+
+fn workflow_name(workflow: &Workflow, path: &str) -> String {
+    let name = workflow.name.as_ref().map(|name| name.value.clone()).filter(|name| !name.is_empty());
+    name.unwrap_or_else(|| path.to_owned())
+}
+
+/// Why an event does not start a workflow. None if it does.
+fn match_triggers(
+    workflow: &Workflow,
+    input: &ExpansionInput<'_>,
+    payload: &Value,
+) -> Result<Option<String>, String> {
+    let event = input.event;
+    let action = contexts::text_at(payload, &["action"]);
+    let git_ref = match event.kind {
+        EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
+        EventKind::MergeGroup => contexts::text_at(payload, &["merge_group", "base_ref"]),
+        // Branch filters apply to the branch of the followed run.
+        EventKind::WorkflowRun => {
+            format!("refs/heads/{}", contexts::text_at(payload, &["workflow_run", "head_branch"]))
+        }
+        _ => event.git_ref.clone(),
+    };
+    let filtered = |one: &crate::model::Trigger| one.paths.only.is_some() || one.paths.ignored.is_some();
+    let asks_for_paths =
+        workflow.on.iter().any(|one| one.event.value == event.kind.as_str() && filtered(one));
+    let changed = if asks_for_paths { (input.changed)() } else { None };
+    let trigger_event = TriggerEvent {
+        event: event.kind.as_str(),
+        action: &action,
+        git_ref: &git_ref,
+        changed: changed.as_deref(),
+        workflow: if event.kind == EventKind::WorkflowRun { &event.title } else { "" },
+    };
+    let mut why = None;
+    for trigger in &workflow.on {
+        let held_back = held_back_by(trigger, &trigger_event).map_err(|error| error.to_string())?;
+        match held_back {
+            None => return Ok(None),
+            Some(found) if trigger.event.value == trigger_event.event => why = Some(found),
+            Some(_) => {}
+        }
+    }
+    let names =
+        || workflow.on.iter().map(|trigger| trigger.event.value.as_str()).collect::<Vec<_>>().join(", ");
+    Ok(why.or_else(|| Some(format!("\"on\" has no {}; it has: {}", trigger_event.event, names()))))
+}
+
+/// Whether the event reports the errors of all workflow files: it may have brought them, or a person waits for
+/// its runs.
+fn reports_all_errors(kind: EventKind) -> bool {
+    use EventKind::{PullRequest, Push, RepositoryDispatch, Schedule, WorkflowDispatch};
+    matches!(kind, Push | PullRequest | WorkflowDispatch | RepositoryDispatch | Schedule)
+}
+
+/// Whether a workflow with errors still seems to listen for this event.
+fn has_matching_trigger(bytes: &[u8], input: &ExpansionInput<'_>, payload: &Value) -> bool {
+    let (read, _) = crate::read::read_all(bytes);
+    read.is_some_and(|(workflow, _)| matches!(match_triggers(&workflow, input, payload), Ok(None)))
+}
+
+struct ParsedFile<'a> {
+    path: &'a str,
+    bytes: &'a [u8],
+    workflow: &'a Workflow,
+    /// The actions and workflows that it uses.
+    files: FileTracker<'a>,
+}
+
+fn new_run(
+    id: RunId,
+    run_number: u64,
+    file: ParsedFile<'_>,
+    input: &ExpansionInput<'_>,
+    payload: &Value,
+    mint: &dyn Mint,
+) -> Result<NewRun, String> {
+    let ParsedFile { path, bytes, workflow, files } = file;
+    let name = workflow_name(workflow, path);
+    let facts = RunFacts {
+        workflow: name.clone(),
+        run_id: mint.github_run_id(id),
+        run_number,
+        path: path.to_owned(),
+        ..input.facts.clone()
+    };
+    let mut known = Object::default();
+    known.insert(
+        "github",
+        Value::Object(contexts::github_with_payload(input.event, payload.clone(), &facts).into()),
+    );
+    known.insert(
+        "inputs",
+        inputs::dispatch_inputs(workflow, input.event).map_err(|why| format!("{path}: {why}"))?,
+    );
+    known.insert("vars", facts.vars());
+    let at = |found: crate::Diagnostic| format!("{path}:{found}");
+    let title = match &workflow.run_name {
+        Some(found) => values::evaluate_text(found, &known).map_err(at)?,
+        None => String::new(),
+    };
+    // A title has one line, even if the expression gives a whole commit message.
+    let title = title.trim().lines().next().unwrap_or(&input.event.title).to_owned();
+    let concurrency =
+        workflow.concurrency.as_ref().map(|one| evaluate_concurrency(one, &known)).transpose().map_err(at)?;
+    let mut builder = RunBuilder::new(path, files, mint, &facts.labels);
+    builder.add_workflow(&jobs::WorkflowScope {
+        path,
+        bytes,
+        workflow,
+        contexts: &known,
+        prefix: "",
+        group: None,
+        depth: 1,
+        source: None,
+    })?;
+    let (jobs, specs, actions) = builder.finish();
+    Ok(NewRun {
+        id,
+        name,
+        title: title.chars().take(200).collect(),
+        path: path.to_owned(),
+        jobs,
+        specs,
+        concurrency: concurrency.flatten(),
+        error: None,
+        warnings: Default::default(),
+        actions: actions.into(),
+    })
+}
+
+/// None if the group's name is empty after evaluation.
+fn evaluate_concurrency(
+    found: &crate::model::Concurrency,
+    contexts: &Object,
+) -> Result<Option<Concurrency>, crate::Diagnostic> {
+    let group = values::evaluate_text(&found.group, contexts)?;
+    let cancel_in_progress = match &found.cancel_in_progress {
+        None => false,
+        Some(flag) => values::evaluate_bool(flag, contexts)?,
+    };
+    let queue_all = found.queue == Queue::Max;
+    if queue_all && cancel_in_progress {
+        return Err(found.group.at.invalid(crate::model::QUEUE_AND_CANCEL_CONFLICT));
+    }
+    Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all }))
+}
+
+/// The bytes of a job that count towards the size of its run.
+fn size_of_job(job: &domain::NewJob) -> usize {
+    let labels: usize = job.labels.iter().map(str::len).sum();
+    job.key.len() + job.name.len() + job.contexts.len() + labels + 2 * job.needs.len()
+}
+
+/// Refuses a run that is too large for the cluster here, so that the person who pushed sees the error.
+fn check_run_size(run: NewRun) -> Result<NewRun, String> {
+    let specs: usize = run.specs.iter().map(|spec: &SpecBytes| spec.0.len()).sum();
+    let bytes = run.name.len() + specs + run.jobs.iter().map(size_of_job).sum::<usize>();
+    if bytes <= limits::MAX_SPEC_BYTES {
+        return Ok(run);
+    }
+    Err(jobs::too_large_error(&run.path, bytes))
+}
+
+/// Evaluates a text. Status functions and `hashFiles` are not available.
+pub(crate) fn evaluate_dynamic(
+    found: &crate::model::Located<Dynamic<String>>,
+    contexts: &Object,
+) -> Result<Value, crate::Diagnostic> {
+    match &found.value {
+        Dynamic::Literal(text) => Ok(Value::text(text)),
+        Dynamic::Computed(expression) => {
+            let options = crate::expression::Options::default();
+            crate::expression::evaluate(expression, contexts, &NoEnvironment, options)
+                .map_err(|error| found.at.invalid(error.to_string()))
+        }
+    }
+}
+
+/// Evaluates a secret that is passed to a called workflow. `contexts` are the caller's.
+pub fn evaluate_secret(text: &str, contexts: &Object) -> Result<Value, String> {
+    evaluate_in_scope(text, crate::schema::JOB_SECRETS, contexts)
+}
+
+/// Evaluates an output of a called workflow. `contexts` has `jobs`.
+pub fn evaluate_output(text: &str, contexts: &Object) -> Result<Value, String> {
+    evaluate_in_scope(text, crate::schema::WORKFLOW_OUTPUT, contexts)
+}
+
+fn evaluate_in_scope(
+    text: &str,
+    scope: crate::expression::Scope,
+    contexts: &Object,
+) -> Result<Value, String> {
+    let mut diags = crate::diagnostic_list::Diagnostics::default();
+    let template = crate::schema::read_text(text, crate::diagnostic::Position::START, scope, &mut diags);
+    if let Some(first) = diags.into_errors().first() {
+        return Err(first.message.clone());
+    }
+    template.resolve(contexts, &NoEnvironment).map_err(|(_, error)| error.to_string())
+}

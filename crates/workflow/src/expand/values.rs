@@ -1,0 +1,55 @@
+//! Evaluates single values of a workflow file.
+
+use std::sync::Arc;
+
+use crate::compile::MAX_TIMEOUT_MINUTES;
+use crate::diagnostic::Diagnostic;
+use crate::expression::{Object, Value, Visit};
+use crate::model::{Dynamic, Located, Steps};
+
+pub(super) fn evaluate_text(
+    found: &Located<Dynamic<String>>,
+    contexts: &Object,
+) -> Result<String, Diagnostic> {
+    match super::evaluate_dynamic(found, contexts)? {
+        Value::Array(_) => Err(found.at.invalid("the expression gives a list, expected a string")),
+        Value::Object(_) => Err(found.at.invalid("the expression gives a map, expected a string")),
+        value => Ok(value.as_text().to_string()),
+    }
+}
+
+/// The hint for a job's image, if the image is known before the job starts. Its node reports any errors.
+pub(super) fn evaluate_image_hint(work: &Steps, contexts: &Object) -> Option<Arc<str>> {
+    let found = work.container.as_ref()?.image.as_ref()?;
+    let mut is_known = true;
+    if let Dynamic::Computed(expression) = &found.value {
+        expression.visit(&mut |seen| {
+            is_known &= !matches!(seen, Visit::Context(name) if contexts.get(name).is_none());
+        });
+    }
+    crate::image_hint(&evaluate_text(found, contexts).ok().filter(|_| is_known)?)
+}
+
+pub(super) fn evaluate_bool(found: &Located<Dynamic<bool>>, contexts: &Object) -> Result<bool, Diagnostic> {
+    Ok(match &found.value {
+        Dynamic::Literal(value) => *value,
+        Dynamic::Computed(expression) => {
+            let found = Located { at: found.at, value: Dynamic::Computed(expression.clone()) };
+            super::evaluate_dynamic(&found, contexts)?.is_truthy()
+        }
+    })
+}
+
+pub(super) fn evaluate_minutes(found: &Located<Dynamic<f64>>, contexts: &Object) -> Result<f64, Diagnostic> {
+    let value = match &found.value {
+        Dynamic::Literal(value) => *value,
+        Dynamic::Computed(expression) => {
+            let text = Located { at: found.at, value: Dynamic::Computed(expression.clone()) };
+            super::evaluate_dynamic(&text, contexts)?.as_number()
+        }
+    };
+    if value > 0.0 {
+        return Ok(value.min(MAX_TIMEOUT_MINUTES));
+    }
+    Err(found.at.invalid(format!("timeout-minutes is {value}, expected a number above 0")))
+}

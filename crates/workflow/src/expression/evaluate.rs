@@ -1,0 +1,291 @@
+//! Evaluates expressions. Rules: actions/languageservices `expressions/src/evaluator.ts`. Memory is counted
+//! as GitHub's runner does: two bytes for each UTF-16 unit.
+
+use std::cmp::Ordering;
+
+use super::MAX_MEMORY;
+use super::ast::{Comparison, Expression, Node};
+use super::error::Error;
+use super::functions;
+use super::scope::Status;
+use super::value::{Array, Object, Value};
+
+/// Answers what an expression asks about the job and its workspace.
+pub trait Environment {
+    /// The result of `success()`, `failure()`, `always()` or `cancelled()`. In a job's `if`, `subject` may name
+    /// jobs. Fails if the status is not available here.
+    fn status(&self, asked: Status, subject: &[Value]) -> Result<bool, String>;
+
+    /// `hashFiles(patterns)`: the SHA-256 of the matching files in hexadecimal, or an empty string if none
+    /// match. Fails if the files cannot be read or there is no workspace.
+    fn hash_files(&self, patterns: &[String]) -> Result<String, String>;
+}
+
+/// Refuses status functions and `hashFiles`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NoEnvironment;
+
+impl Environment for NoEnvironment {
+    fn status(&self, _: Status, _: &[Value]) -> Result<bool, String> {
+        Err("success(), failure(), always() and cancelled() are not available here".to_owned())
+    }
+
+    fn hash_files(&self, _: &[String]) -> Result<String, String> {
+        Err("hashFiles is not available here: there is no workspace".to_owned())
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// Bytes that all values together may use at one time.
+    pub max_memory: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { max_memory: MAX_MEMORY }
+    }
+}
+
+/// Evaluates an expression. Contexts that are not given are null.
+///
+/// Fails if a value does not fit a function, JSON or a format string is invalid, [`Options::max_memory`] is
+/// exceeded, or the environment cannot answer.
+pub fn evaluate(
+    expression: &Expression,
+    contexts: &Object,
+    environment: &dyn Environment,
+    options: Options,
+) -> Result<Value, Error> {
+    let memory = Memory { limit: options.max_memory, used: 0, json: 0 };
+    Evaluator { contexts, environment, memory }.value(&expression.root)
+}
+
+pub(crate) struct Evaluator<'a> {
+    contexts: &'a Object,
+    environment: &'a dyn Environment,
+    pub(crate) memory: Memory,
+}
+
+/// Bytes used by the values so far.
+pub(crate) struct Memory {
+    limit: usize,
+    used: usize,
+    /// Bytes of JSON whose values may still be in use. GitHub does not count them.
+    json: usize,
+}
+
+/// Limits [`Memory::json`]. Twice what a step can write to its outputs.
+const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
+/// For the patterns of one `hashFiles` together, in bytes. They become regular expressions.
+const MAX_PATTERN_BYTES: usize = 64 * 1024;
+
+impl Memory {
+    /// The limit for one more text, in bytes.
+    pub(crate) fn remaining(&self) -> usize {
+        self.limit - self.used
+    }
+
+    pub(crate) fn exceeded() -> Error {
+        Error::evaluation("The maximum allowed memory size was exceeded")
+    }
+
+    fn take(&mut self, bytes: usize) -> Result<(), Error> {
+        self.used = self.used.saturating_add(bytes).min(self.limit.saturating_add(1));
+        if self.used > self.limit { Err(Self::exceeded()) } else { Ok(()) }
+    }
+
+    /// Counts a text before it is parsed as JSON.
+    pub(crate) fn json(&mut self, text: &str) -> Result<(), Error> {
+        self.json += text.len();
+        if self.json > MAX_JSON_BYTES { Err(Self::exceeded()) } else { Ok(()) }
+    }
+
+    /// Counts a new text.
+    pub(crate) fn text(&mut self, text: &str) -> Result<(), Error> {
+        self.take(VALUE_OVERHEAD_BYTES + 2 * text.encode_utf16().count())
+    }
+}
+
+/// Bytes per value, in addition to its characters.
+const VALUE_OVERHEAD_BYTES: usize = 26;
+
+impl Evaluator<'_> {
+    pub(crate) fn value(&mut self, node: &Node) -> Result<Value, Error> {
+        let before = self.memory.json;
+        let value = self.compute(node)?;
+        // A single value keeps at most itself of the JSON that it was taken from.
+        let kept = match &value {
+            Value::Array(_) | Value::Object(_) => usize::MAX,
+            Value::String(text) => text.len(),
+            Value::Null | Value::Boolean(_) | Value::Number(_) => 0,
+        };
+        self.memory.json = self.memory.json.min(before.saturating_add(kept));
+        Ok(value)
+    }
+
+    fn compute(&mut self, node: &Node) -> Result<Value, Error> {
+        match node {
+            Node::Literal(value) => Ok(value.clone()),
+            Node::Context(name) => check_not_withheld(self.context(name), None),
+            Node::Index(subject, index) => {
+                let index = self.value(index)?;
+                let subject = match &**subject {
+                    Node::Context(name) => check_not_withheld(self.context(name), Some(&index))?,
+                    subject => self.value(subject)?,
+                };
+                self.index(&subject, &index)
+            }
+            Node::All(subject) => {
+                let subject = self.value(subject)?;
+                self.wildcard(&subject)
+            }
+            Node::Not(subject) => Ok(Value::Boolean(!self.value(subject)?.is_truthy())),
+            Node::Compare(first, rest) => {
+                let mut left = self.value(first)?;
+                for (comparison, operand) in rest {
+                    let right = self.value(operand)?;
+                    left = Value::Boolean(compare(*comparison, &left, &right));
+                }
+                Ok(left)
+            }
+            Node::And(parts) => self.short_circuit(parts, |value| !value.is_truthy()),
+            Node::Or(parts) => self.short_circuit(parts, Value::is_truthy),
+            Node::Call(name, arguments) => self.call(name, arguments),
+        }
+    }
+
+    fn context(&self, name: &str) -> Value {
+        self.contexts.get(name).cloned().unwrap_or(Value::Null)
+    }
+
+    /// The first operand that decides, or else the last one.
+    fn short_circuit(&mut self, parts: &[Node], decides: fn(&Value) -> bool) -> Result<Value, Error> {
+        let mut last = Value::Null;
+        for part in parts {
+            last = self.value(part)?;
+            if decides(&last) {
+                break;
+            }
+        }
+        Ok(last)
+    }
+
+    /// The memory of the arguments is released once the function has returned.
+    fn call(&mut self, name: &str, arguments: &[Node]) -> Result<Value, Error> {
+        let before = self.memory.used;
+        let value = match (Status::from_name(name), name) {
+            (Some(status), _) => {
+                let subject = self.evaluate_all(arguments)?;
+                Value::Boolean(self.environment.status(status, &subject).map_err(Error::evaluation)?)
+            }
+            (None, "hashfiles") => {
+                let patterns: Vec<_> = self.evaluate_all(arguments)?.iter().map(Value::as_text).collect();
+                if patterns.iter().map(|pattern| pattern.len()).sum::<usize>() > MAX_PATTERN_BYTES {
+                    let why = format!("the patterns of hashFiles have more than {MAX_PATTERN_BYTES} bytes");
+                    return Err(Error::evaluation(why));
+                }
+                let patterns: Vec<_> = patterns.iter().map(ToString::to_string).collect();
+                Value::text(self.environment.hash_files(&patterns).map_err(Error::evaluation)?)
+            }
+            _ => functions::call(self, name, arguments)?,
+        };
+        self.memory.used = before;
+        match &value {
+            Value::String(text) => self.memory.text(text)?,
+            _ => self.memory.take(VALUE_OVERHEAD_BYTES)?,
+        }
+        Ok(value)
+    }
+
+    pub(crate) fn evaluate_all(&mut self, nodes: &[Node]) -> Result<Vec<Value>, Error> {
+        nodes.iter().map(|node| self.value(node)).collect()
+    }
+
+    /// An index into the result of `*` applies to each item. Items without that value are left out.
+    fn index(&mut self, subject: &Value, index: &Value) -> Result<Value, Error> {
+        let key = IndexKey::from_value(index);
+        Ok(match subject {
+            Value::Array(array) if array.filtered => {
+                let found: Vec<_> =
+                    array.items.iter().filter_map(|item| key.look_up(item).cloned()).collect();
+                self.memory.take(VALUE_OVERHEAD_BYTES * found.len())?;
+                Value::filtered(found)
+            }
+            subject => key.look_up(subject).cloned().unwrap_or(Value::Null),
+        })
+    }
+
+    fn wildcard(&mut self, subject: &Value) -> Result<Value, Error> {
+        let items: Vec<Value> = match subject {
+            Value::Array(array) if array.filtered => array.items.iter().flat_map(values).cloned().collect(),
+            subject => values(subject).cloned().collect(),
+        };
+        self.memory.take(VALUE_OVERHEAD_BYTES * items.len())?;
+        Ok(Value::filtered(items))
+    }
+}
+
+/// Returns the context, or an error if the requested value is withheld. Without an index, the whole context
+/// is requested.
+fn check_not_withheld(context: Value, index: Option<&Value>) -> Result<Value, Error> {
+    let why = match &context {
+        Value::Object(object) => object.why_withheld(index.map(Value::as_text).as_deref()),
+        _ => None,
+    };
+    match why {
+        Some(why) => Err(Error::evaluation(why)),
+        None => Ok(context),
+    }
+}
+
+fn values(subject: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
+    match subject {
+        Value::Array(array) => Box::new(array.items.iter()),
+        Value::Object(object) => Box::new(object.iter().map(|(_, value)| value)),
+        _ => Box::new(std::iter::empty()),
+    }
+}
+
+/// An index as a name for objects and as a number for arrays. Arrays and objects cannot be an index.
+struct IndexKey {
+    name: Option<std::sync::Arc<str>>,
+    number: Option<usize>,
+}
+
+impl IndexKey {
+    fn from_value(index: &Value) -> Self {
+        let number = index.as_number();
+        let is_place = number.is_finite() && number >= 0.0;
+        Self {
+            name: index.is_primitive().then(|| index.as_text()),
+            number: is_place.then_some(number.floor() as usize),
+        }
+    }
+
+    fn look_up<'v>(&self, value: &'v Value) -> Option<&'v Value> {
+        match value {
+            Value::Array(array) => array.items.get(self.number?),
+            Value::Object(object) => object.get(self.name.as_deref()?),
+            _ => None,
+        }
+    }
+}
+
+fn compare(comparison: Comparison, left: &Value, right: &Value) -> bool {
+    match comparison {
+        Comparison::Equal => left.equals(right),
+        Comparison::NotEqual => !left.equals(right),
+        Comparison::Greater => left.order(right) == Some(Ordering::Greater),
+        Comparison::Less => left.order(right) == Some(Ordering::Less),
+        Comparison::GreaterEqual => left.order(right) == Some(Ordering::Greater) || left.equals(right),
+        Comparison::LessEqual => left.order(right) == Some(Ordering::Less) || left.equals(right),
+    }
+}
+
+pub(crate) fn as_array(value: &Value) -> Option<&Array> {
+    match value {
+        Value::Array(array) => Some(array),
+        _ => None,
+    }
+}

@@ -1,0 +1,41 @@
+//! Expressions of the Actions language: the content of `${{ }}` and `if`.
+//!
+//! [`Expression::parse`] checks an expression against its [`Scope`], which lists the allowed contexts and
+//! functions. [`evaluate`] computes it from the caller's contexts. The rules are those of GitHub's
+//! documentation ("Evaluate expressions in workflows and actions") and of actions/languageservices,
+//! `expressions/src`. Where that TypeScript and GitHub's service differ (white space, escapes in strings,
+//! memory), this follows the service.
+
+mod ast;
+mod error;
+mod evaluate;
+mod functions;
+mod json;
+mod lexer;
+mod number;
+mod parser;
+mod scope;
+mod value;
+
+pub use ast::{Expression, Visit};
+/// Parses JSON text. The error says what is wrong.
+pub fn from_json(text: &str) -> Result<Value, String> {
+    json::parse(text)
+}
+
+/// Formats a value as JSON. None if that exceeds `max` bytes.
+#[must_use]
+pub fn to_json(value: &Value, max: usize) -> Option<String> {
+    json::print(value, max)
+}
+
+pub use error::{Error, Kind, UnknownName};
+pub use evaluate::{Environment, NoEnvironment, Options, evaluate};
+pub use scope::{Function, Scope, Status};
+pub use value::{Array, Object, Value, fold_case};
+
+pub const MAX_DEPTH: usize = 50;
+/// In UTF-16 units, as GitHub counts.
+pub const MAX_LENGTH: usize = 21_000;
+/// Default of [`Options::max_memory`], in bytes.
+pub const MAX_MEMORY: usize = 1024 * 1024;

@@ -1,0 +1,325 @@
+//! Caches the files that workflows use from their repository. Each file is fetched and parsed once, however
+//! often it is used, and their number and size are limited.
+
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
+
+use domain::ActionSource;
+use sha2::{Digest, Sha256};
+
+use crate::budget::Budget;
+use crate::diagnostic::{Diagnostic, Position};
+use crate::model::{ActionFile, Files, PinResult, Workflow, parse_action};
+use crate::read::read_all;
+use crate::remote::{Remote, local_directory};
+
+/// Limited because each file costs a request to git.
+const MAX_FILES: usize = 512;
+/// Limits the total size of the files.
+const MAX_BYTES: usize = 32 * 1024 * 1024;
+/// Limits the total size of the parsed files. Aliases and expressions make them larger.
+const PARSED_MIB: usize = 64;
+
+/// The names under which a directory may have its action. The first counts.
+const ACTION_FILES: [&str; 4] = ["action.yml", "action.yaml", "Dockerfile", "dockerfile"];
+
+/// A parsed file and its errors.
+pub(crate) type ParseResult<T> = (Option<T>, Vec<Diagnostic>);
+
+/// The files used while one event is processed.
+pub(crate) struct FileCache<'a> {
+    files: &'a dyn Files,
+    cached: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
+    bytes: Cell<usize>,
+    parsed: RefCell<Budget>,
+    workflows: RefCell<HashMap<String, Option<Rc<ParseResult<Workflow>>>>>,
+    actions: RefCell<HashMap<String, Rc<ParseResult<ActionFile>>>>,
+    /// By repository and ref.
+    pins: RefCell<HashMap<String, PinResult>>,
+}
+
+/// The directory of an action, and where its repository is. Without a source, it is the workflow's own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ActionLocation {
+    pub(crate) source: Option<ActionSource>,
+    /// Empty for the root.
+    pub(crate) path: String,
+}
+
+impl ActionLocation {
+    fn join(&self, name: &str) -> String {
+        if self.path.is_empty() { name.to_owned() } else { format!("{}/{name}", self.path) }
+    }
+}
+
+impl std::fmt::Display for ActionLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.source {
+            None => write!(f, "./{}", self.path),
+            Some(source) => f.write_str(&remote_key(source, &self.path)),
+        }
+    }
+}
+
+/// Names a file or directory of another repository, as `uses` does.
+pub(crate) fn remote_key(source: &ActionSource, path: &str) -> String {
+    let slash = if path.is_empty() { "" } else { "/" };
+    format!("{}{slash}{path}@{}", source.repository, source.git_ref)
+}
+
+/// Why a file is not available.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoadError {
+    /// The repository does not have the file, or the file is too large.
+    NotFound,
+    /// The limits on the number or total size of files are exceeded.
+    TooMany,
+}
+
+impl LoadError {
+    /// The error message for [`Self::TooMany`].
+    pub(crate) fn too_many() -> String {
+        format!(
+            "workflows and actions use more than {MAX_FILES} files or {} MiB at this commit, or take more than \
+             {PARSED_MIB} MiB when they are parsed",
+            MAX_BYTES / (1024 * 1024)
+        )
+    }
+}
+
+impl<'a> FileCache<'a> {
+    pub(crate) fn new(files: &'a dyn Files) -> Self {
+        Self {
+            files,
+            cached: RefCell::default(),
+            bytes: Cell::default(),
+            parsed: RefCell::new(Budget::mebibytes(PARSED_MIB)),
+            workflows: RefCell::default(),
+            actions: RefCell::default(),
+            pins: RefCell::default(),
+        }
+    }
+
+    fn file(&self, name: &str) -> Result<Rc<[u8]>, LoadError> {
+        let Some(remote) = Remote::parse(name) else { return self.cached(name, || self.files.file(name)) };
+        match self.pin(&remote) {
+            PinResult::At(source) => self.repository_file(Some(&source), &remote.path).1,
+            PinResult::Unknown | PinResult::Refused(_) => Err(LoadError::NotFound),
+        }
+    }
+
+    fn cached(&self, name: &str, read: impl FnOnce() -> Option<Vec<u8>>) -> Result<Rc<[u8]>, LoadError> {
+        if let Some(known) = self.cached.borrow().get(name) {
+            return known.clone().ok_or(LoadError::NotFound);
+        }
+        if self.cached.borrow().len() >= MAX_FILES || self.bytes.get() >= MAX_BYTES {
+            return Err(LoadError::TooMany);
+        }
+        let found: Option<Rc<[u8]>> = read().map(Rc::from);
+        self.bytes.set(self.bytes.get() + found.as_ref().map_or(0, |bytes| bytes.len()));
+        self.cached.borrow_mut().insert(name.to_owned(), found.clone());
+        found.ok_or(LoadError::NotFound)
+    }
+
+    /// The workflow that a job's `uses` names. None if it is not available.
+    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<ParseResult<Workflow>>> {
+        if let Some(known) = self.workflows.borrow().get(uses) {
+            return known.clone();
+        }
+        let parse = |bytes: Rc<[u8]>| {
+            if self.parsed.borrow().check().is_err() {
+                return (None, vec![Position::START.unsupported(LoadError::too_many())]);
+            }
+            let (read, complaints) = read_all(&bytes);
+            self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
+            (read.map(|(workflow, _)| workflow), complaints.into_errors())
+        };
+        let found = self.file(uses).ok().map(parse).map(Rc::new);
+        self.workflows.borrow_mut().insert(uses.to_owned(), found.clone());
+        found
+    }
+
+    fn pin(&self, at: &Remote) -> PinResult {
+        let place = at.repository_at_ref();
+        if let Some(known) = self.pins.borrow().get(&place) {
+            return known.clone();
+        }
+        if self.pins.borrow().len() >= MAX_FILES {
+            return PinResult::Refused(LoadError::too_many());
+        }
+        let found = self.files.pin(at);
+        self.pins.borrow_mut().insert(place, found.clone());
+        found
+    }
+
+    /// A file of an action's repository.
+    fn repository_file(
+        &self,
+        source: Option<&ActionSource>,
+        path: &str,
+    ) -> (String, Result<Rc<[u8]>, LoadError>) {
+        let name = source.map_or_else(|| format!("./{path}"), |source| remote_key(source, path));
+        let read = self.cached(&name, || match source {
+            None => self.files.file(&name),
+            Some(source) => self.files.remote_file(source, path),
+        });
+        (name, read)
+    }
+
+    fn action(&self, name: &str, bytes: &[u8]) -> Result<Rc<ParseResult<ActionFile>>, LoadError> {
+        if let Some(known) = self.actions.borrow().get(name) {
+            return Ok(Rc::clone(known));
+        }
+        self.parsed.borrow().check().map_err(|_| LoadError::TooMany)?;
+        let (read, complaints) = parse_action(bytes);
+        self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
+        let read = Rc::new((read.map(|(action, _)| action), complaints.into_errors()));
+        self.actions.borrow_mut().insert(name.to_owned(), Rc::clone(&read));
+        Ok(read)
+    }
+}
+
+/// Converts `$/path` to `./path`, so that a file has only one name in the cache.
+fn canonical_name(uses: &str) -> Cow<'_, str> {
+    match uses.strip_prefix("$/") {
+        Some(path) => format!("./{path}").into(),
+        None => uses.into(),
+    }
+}
+
+/// The name of a workflow for a caller of any repository. `around` is the source of the workflow that says
+/// `uses`; None if that is in the run's own repository.
+pub(crate) fn qualify_uses<'a>(uses: &'a str, around: Option<&ActionSource>) -> Cow<'a, str> {
+    let path = around.and_then(|source| Some((source, local_directory(uses)?)));
+    path.map_or_else(|| uses.into(), |(source, path)| remote_key(source, &path).into())
+}
+
+/// Records which files one workflow uses. They are stored with jobs that are decided later, which need them
+/// again.
+pub(crate) struct FileTracker<'a> {
+    cache: &'a FileCache<'a>,
+    names: RefCell<BTreeSet<String>>,
+    pins: RefCell<BTreeMap<String, ActionSource>>,
+}
+
+impl<'a> FileTracker<'a> {
+    pub(crate) fn new(cache: &'a FileCache<'a>) -> Self {
+        Self { cache, names: RefCell::default(), pins: RefCell::default() }
+    }
+
+    /// An empty tracker over the same cache.
+    pub(crate) fn fresh(&self) -> Self {
+        Self::new(self.cache)
+    }
+
+    /// Also counts the actions of `other` as used.
+    pub(crate) fn merge_pins(&self, other: &Self) {
+        self.pins.borrow_mut().extend(other.pins.borrow().clone());
+    }
+
+    fn record_if_found<T>(&self, name: &str, found: Option<T>) -> Option<T> {
+        if found.is_some() {
+            self.names.borrow_mut().insert(name.to_owned());
+        }
+        found
+    }
+
+    pub(crate) fn file(&self, name: &str) -> Option<Rc<[u8]>> {
+        let name = canonical_name(name);
+        self.resolve_source(&name);
+        self.record_if_found(&name, self.cache.file(&name).ok())
+    }
+
+    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<ParseResult<Workflow>>> {
+        let uses = canonical_name(uses);
+        self.resolve_source(&uses);
+        self.record_if_found(&uses, self.cache.workflow(&uses))
+    }
+
+    /// Where a workflow is, if it is in another repository.
+    pub(crate) fn resolve_source(&self, uses: &str) -> Option<ActionSource> {
+        match self.pin(&Remote::parse(uses)?) {
+            PinResult::At(source) => Some(source),
+            PinResult::Unknown | PinResult::Refused(_) => None,
+        }
+    }
+
+    /// Finds the commit of an action or a workflow in another repository.
+    pub(crate) fn pin(&self, at: &Remote) -> PinResult {
+        let found = self.cache.pin(at);
+        if let PinResult::At(source) = &found {
+            self.pins.borrow_mut().insert(at.repository_at_ref(), source.clone());
+        }
+        found
+    }
+
+    pub(crate) fn prefers_javascript(&self, at: &Remote) -> bool {
+        self.cache.files.prefers_javascript(at)
+    }
+
+    /// The action in a directory, with the name of its file.
+    pub(crate) fn action(
+        &self,
+        place: &ActionLocation,
+    ) -> Result<(String, Rc<ParseResult<ActionFile>>), LoadError> {
+        for name in ACTION_FILES {
+            let path = place.join(name);
+            let (file, read) = self.cache.repository_file(place.source.as_ref(), &path);
+            match read {
+                Ok(bytes) => {
+                    self.names.borrow_mut().insert(file.clone());
+                    let read = match name.starts_with("action") {
+                        true => self.cache.action(&file, &bytes)?,
+                        false => Rc::new((Some(ActionFile::from_dockerfile(name)), Vec::new())),
+                    };
+                    return Ok((file.trim_start_matches("./").to_owned(), read));
+                }
+                Err(LoadError::NotFound) => {}
+                Err(LoadError::TooMany) => return Err(LoadError::TooMany),
+            }
+        }
+        Err(LoadError::NotFound)
+    }
+
+    /// Tells whether the file of an action has changed, without parsing it. None if there is none.
+    pub(crate) fn digest(&self, place: &ActionLocation) -> Option<[u8; 32]> {
+        ACTION_FILES.into_iter().find_map(|name| {
+            let bytes = self.cache.repository_file(place.source.as_ref(), &place.join(name)).1.ok()?;
+            Some(Sha256::new_with_prefix(name).chain_update(bytes).finalize().into())
+        })
+    }
+
+    /// The actions of other repositories that were used so far, with their commits.
+    pub(crate) fn pinned(&self) -> Vec<domain::PinnedAction> {
+        let pin = |(place, source): (&String, &ActionSource)| domain::PinnedAction {
+            uses: place.as_str().into(),
+            commit: source.commit.as_str().into(),
+        };
+        self.pins.borrow().iter().map(pin).collect()
+    }
+
+    /// Names and contents of the files used so far. Of an action in another repository, there is also an entry
+    /// with its URL and commit ([`read_pin`]).
+    pub(crate) fn stored_entries(&self) -> Vec<(String, String)> {
+        let pins = self.pins.borrow();
+        let pins = pins.iter().map(|(place, of)| (place.clone(), format!("{} {}", of.clone_url, of.commit)));
+        let text = |name: &String| {
+            let bytes = self.cache.file(name).ok()?;
+            Some((name.clone(), String::from_utf8_lossy(&bytes).into_owned()))
+        };
+        pins.chain(self.names.borrow().iter().filter_map(text)).collect()
+    }
+}
+
+/// Reads an entry of [`FileTracker::stored_entries`] with the URL and commit of an action.
+pub(crate) fn read_pin(at: &Remote, text: &str) -> Option<ActionSource> {
+    let (clone_url, commit) = text.split_once(' ')?;
+    Some(ActionSource {
+        repository: at.repository.clone(),
+        git_ref: at.git_ref.clone(),
+        clone_url: clone_url.to_owned(),
+        commit: commit.to_owned(),
+    })
+}

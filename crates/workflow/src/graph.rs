@@ -1,0 +1,147 @@
+//! Decides whether a job or a step runs, based on how earlier ones ended. Rules: GitHub, "Status check
+//! functions" and "Using jobs".
+
+use crate::diagnostic::Diagnostic;
+use crate::expression::{Environment, Object, Options, Status, Value, evaluate};
+use crate::model::Condition;
+
+/// How a job ended, as in `needs.*.result`. A failed job with `continue-on-error` counts as a success.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Outcome {
+    Success,
+    /// A step failed, or the job could not run.
+    Failure,
+    Cancelled,
+    /// The job's condition was false.
+    Skipped,
+}
+
+impl Outcome {
+    /// The word used in contexts.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Success => "success",
+            Self::Failure => "failure",
+            Self::Cancelled => "cancelled",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
+/// All jobs that must end before a job, including indirect ones. Its condition depends on them.
+#[derive(Debug, Clone, Default)]
+pub struct UpstreamJobs<'a> {
+    /// Ids and outcomes.
+    pub jobs: Vec<(&'a str, Outcome)>,
+    /// Whether the run was cancelled.
+    pub cancelled: bool,
+}
+
+/// All jobs that a job waits for, directly or indirectly. Each appears once, the nearest first. `needs` lists
+/// the direct ones of each job. Empty for an unknown job. Cycles are safe.
+#[must_use]
+pub fn ancestors(job: usize, needs: &[Vec<usize>]) -> Vec<usize> {
+    let mut found = Vec::new();
+    let mut seen = vec![false; needs.len()];
+    let mut waiting: std::collections::VecDeque<usize> =
+        needs.get(job).into_iter().flatten().copied().collect();
+    while let Some(next) = waiting.pop_front() {
+        if let Some(seen) = seen.get_mut(next)
+            && !std::mem::replace(seen, true)
+        {
+            found.push(next);
+            waiting.extend(&needs[next]);
+        }
+    }
+    found
+}
+
+/// Whether a job runs. If not, it is skipped. The error has the place of a condition that cannot be
+/// evaluated.
+pub fn job_runs(
+    condition: &Condition,
+    before: &UpstreamJobs<'_>,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
+    evaluate_condition(condition, before, contexts)
+}
+
+/// The status that a step's condition depends on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StepStatus {
+    /// Whether an earlier step failed that was not allowed to.
+    pub failed: bool,
+    /// Whether the job was cancelled.
+    pub cancelled: bool,
+    /// Whether the step is in an action that goes on after a cancel. `success()` and `failure()` then ignore it.
+    pub runs_after_cancel: bool,
+}
+
+impl StepStatus {
+    pub(crate) fn is_interrupted(self) -> bool {
+        self.cancelled && !self.runs_after_cancel
+    }
+}
+
+/// Whether a step runs. `files` answers `hashFiles`. The error has the place of a condition that cannot be
+/// evaluated.
+pub fn step_runs(
+    condition: &Condition,
+    steps: StepStatus,
+    files: &dyn Environment,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
+    evaluate_condition(condition, &StepEnvironment { steps, files }, contexts)
+}
+
+fn evaluate_condition(
+    condition: &Condition,
+    environment: &dyn Environment,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
+    let value = evaluate(&condition.expression, contexts, environment, Options::default());
+    value.map(|value| value.is_truthy()).map_err(|error| condition.at.invalid(error.to_string()))
+}
+
+impl Environment for UpstreamJobs<'_> {
+    /// `success()` is true only if all earlier jobs succeeded. A skipped job does not count as a success,
+    /// even an indirect one. If names are given, only those jobs count.
+    fn status(&self, asked: Status, of: &[Value]) -> Result<bool, String> {
+        let named: Vec<_> = of.iter().map(Value::as_text).collect();
+        let counts = |name: &str| named.is_empty() || named.iter().any(|one| one.eq_ignore_ascii_case(name));
+        let mut jobs = self.jobs.iter().filter(|(name, _)| counts(name)).map(|(_, outcome)| *outcome);
+        Ok(match asked {
+            Status::Always => true,
+            Status::Cancelled => self.cancelled,
+            Status::Success => !self.cancelled && jobs.all(|outcome| outcome == Outcome::Success),
+            Status::Failure => !self.cancelled && jobs.any(|outcome| outcome == Outcome::Failure),
+        })
+    }
+
+    fn hash_files(&self, _: &[String]) -> Result<String, String> {
+        Err("hashFiles is not available here: a job has no workspace before it runs".to_owned())
+    }
+}
+
+struct StepEnvironment<'a> {
+    steps: StepStatus,
+    files: &'a dyn Environment,
+}
+
+impl Environment for StepEnvironment<'_> {
+    fn status(&self, asked: Status, _: &[Value]) -> Result<bool, String> {
+        let (StepStatus { failed, cancelled, .. }, is_interrupted) =
+            (self.steps, self.steps.is_interrupted());
+        Ok(match asked {
+            Status::Always => true,
+            Status::Cancelled => cancelled,
+            Status::Success => !failed && !is_interrupted,
+            Status::Failure => failed && !is_interrupted,
+        })
+    }
+
+    fn hash_files(&self, patterns: &[String]) -> Result<String, String> {
+        self.files.hash_files(patterns)
+    }
+}

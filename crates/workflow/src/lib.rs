@@ -1,0 +1,62 @@
+//! Reads GitHub Actions workflow files exactly as GitHub does, and creates runs from the supported ones.
+//!
+//! [`read`] returns the typed [`model`] of a file and the errors that GitHub would report. [`lint`] also
+//! refuses what Troupe does not support. [`expand`] creates runs from workflow files and an event.
+//!
+//! The rest are pure functions over the model. [`events`] decides whether an event starts a workflow.
+//! [`variants`] and [`matrix`] compute the jobs of a matrix. [`graph`] decides whether a job or a step runs
+//! after the earlier ones.
+//!
+//! ```
+//! use workflow::expression::Object;
+//!
+//! let file = "on: push\njobs: {a: {runs-on: '${{ matrix.os }}', strategy: {matrix: {os: [linux, mac]}}}}";
+//! let (workflow, refused) = workflow::read(file.as_bytes());
+//! assert!(refused.is_empty());
+//! for job in &workflow.ok_or("the file is no YAML")?.jobs {
+//!     let variants = workflow::variants(job, &Object::default())?;
+//!     assert_eq!(variants[1].name, "a (mac)");
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! The crate is pure and can be used alone.
+
+mod budget;
+mod built_in;
+mod compile;
+pub mod contexts;
+mod diagnostic;
+mod diagnostic_list;
+pub mod events;
+mod expand;
+pub mod expression;
+mod file_cache;
+mod filter;
+pub mod graph;
+mod image_hint;
+pub mod matrix;
+pub mod model;
+mod read;
+mod remote;
+mod schema;
+pub mod steps;
+pub mod template;
+mod variants;
+mod yaml;
+
+pub use built_in::input_names;
+pub use compile::{
+    NoFiles, check_artifacts, compile_runtime_action, default_script_title, digest_of_action, lint,
+    mebibytes, warnings,
+};
+pub use diagnostic::{Diagnostic, Kind, Position};
+pub use expand::{
+    DecisionInput, ExpansionInput, Mint, Spec, decide, evaluate_output, evaluate_secret, expand,
+    matches_workflow_path, size_problem, skip_reason, triggers, with_inputs,
+};
+pub use filter::{Filter, InvalidPattern};
+pub use image_hint::image_hint;
+pub use read::read;
+pub use remote::{Remote, local_directory};
+pub use variants::{Variant, variants};

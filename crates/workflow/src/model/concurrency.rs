@@ -1,0 +1,44 @@
+//! Reads `concurrency`.
+
+use super::fields::{Dynamic, Located, boolean, get, literal_text, text};
+use crate::diagnostic_list::Diagnostics;
+use crate::template::Template;
+
+/// The error message if both are set.
+pub(crate) const QUEUE_AND_CANCEL_CONFLICT: &str =
+    "queue: max and cancel-in-progress: true cannot be used together";
+
+/// Of a group, only one run or job runs at a time.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Concurrency {
+    pub group: Located<Dynamic<String>>,
+    /// Whether a newer one cancels the one that is running. The default is false.
+    pub cancel_in_progress: Option<Located<Dynamic<bool>>>,
+    pub queue: Queue,
+}
+
+/// How many of a group may wait.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Queue {
+    /// One. A newer one replaces it.
+    #[default]
+    Single,
+    Max,
+}
+
+pub(super) fn concurrency(template: &Template, diags: &mut Diagnostics) -> Option<Concurrency> {
+    if let Some(group) = text(template) {
+        return Some(Concurrency { group, cancel_in_progress: None, queue: Queue::Single });
+    }
+    let cancel_in_progress = get(template, "cancel-in-progress").and_then(boolean);
+    let queue = match get(template, "queue").and_then(literal_text) {
+        Some(queue) if queue.value == "max" => {
+            if cancel_in_progress.as_ref().is_some_and(|found| found.value == Dynamic::Literal(true)) {
+                diags.invalid(queue.at, QUEUE_AND_CANCEL_CONFLICT);
+            }
+            Queue::Max
+        }
+        _ => Queue::Single,
+    };
+    Some(Concurrency { group: text(get(template, "group")?)?, cancel_in_progress, queue })
+}

@@ -1,0 +1,113 @@
+//! Helpers that take parts of the model out of a [`Template`]. They skip invalid values, which the schema has
+//! already reported.
+
+use crate::diagnostic::Position;
+use crate::expression::Expression;
+use crate::template::{Content, Template};
+
+/// A value with its place in the file.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Located<T> {
+    pub at: Position,
+    pub value: T,
+}
+
+/// A value from the file, or an expression that is evaluated later.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Dynamic<T> {
+    Literal(T),
+    Computed(Expression),
+}
+
+impl<T> Dynamic<T> {
+    /// The value, if it is not an expression.
+    #[must_use]
+    pub fn literal(&self) -> Option<&T> {
+        match self {
+            Self::Literal(value) => Some(value),
+            Self::Computed(_) => None,
+        }
+    }
+}
+
+/// A map entry whose key is plain text.
+pub(super) struct Entry<'a> {
+    pub key: &'a str,
+    pub at: Position,
+    pub value: &'a Template,
+}
+
+impl Entry<'_> {
+    pub(super) fn name(&self) -> Located<String> {
+        Located { at: self.at, value: self.key.to_owned() }
+    }
+}
+
+/// The entries of a map. Empty for any other value.
+pub(super) fn entries(template: &Template) -> impl Iterator<Item = Entry<'_>> {
+    let entries = match &template.content {
+        Content::Map(entries) => entries.as_slice(),
+        _ => &[],
+    };
+    entries.iter().filter_map(|(key, value)| match &key.content {
+        Content::Text(text) => Some(Entry { key: text, at: key.at, value }),
+        _ => None,
+    })
+}
+
+/// In file order.
+pub(super) fn keys(template: &Template) -> Vec<Located<String>> {
+    entries(template).map(|entry| entry.name()).collect()
+}
+
+pub(super) fn get<'a>(template: &'a Template, key: &str) -> Option<&'a Template> {
+    entries(template).find(|entry| entry.key == key).map(|entry| entry.value)
+}
+
+/// Text or an expression.
+pub(super) fn text(template: &Template) -> Option<Located<Dynamic<String>>> {
+    let value = match &template.content {
+        Content::Expression(expression) => Dynamic::Computed(expression.clone()),
+        _ => Dynamic::Literal(template.text()?),
+    };
+    Some(Located { at: template.at, value })
+}
+
+/// Text only, where expressions are not allowed.
+pub(super) fn literal_text(template: &Template) -> Option<Located<String>> {
+    Some(Located { at: template.at, value: template.text()? })
+}
+
+pub(super) fn boolean(template: &Template) -> Option<Located<Dynamic<bool>>> {
+    let value = match &template.content {
+        Content::Boolean(value) => Dynamic::Literal(*value),
+        Content::Expression(expression) => Dynamic::Computed(expression.clone()),
+        _ => return None,
+    };
+    Some(Located { at: template.at, value })
+}
+
+pub(super) fn number(template: &Template) -> Option<Located<Dynamic<f64>>> {
+    let value = match &template.content {
+        Content::Number(value) => Dynamic::Literal(*value),
+        Content::Expression(expression) => Dynamic::Computed(expression.clone()),
+        _ => return None,
+    };
+    Some(Located { at: template.at, value })
+}
+
+/// A single text or a list, where expressions are not allowed.
+pub(super) fn literal_list(template: &Template) -> Vec<Located<String>> {
+    match &template.content {
+        Content::List(items) => items.iter().filter_map(literal_text).collect(),
+        _ => literal_text(template).into_iter().collect(),
+    }
+}
+
+/// A single text or a list.
+pub(super) fn text_list(template: &Template) -> Vec<Located<Dynamic<String>>> {
+    match &template.content {
+        Content::List(items) => items.iter().filter_map(text).collect(),
+        _ => text(template).into_iter().collect(),
+    }
+}

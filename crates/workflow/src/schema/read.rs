@@ -1,0 +1,174 @@
+//! Checks a YAML tree against the schema. Rules: actions/languageservices
+//! `workflow-parser/src/templates/template-reader.ts`.
+//!
+//! Invalid values are reported and kept, so that the rest of the file is checked, too.
+
+use std::collections::HashSet;
+
+use super::job::EXTENSION;
+use super::scalar;
+use super::{ANY, Definition, Mapping, ValueType};
+use crate::diagnostic::{Position, closest_match};
+use crate::diagnostic_list::Diagnostics;
+use crate::expression::{Scope, fold_case};
+use crate::template::{Content, ExtensionYaml, Template};
+use crate::yaml::{Key, Node, Value};
+
+/// GitHub's message for a map whose keys fit several definitions.
+pub(crate) const AMBIGUOUS_MAP_MESSAGE: &str = "There's not enough info to determine what you meant.";
+
+pub(crate) fn read(node: &Node, definition: &'static Definition, diags: &mut Diagnostics) -> Template {
+    Reader { diags }.value(node, definition, Scope::NONE)
+}
+
+struct Reader<'a> {
+    diags: &'a mut Diagnostics,
+}
+
+impl Reader<'_> {
+    fn value(&mut self, node: &Node, definition: &'static Definition, around: Scope) -> Template {
+        let scope = definition.scope.unwrap_or(around);
+        let at = node.at;
+        if definition.accepted.iter().any(|form| matches!(form, ValueType::Foreign)) {
+            return Template { at, content: Content::Foreign(ExtensionYaml(node.clone())) };
+        }
+        match &node.value {
+            Value::Scalar(scalar) => {
+                let read = scalar::read(scalar, at, scope, self.diags);
+                scalar::check(read, definition, scope, self.diags)
+            }
+            Value::List(items) => {
+                let item = definition.accepted.iter().find_map(|form| match form {
+                    ValueType::List(item) => Some(*item),
+                    _ => None,
+                });
+                let Some(item) = item else {
+                    self.diags.invalid(at, "A sequence was not expected");
+                    return Template { at, content: Content::List(Vec::new()) };
+                };
+                let items = items.iter().map(|node| self.value(node, item, scope)).collect();
+                Template { at, content: Content::List(items) }
+            }
+            Value::Map(entries) => {
+                let maps: Vec<_> = definition
+                    .accepted
+                    .iter()
+                    .filter_map(|form| if let ValueType::Map(map) = form { Some(*map) } else { None })
+                    .collect();
+                let is_ignored = |key: &str| {
+                    let ignores =
+                        |form: &ValueType| matches!(form, ValueType::Ignoring(keys) if keys.contains(&key));
+                    definition.accepted.iter().any(ignores)
+                        && maps.iter().all(|map| map.property(key).is_none())
+                };
+                let (ignored, entries): (Vec<_>, Vec<_>) =
+                    entries.iter().partition(|(key, _)| is_ignored(&key.text));
+                for (key, _) in &ignored {
+                    self.diags
+                        .warn(key.at, format!("this event has no filter `{}`, so it is ignored", key.text));
+                }
+                if maps.is_empty() {
+                    if ignored.is_empty() || !entries.is_empty() {
+                        self.diags.invalid(at, "A mapping was not expected");
+                    }
+                    return Template { at, content: Content::Map(Vec::new()) };
+                }
+                self.map(at, &entries, maps, scope)
+            }
+        }
+    }
+
+    /// Reads a map that has several possible definitions. Its keys decide which one applies.
+    fn map(
+        &mut self,
+        at: Position,
+        entries: &[&(Key, Node)],
+        mut maps: Vec<&'static Mapping>,
+        scope: Scope,
+    ) -> Template {
+        let others = maps.first().and_then(|map| map.others);
+        let (mut seen, mut has_dynamic_key, mut is_known) = (HashSet::new(), false, true);
+        let mut read = Vec::new();
+        for (key, node) in entries {
+            let name = scalar::read_text(&key.text, key.at, scope, self.diags);
+            let Content::Text(text) = &name.content else {
+                has_dynamic_key = true;
+                if scope.is_empty() {
+                    self.diags.invalid(key.at, "A template expression is not allowed in this context");
+                    continue;
+                }
+                let all_others = maps.iter().all(|map| map.properties.is_empty());
+                let value = others.filter(|_| all_others).map_or(&ANY, |(_, value)| value);
+                let value = self.value(node, value, scope);
+                read.push((name, value));
+                continue;
+            };
+            if !text.is_empty() && !seen.insert(fold_case(text)) {
+                self.diags.invalid(key.at, format!("'{}' is already defined", scalar::excerpt(text)));
+                continue;
+            }
+            if let Some(definition) = property(&mut maps, text) {
+                let value = self.value(node, definition, scope);
+                read.push((name, value));
+            } else if let Some((key_definition, value_definition)) = others {
+                let name = scalar::check(name, key_definition, scope, self.diags);
+                let value = self.value(node, value_definition, scope);
+                read.push((name, value));
+            } else {
+                self.unknown_key(key.at, text, &maps);
+                is_known = false;
+            }
+        }
+        match maps.as_slice() {
+            [map] if !has_dynamic_key => self.check_required(at, map, &seen),
+            [_] => {}
+            several => {
+                self.report_ambiguous_map(at, several);
+                if !is_known {
+                    self.diags.mark_follow_on(at);
+                }
+            }
+        }
+        Template { at, content: Content::Map(read) }
+    }
+
+    fn check_required(&mut self, at: Position, map: &Mapping, seen: &HashSet<String>) {
+        for property in map.properties.iter().filter(|property| property.required) {
+            if !seen.contains(&fold_case(property.name)) {
+                self.diags.invalid(at, format!("Required property is missing: {}", property.name));
+            }
+        }
+    }
+
+    fn unknown_key(&mut self, at: Position, text: &str, maps: &[&Mapping]) {
+        let mut known: Vec<_> =
+            maps.iter().flat_map(|map| map.properties).map(|property| property.name).collect();
+        known.sort_unstable();
+        known.dedup();
+        let hint = closest_match(known.iter().copied(), text).map(|near| format!(". Did you mean {near:?}?"));
+        let (hint, text) = (hint.unwrap_or_else(|| ".".to_owned()), scalar::excerpt(text));
+        self.diags.invalid(at, format!("Unexpected value '{text}'{hint} Allowed: {}", known.join(", ")));
+    }
+
+    /// Reports a map whose keys fit several definitions, and lists the keys that would decide. The newest
+    /// keys are left out, as GitHub does.
+    fn report_ambiguous_map(&mut self, at: Position, maps: &[&Mapping]) {
+        let is_once = |name: &str| maps.iter().filter(|map| map.property(name).is_some()).count() == 1;
+        let mut telling: Vec<_> = maps
+            .iter()
+            .flat_map(|map| map.properties)
+            .map(|property| property.name)
+            .filter(|name| is_once(name) && !["wait", "wait-all", "cancel", EXTENSION].contains(name))
+            .collect();
+        telling.sort_unstable();
+        let message = format!("{AMBIGUOUS_MAP_MESSAGE} Add one of these properties");
+        self.diags.invalid(at, format!("{message}: {}", telling.join(", ")));
+    }
+}
+
+/// The definition of a key. Removes the maps that do not have this key.
+fn property(maps: &mut Vec<&'static Mapping>, name: &str) -> Option<&'static Definition> {
+    let found = maps.iter().rev().find_map(|map| map.property(name))?;
+    maps.retain(|map| map.property(name).is_some());
+    Some(found.definition)
+}

@@ -1,0 +1,284 @@
+//! Reads scalars: parses the `${{ }}` in them and checks them against their definition. Rules:
+//! actions/languageservices `workflow-parser/src/templates/template-reader.ts`.
+
+use super::{Definition, ValueType};
+use crate::diagnostic::{Position, closest_match};
+use crate::diagnostic_list::Diagnostics;
+use crate::expression::{Error, Expression, MAX_LENGTH, Scope, UnknownName};
+use crate::template::{Content, Template};
+use crate::yaml::{Scalar, ScalarType, number_text};
+
+const OPEN: &str = "${{";
+const INSERT: &str = "insert";
+
+/// Shortens a value for a message.
+pub(super) fn excerpt(text: &str) -> String {
+    text.chars().take(200).collect()
+}
+
+/// Converts a scalar to its type. Text may contain expressions.
+pub(super) fn read(scalar: &Scalar, at: Position, scope: Scope, diags: &mut Diagnostics) -> Template {
+    let content = match scalar.plain {
+        ScalarType::Null => Content::Null,
+        ScalarType::Boolean(value) => Content::Boolean(value),
+        ScalarType::Number(value) => Content::Number(value),
+        ScalarType::Text => return read_text(&scalar.text, at, scope, diags),
+    };
+    Template { at, content }
+}
+
+/// Parses the expressions in a text. If one is invalid, reports it and keeps the text as it is.
+pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diagnostics) -> Template {
+    let as_it_is = || Template { at, content: Content::Text(text.to_owned()) };
+    if !text.contains(OPEN) {
+        return as_it_is();
+    }
+    let Ok(parts) = split(text) else {
+        let message = "The expression is not closed. An unescaped ${{ sequence was found, but the closing }} sequence was not found.";
+        diags.invalid(at, message);
+        return as_it_is();
+    };
+    // The combined expression would be too long anyway, so do not parse thousands of parts.
+    let inside =
+        parts.iter().map(|part| if let Part::Inside(inside) = part { inside.chars().count() } else { 0 });
+    if parts.len() > 1 && inside.sum::<usize>() > MAX_LENGTH {
+        diags.invalid(at, format!("Exceeded max expression length {MAX_LENGTH}"));
+        return as_it_is();
+    }
+    let (mut read, mut wrong) = (Vec::new(), false);
+    for part in &parts {
+        match part {
+            Part::Text(text) => read.push(Part::Text(text)),
+            Part::Inside(inside) => match parse_placeholder(inside, scope) {
+                Ok(Placeholder::Insert) if parts.len() > 1 => {
+                    diags.invalid(at, "The directive 'insert' is not allowed in this context. Directives are not supported for expressions that are embedded within a string. Directives are only supported when the entire value is an expression.");
+                    return as_it_is();
+                }
+                Ok(Placeholder::Insert) => return Template { at, content: Content::Insert },
+                Ok(Placeholder::Expression(expression)) if parts.len() == 1 => {
+                    return Template { at, content: simplify_literal(expression) };
+                }
+                Ok(Placeholder::Expression(_)) => read.push(Part::Inside(inside.trim())),
+                Err(message) => {
+                    diags.invalid(at, message);
+                    wrong = true;
+                }
+            },
+        }
+    }
+    if wrong {
+        return as_it_is();
+    }
+    match Expression::parse(&to_format_call(&read), &scope) {
+        Ok(expression) => Template {
+            at,
+            content: Content::Expression(Expression { interpolated: Some(text.into()), ..expression }),
+        },
+        Err(error) => {
+            diags.invalid(at, error.to_string());
+            as_it_is()
+        }
+    }
+}
+
+/// The first line of a text, cut after about this many characters, but never within an expression.
+pub(crate) fn first_line(text: &str, max: usize) -> String {
+    let (text, mut line) = (text.trim_start(), String::new());
+    for part in split(text).unwrap_or_else(|()| vec![Part::Text(text)]) {
+        let left = max.saturating_sub(line.chars().count());
+        match part {
+            Part::Inside(inside) if left > 0 => line.extend([OPEN, inside, "}}"]),
+            Part::Inside(_) => break,
+            Part::Text(text) => {
+                line.extend(text.lines().next().unwrap_or_default().chars().take(left));
+                if text.contains('\n') {
+                    break;
+                }
+            }
+        }
+    }
+    line
+}
+
+/// A piece of text with expressions in it.
+enum Part<'a> {
+    Text(&'a str),
+    /// The text between `${{` and `}}`.
+    Inside(&'a str),
+}
+
+/// Fails if an expression is not closed.
+fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
+    let (mut parts, mut rest) = (Vec::new(), text);
+    while let Some(open) = rest.find(OPEN) {
+        if open > 0 {
+            parts.push(Part::Text(&rest[..open]));
+        }
+        let inside = &rest[open + OPEN.len()..];
+        let close = find_closing_braces(inside).ok_or(())?;
+        parts.push(Part::Inside(&inside[..close]));
+        rest = &inside[close + 2..];
+    }
+    if !rest.is_empty() {
+        parts.push(Part::Text(rest));
+    }
+    Ok(parts)
+}
+
+/// The position of the closing `}}`, ignoring those in quoted strings.
+fn find_closing_braces(inside: &str) -> Option<usize> {
+    let bytes = inside.as_bytes();
+    let mut quoted = false;
+    for (at, byte) in bytes.iter().enumerate() {
+        match byte {
+            b'\'' => quoted = !quoted,
+            b'}' if !quoted && bytes.get(at + 1) == Some(&b'}') => return Some(at),
+            _ => {}
+        }
+    }
+    None
+}
+
+enum Placeholder {
+    Insert,
+    Expression(Expression),
+}
+
+/// Parses the text between `${{` and `}}`.
+fn parse_placeholder(inside: &str, scope: Scope) -> Result<Placeholder, String> {
+    let inside = inside.trim();
+    if inside.is_empty() {
+        return Err("An expression was expected".to_owned());
+    }
+    if let Some(rest) =
+        inside.strip_prefix(INSERT).filter(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace))
+    {
+        return match rest.split_whitespace().count() {
+            0 => Ok(Placeholder::Insert),
+            count => Err(format!(
+                "Exactly 0 parameter(s) were expected following the directive 'insert'. Actual parameter count: {count}"
+            )),
+        };
+    }
+    Expression::parse(inside, &scope)
+        .map(Placeholder::Expression)
+        .map_err(|error| message_with_hint(&error, &scope))
+}
+
+/// The error message, with the allowed names if a name is unknown.
+pub(crate) fn message_with_hint(error: &Error, scope: &Scope) -> String {
+    hint(error, scope).map_or_else(|| error.to_string(), |hint| format!("{error}. {hint}"))
+}
+
+/// Suggests names if a context or function is unknown.
+fn hint(error: &Error, scope: &Scope) -> Option<String> {
+    let (name, known): (_, Vec<_>) = match error.unknown.as_ref()? {
+        UnknownName::Context(name) => (name, scope.contexts.to_vec()),
+        UnknownName::Function(name) => (name, scope.function_names().collect()),
+    };
+    let near = closest_match(known.iter().copied(), name).map(|near| format!("Did you mean {near:?}? "));
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    Some(format!("{}Allowed here: {known}", near.unwrap_or_default()))
+}
+
+/// A value that is one expression. If that is only a string literal, the value is the literal: `${{ '${{'
+/// }}`.
+fn simplify_literal(expression: Expression) -> Content {
+    let literal = expression.literal_text().filter(|_| expression.text().starts_with('\''));
+    match literal {
+        Some(text) => Content::Text(text.to_owned()),
+        None => Content::Expression(expression),
+    }
+}
+
+/// Combines text and expressions into one expression: `a-${{ b }}` becomes `format('a-{0}', b)`.
+fn to_format_call(parts: &[Part<'_>]) -> String {
+    let (mut format, mut arguments, mut count) = (String::new(), String::new(), 0);
+    for part in parts {
+        match part {
+            Part::Text(text) => {
+                format.push_str(&text.replace('\'', "''").replace('{', "{{").replace('}', "}}"));
+            }
+            Part::Inside(inside) => {
+                format.push_str(&format!("{{{count}}}"));
+                arguments.push_str(", ");
+                arguments.push_str(inside);
+                count += 1;
+            }
+        }
+    }
+    format!("format('{format}'{arguments})")
+}
+
+/// Checks a scalar against its definition. Converts it to text if only text is allowed.
+pub(super) fn check(
+    template: Template,
+    definition: &'static Definition,
+    scope: Scope,
+    diags: &mut Diagnostics,
+) -> Template {
+    let at = template.at;
+    match &template.content {
+        Content::Expression(_) if scope.is_empty() => {
+            diags.invalid(at, "A template expression is not allowed in this context");
+            template
+        }
+        Content::Expression(_) => template,
+        Content::Insert => {
+            diags.invalid(at, "Unexpected value '${{ insert }}'");
+            template
+        }
+        content if definition.accepted.iter().any(|form| fits(form, content)) => template,
+        _ => {
+            let text = template.text().unwrap_or_default();
+            let content = Content::Text(text);
+            if definition.accepted.iter().any(|form| fits(form, &content)) {
+                return Template { at, content };
+            }
+            diags.invalid(at, unexpected(&content, definition));
+            template
+        }
+    }
+}
+
+fn fits(form: &ValueType, content: &Content) -> bool {
+    match (form, content) {
+        (ValueType::Null, Content::Null)
+        | (ValueType::Boolean, Content::Boolean(_))
+        | (ValueType::Number, Content::Number(_))
+        | (ValueType::Text, Content::Text(_)) => true,
+        (ValueType::NonEmpty, Content::Text(text)) => !text.is_empty(),
+        (ValueType::Words(words), Content::Text(text)) => words.contains(&text.as_str()),
+        _ => false,
+    }
+}
+
+fn unexpected(content: &Content, definition: &Definition) -> String {
+    let text = match content {
+        Content::Text(text) => excerpt(text),
+        Content::Number(number) => number_text(*number),
+        _ => String::new(),
+    };
+    let message = format!("Unexpected value '{text}'");
+    let words = definition.accepted.iter().find_map(|form| match form {
+        ValueType::Words(words) => Some(*words),
+        _ => None,
+    });
+    let expected = definition.accepted.iter().find_map(|form| match form {
+        ValueType::Boolean => Some("true or false"),
+        ValueType::Number => Some("a number"),
+        ValueType::NonEmpty => Some("a non-empty string"),
+        ValueType::Map(_) => Some("a map"),
+        ValueType::List(_) => Some("a list"),
+        _ => None,
+    });
+    match (words, expected) {
+        (Some(words), _) => {
+            let hint =
+                closest_match(words.iter().copied(), &text).map(|near| format!(" Did you mean {near:?}?"));
+            format!("{message}.{} Allowed: {}", hint.unwrap_or_default(), words.join(", "))
+        }
+        (None, Some(expected)) => format!("{message}, expected {expected}"),
+        (None, None) => message,
+    }
+}

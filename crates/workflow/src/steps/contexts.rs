@@ -1,0 +1,122 @@
+//! The contexts and environment variables for the expressions of the current step.
+
+use std::sync::Arc;
+
+use domain::{ActionSource, Variables};
+
+use super::StepSequencer;
+use super::evaluate::{Evaluator, to_object};
+use super::frame::{self, CompositeAction, StepFrame};
+use crate::expression::{Environment, Object, Value};
+
+impl StepSequencer {
+    /// The environment of the current step, without the step's own `env`.
+    pub(super) fn inherited_env(&self) -> Variables {
+        [self.env.clone(), self.enclosing_actions_env()].concat()
+    }
+
+    /// Environment variables of the steps that use the actions around the current step.
+    pub(super) fn enclosing_actions_env(&self) -> Variables {
+        self.levels.last().and_then(|level| level.action.as_ref()).map(|a| a.env.clone()).unwrap_or_default()
+    }
+
+    /// Adds variables that a file can override before `env`, and those that it cannot override after it.
+    /// Later ones win.
+    /// `called` is the name of the step.
+    pub(super) fn with_runner_env(&self, env: Variables, called: &str) -> Variables {
+        let mut env = [env, self.input.fixed_env.clone()].concat();
+        if self.input.spec.expressions {
+            env.insert(0, ("CI".to_owned(), "true".to_owned()));
+            env.push(("GITHUB_ACTION".to_owned(), called.to_owned()));
+            env.extend(
+                ["GITHUB_ACTION_REPOSITORY", "GITHUB_ACTION_REF"]
+                    .map(|name| (name.to_owned(), String::new())),
+            );
+            if let Some(action) = self.levels.last().and_then(|level| level.action.as_ref()) {
+                env.push(("GITHUB_ACTION_PATH".to_owned(), action.path.clone()));
+            }
+        }
+        env
+    }
+
+    pub(super) fn pre_job_evaluator(&self) -> Evaluator<'static> {
+        Evaluator::without_workspace(self.contexts(&[]), self.input.spec.expressions, &self.input.path)
+    }
+
+    pub(super) fn evaluator<'a>(
+        &self,
+        env: &[(String, String)],
+        files: &'a dyn Environment,
+        place: String,
+    ) -> Evaluator<'a> {
+        Evaluator { contexts: self.contexts(env), files, expressions: self.input.spec.expressions, place }
+    }
+
+    /// The name of the current or next step.
+    pub(super) fn current_step_name(&self) -> String {
+        self.levels.last().map(|level| frame::step_name(&level.steps, level.at)).unwrap_or_default()
+    }
+
+    /// The context `github` for the current step.
+    fn github_context(&self, github: &Value, action: Option<&CompositeAction>) -> Value {
+        let own = with_entries(github, [("action", Value::text(self.current_step_name()))]);
+        let Some(action) = action else { return own };
+        let failed = self.levels.last().is_some_and(StepFrame::failed);
+        let status = if failed { "failure" } else { "success" };
+        let source = |part: fn(&ActionSource) -> &str| Value::text(action.source.as_ref().map_or("", part));
+        let facts = [
+            ("action_path", Value::text(&action.path)),
+            ("action_status", Value::text(status)),
+            ("action_repository", source(|source| &source.repository)),
+            ("action_ref", source(|source| &source.git_ref)),
+        ];
+        with_entries(&own, facts)
+    }
+
+    pub(super) fn contexts(&self, env: &[(String, String)]) -> Object {
+        let mut all = Object::default();
+        let action = self.levels.last().and_then(|level| level.action.as_ref());
+        if let Some(action) = action {
+            all.insert("inputs", action.inputs.clone());
+        }
+        let status = match (self.stopped, self.levels[0].failed()) {
+            (Some(_), _) => "cancelled",
+            (None, true) => "failure",
+            (None, false) => "success",
+        };
+        // An action cannot use `secrets`, `vars` and `needs`, so that it behaves the same wherever it is
+        // used.
+        let kept = |name: &str| action.is_none() || !matches!(name, "secrets" | "vars" | "needs");
+        for (name, value) in self.input.contexts.iter().filter(|(name, _)| kept(name)) {
+            let value = match (name.as_str(), action) {
+                ("github", _) => self.github_context(value, action),
+                ("job", _) => with_entries(value, [("status", Value::text(status))]),
+                _ => value.clone(),
+            };
+            all.insert(name, value);
+        }
+        all.insert("job", Value::object([("status", Value::text(status))]));
+        all.insert("env", to_object(env));
+        if let Some(level) = self.levels.last() {
+            all.insert("steps", level.context());
+        }
+        all
+    }
+}
+
+/// The contexts for the inputs of an action and their defaults, which see the action's own repository and ref.
+pub(super) fn action_contexts(contexts: &Object, source: Option<&ActionSource>) -> Object {
+    let Some(source) = source else { return contexts.clone() };
+    let own = [
+        ("action_repository", Value::text(&source.repository)),
+        ("action_ref", Value::text(&source.git_ref)),
+    ];
+    contexts.with([("github", with_entries(contexts.get("github").unwrap_or(&Value::Null), own))])
+}
+
+/// Adds names to a map, or replaces their values.
+fn with_entries(value: &Value, added: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+    let none = Object::default();
+    let map = if let Value::Object(map) = value { map } else { &none };
+    Value::Object(Arc::new(map.with(added)))
+}

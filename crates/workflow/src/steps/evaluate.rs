@@ -1,0 +1,187 @@
+//! Evaluates the expressions of a step. Errors name the field and the place of the step.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use domain::{StepSpec, Variables};
+
+use crate::budget::{Budget, size_of_texts, size_of_variables};
+use crate::diagnostic::{Position, truncate};
+use crate::diagnostic_list::Diagnostics;
+use crate::expression::{Environment, Expression, Function, NoEnvironment, Object, Scope, Value};
+use crate::graph;
+use crate::model::Condition;
+use crate::schema;
+
+const CONTEXTS: &[&str] =
+    &["github", "inputs", "vars", "needs", "strategy", "matrix", "secrets", "steps", "job", "runner", "env"];
+const HASH_FILES: Function = Function::new("hashFiles", 1, 255);
+/// Allows everything that any text of a step or job may use. What is not allowed in a particular place was
+/// refused when the file was read.
+const TEXT: Scope = Scope { contexts: CONTEXTS, functions: &[HASH_FILES] };
+const CONDITION: Scope = Scope {
+    contexts: CONTEXTS,
+    functions: &[
+        HASH_FILES,
+        Function::new("always", 0, 0),
+        Function::new("failure", 0, 0),
+        Function::new("cancelled", 0, 0),
+        Function::new("success", 0, 0),
+    ],
+};
+
+/// Limits an evaluated list or map, such as `env`. This is twice Linux's limit for a process's environment.
+const COLLECTION_BUDGET: Budget = Budget::mebibytes(4);
+/// In characters. An error may quote a long value.
+const MAX_ERROR_CHARS: usize = 2000;
+
+pub(super) struct Evaluator<'a> {
+    pub(super) contexts: Object,
+    pub(super) files: &'a dyn Environment,
+    /// False if the texts have no expressions, so that `${{` has no meaning.
+    pub(super) expressions: bool,
+    /// Path, line and column, for errors.
+    pub(super) place: String,
+}
+
+impl Evaluator<'_> {
+    /// The place of a step, for errors.
+    pub(super) fn place(path: &str, step: &StepSpec) -> String {
+        match step.at {
+            (0, _) => path.to_owned(),
+            (line, column) => format!("{path}:{line}:{column}"),
+        }
+    }
+
+    fn field_error(&self, field: &str, why: impl std::fmt::Display) -> String {
+        let place = if self.place.is_empty() { String::new() } else { format!("{}: ", self.place) };
+        truncate(&format!("{place}{field}: {why}"), MAX_ERROR_CHARS)
+    }
+
+    fn count(&self, field: &str, bytes: usize, budget: &mut Budget) -> Result<(), String> {
+        budget.take(bytes).map_err(|over| self.field_error(field, format!("the values take {over}")))
+    }
+
+    fn value(&self, field: &str, text: &str) -> Result<Value, String> {
+        if !self.expressions || !text.contains("${{") {
+            return Ok(Value::text(text));
+        }
+        let mut diags = Diagnostics::default();
+        let template = schema::read_text(text, Position::START, TEXT, &mut diags);
+        if let Some(first) = diags.into_errors().first() {
+            return Err(self.field_error(field, &first.message));
+        }
+        template.resolve(&self.contexts, self.files).map_err(|(_, error)| self.field_error(field, error))
+    }
+
+    pub(super) fn text(&self, field: &str, text: &str) -> Result<String, String> {
+        Ok(self.value(field, text)?.as_text().to_string())
+    }
+
+    /// Evaluates what must be text: a map or a list would become the word `Object` or `Array`.
+    pub(super) fn scalar_text(&self, field: &str, text: &str) -> Result<String, String> {
+        match self.value(field, text)? {
+            Value::Object(_) | Value::Array(_) => {
+                Err(self.field_error(field, "expected text, found a map or a list; write out its keys"))
+            }
+            other => Ok(other.as_text().to_string()),
+        }
+    }
+
+    pub(super) fn texts(&self, field: &str, texts: &[String]) -> Result<Vec<String>, String> {
+        let (mut found, mut budget) = (Vec::new(), COLLECTION_BUDGET);
+        for text in texts {
+            let text = self.text(field, text)?;
+            self.count(field, size_of_texts([&text]), &mut budget)?;
+            found.push(text);
+        }
+        Ok(found)
+    }
+
+    /// Evaluates names and values. An entry without a name is a map whose entries are inserted.
+    pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, String> {
+        let (mut found, mut budget) = (Variables::new(), COLLECTION_BUDGET);
+        for (name, text) in variables {
+            let entries = match name.as_str() {
+                "" => self.inserted_entries(field, text)?,
+                _ => vec![(name.clone(), self.text(&format!("{field}.{name}"), text)?)],
+            };
+            self.count(field, size_of_variables(&entries), &mut budget)?;
+            found.extend(entries);
+        }
+        Ok(found)
+    }
+
+    fn inserted_entries(&self, field: &str, text: &str) -> Result<Variables, String> {
+        match self.value(field, text)? {
+            Value::Object(map) => {
+                Ok(map.iter().map(|(name, value)| (name.to_owned(), value.as_text().to_string())).collect())
+            }
+            other if other.as_text().is_empty() => Ok(Variables::new()),
+            _ => Err(self.field_error(field, "expected a map of names and values")),
+        }
+    }
+
+    /// An empty text is false.
+    pub(super) fn boolean(&self, field: &str, text: &str) -> Result<bool, String> {
+        match &*self.text(field, text)? {
+            "true" => Ok(true),
+            "false" | "" => Ok(false),
+            other => Err(self.field_error(field, format!("expected true or false, found {other:?}"))),
+        }
+    }
+
+    /// Converts minutes to milliseconds. An empty text is 0, which means no limit.
+    pub(super) fn minutes(&self, field: &str, text: &str) -> Result<u64, String> {
+        let text = self.text(field, text)?;
+        if text.is_empty() {
+            return Ok(0);
+        }
+        let minutes = text.trim().parse::<f64>().ok().filter(|minutes| *minutes > 0.0 && minutes.is_finite());
+        let bad = || self.field_error(field, format!("expected a number of minutes above 0, found {text:?}"));
+        Ok(((minutes.ok_or_else(bad)? * 60_000.0) as u64).max(1))
+    }
+
+    pub(super) fn condition(&self, text: &str, steps: graph::StepStatus) -> Result<bool, String> {
+        let text = text.trim();
+        if text.is_empty() || text.eq_ignore_ascii_case("success()") {
+            return Ok(!steps.failed && !steps.is_interrupted());
+        }
+        let parsed = Expression::parse(text, &CONDITION).and_then(|expression| {
+            if expression.has_status_function() {
+                return Ok(expression);
+            }
+            Expression::parse(&format!("success() && ({text})"), &CONDITION)
+        });
+        let expression = parsed.map_err(|error| self.field_error("if", error))?;
+        let condition = Condition { at: Position::START, expression, written: text.to_owned() };
+        graph::step_runs(&condition, steps, self.files, &self.contexts)
+            .map_err(|error| self.field_error("if", error.message))
+    }
+
+    /// For expressions that are evaluated before the job starts, when there is no workspace yet.
+    pub(super) fn without_workspace(contexts: Object, expressions: bool, place: &str) -> Evaluator<'static> {
+        Evaluator { contexts, files: &NoEnvironment, expressions, place: place.to_owned() }
+    }
+}
+
+/// Converts variables to a context. Of duplicate names, the last value counts.
+pub(super) fn to_object(variables: &[(String, String)]) -> Value {
+    let last: HashMap<_, _> = variables.iter().map(|(name, value)| (name, value)).collect();
+    let mut object = Object::default();
+    for (name, _) in variables {
+        if object.get(name).is_none() {
+            object.insert(name, Value::text(last[name]));
+        }
+    }
+    Value::Object(Arc::new(object))
+}
+
+/// Appends variables, and removes earlier ones of the same names.
+pub(super) fn override_variables(variables: &mut Variables, new: Variables) {
+    let mut names = HashSet::new();
+    let mut new: Variables = new.into_iter().rev().filter(|(name, _)| names.insert(name.clone())).collect();
+    new.reverse();
+    variables.retain(|(name, _)| !names.contains(name));
+    variables.extend(new);
+}

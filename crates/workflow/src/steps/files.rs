@@ -1,0 +1,87 @@
+//! Parses what a step writes to `GITHUB_OUTPUT`, `GITHUB_ENV` and `GITHUB_PATH`. Rules:
+//! GitHub, "Environment files"; actions/runner `src/Runner.Worker/FileCommandManager.cs`.
+
+/// Parses names and values: `NAME=value`, or `NAME<<DELIMITER`, lines and `DELIMITER`. Later ones win.
+pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
+    let text = String::from_utf8_lossy(bytes);
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    // A carriage return is part of the value. GitHub's runner removes it only on Windows.
+    let mut lines = text.split('\n').enumerate();
+    let mut found = Vec::new();
+    while let Some((at, line)) = lines.next() {
+        if matches!(line, "" | "\r") {
+            continue;
+        }
+        let bad = |what: &str| {
+            let shown: String = line.chars().take(60).collect();
+            format!("line {}: {what}: {shown:?}", at + 1)
+        };
+        let (equals, heredoc) = (line.find('='), line.find("<<"));
+        let (name, value) = match (equals, heredoc) {
+            (Some(equals), heredoc) if heredoc.is_none_or(|heredoc| equals < heredoc) => {
+                (&line[..equals], line[equals + 1..].to_owned())
+            }
+            (_, Some(heredoc)) => {
+                let (name, delimiter) = (&line[..heredoc], &line[heredoc + 2..]);
+                if delimiter.is_empty() {
+                    return Err(bad("missing delimiter after `<<`"));
+                }
+                let mut value = Vec::new();
+                loop {
+                    match lines.next() {
+                        Some((_, line)) if line == delimiter => break,
+                        Some((_, line)) => value.push(line),
+                        None => return Err(bad("the closing delimiter is missing")),
+                    }
+                }
+                (name, value.join("\n"))
+            }
+            _ => return Err(bad("expected `NAME=value` or `NAME<<DELIMITER`")),
+        };
+        if name.is_empty() {
+            return Err(bad("missing name"));
+        }
+        found.push((name.to_owned(), value));
+    }
+    Ok(found)
+}
+
+/// Directories for the PATH, one per line.
+pub(super) fn parse_paths(bytes: &[u8]) -> Vec<String> {
+    let text = String::from_utf8_lossy(bytes);
+    text.lines()
+        .map(|line| line.trim_start_matches('\u{feff}'))
+        .filter(|line| !line.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn environment_files_are_parsed() {
+        let ok = |text: &str, wanted: &[(&str, &str)]| {
+            let wanted: Vec<_> = wanted.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
+            assert_eq!(parse_pairs(text.as_bytes()), Ok(wanted), "{text:?}");
+        };
+        ok("", &[]);
+        ok("a=1\nb=x=y\n\nc=\n", &[("a", "1"), ("b", "x=y"), ("c", "")]);
+        ok("a=1\r\n\r\nb<<EOF\none\r\ntwo\nEOF\n", &[("a", "1\r"), ("b", "one\r\ntwo")]);
+        ok("a<<EOF\none\n\ntwo\nEOF\nb=2", &[("a", "one\n\ntwo"), ("b", "2")]);
+        ok("a=x<<y\nb<<E=F\nv\nE=F\n", &[("a", "x<<y"), ("b", "v")]);
+        ok("a<<EOF\nEOF\n", &[("a", "")]);
+        for (bad, word) in [
+            ("word", "line 1"),
+            ("ok=1\n=x", "line 2"),
+            ("a<<\nb", "delimiter"),
+            ("a<<EOF\nb\n EOF", "closing delimiter"),
+            ("<<EOF\nEOF", "name"),
+        ] {
+            let why = parse_pairs(bad.as_bytes()).unwrap_err();
+            assert!(why.contains(word), "{bad:?}: {why}");
+        }
+        assert_eq!(parse_paths(b"/a b\n\n/c\n"), ["/a b", "/c"]);
+    }
+}

@@ -1,0 +1,202 @@
+//! Evaluates the current step, and creates its order.
+
+use std::collections::BTreeMap;
+
+use domain::{Action, BuiltinAction, Outcome, StepSpec, Variables};
+
+use super::contexts::action_contexts;
+use super::evaluate::{Evaluator, to_object};
+use super::frame::{self, StepFrame};
+use super::order::{Args, Image, Mode, NextAction, StepWork};
+use super::programs::{ActionInvocation, Stage, input, without_overridden};
+use super::report::StepNotice;
+use super::resolve_action::ActionResolution;
+use super::{StepSequencer, shell};
+use crate::expression::Environment;
+use crate::{contexts, graph};
+
+/// Matches GitHub's value.
+const MAX_NESTING: usize = 10;
+/// A longer script is shown as it is written, and cut.
+const MAX_LOGGED_SCRIPT_BYTES: usize = 16 * 1024;
+
+impl StepSequencer {
+    /// None if the step is skipped or is a composite action, whose steps come next.
+    pub(super) fn prepare(
+        &mut self,
+        step: &StepSpec,
+        files: &dyn Environment,
+    ) -> Result<Option<NextAction>, String> {
+        let place = Evaluator::place(&self.input.path, step);
+        let around = self.inherited_env();
+        let mut e = self.evaluator(&around, files, place);
+        let own = e.variables("env", &step.env)?;
+        let env = [around, own.clone()].concat();
+        e.contexts = self.contexts(&env);
+        if self.levels.len() == 1 && step.name.contains("${{") && !is_named_after_secrets(step) {
+            // If a name cannot be evaluated or would show a secret, keep it as written.
+            let name = e.text("name", &step.name).ok().filter(|name| !self.contains_secret(name));
+            self.notes.extend(name.map(|name| StepNotice::Named { step: self.index(), name }));
+        }
+        let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
+        if !e.condition(&step.condition, status)? {
+            self.finish(Outcome::Skipped.into(), false, &[], String::new());
+            return Ok(None);
+        }
+        let may_fail = e.boolean("continue-on-error", &step.continue_on_error)?;
+        self.start(step, e, status, env, own, may_fail).or_else(|why| {
+            self.fail_step(why, may_fail);
+            Ok(None)
+        })
+    }
+
+    /// The rest of [`Self::prepare`], whose errors `continue-on-error` covers. `own` is the step's own part of `env`.
+    fn start(
+        &mut self,
+        step: &StepSpec,
+        mut e: Evaluator<'_>,
+        status: graph::StepStatus,
+        env: Variables,
+        own: Variables,
+        may_fail: bool,
+    ) -> Result<Option<NextAction>, String> {
+        let own_limit = e.minutes("timeout-minutes", &step.timeout_minutes)?;
+        let late = match self.resolve(step, &e)? {
+            ActionResolution::Unknown(question) => return Ok(Some(NextAction::Read(question))),
+            ActionResolution::Known(late) => late,
+        };
+        let (mut used, mut shown) = (None, None);
+        let action = late.as_ref().unwrap_or(&step.action);
+        let what = match action {
+            Action::Wait { steps, cancel } => return Ok(self.wait(steps, *cancel, may_fail)),
+            Action::Composite { path, inputs, steps, outputs, source } => {
+                let lasting =
+                    e.condition(&step.condition, graph::StepStatus { cancelled: true, ..status }) == Ok(true);
+                e.contexts = action_contexts(&e.contexts, source.as_ref());
+                let inputs = e.variables("with", &without_overridden(inputs))?;
+                if self.levels.len() > MAX_NESTING {
+                    return Err(format!("{path}: actions are nested more than {MAX_NESTING} levels deep"));
+                }
+                let action = frame::CompositeAction {
+                    path: self.directory(source.as_ref(), path),
+                    source: (**source).clone(),
+                    inputs: to_object(&inputs),
+                    outputs: outputs.clone(),
+                    env: [self.enclosing_actions_env(), own].concat(),
+                    limit_ms: own_limit,
+                    ends_at: None,
+                    may_fail,
+                    runs_after_cancel: lasting,
+                };
+                self.begin(self.index());
+                self.levels.push(StepFrame::new(steps, Some(action)));
+                return Ok(None);
+            }
+            Action::Run { script, shell, working_directory } => {
+                let argv = self.argv(&e.text("shell", shell)?)?;
+                let text = e.text("run", script)?;
+                // A script that is cut could show the beginning of a secret.
+                shown = (self.input.spec.expressions && shows_values(script)).then(|| {
+                    match text.len() > MAX_LOGGED_SCRIPT_BYTES {
+                        true => script.chars().take(MAX_LOGGED_SCRIPT_BYTES).collect(),
+                        false => text.clone(),
+                    }
+                });
+                StepWork::Run {
+                    script: shell::wrap_script(&argv, text),
+                    argv,
+                    cwd: e.text("working-directory", working_directory)?,
+                    env: self.with_runner_env(env, &self.current_step_name()),
+                    path: self.paths.clone(),
+                }
+            }
+            Action::Native { what, with, version } => {
+                let (with, env) = (
+                    evaluate_built_in_inputs(*what, with, &e)?,
+                    self.with_runner_env(env, &self.current_step_name()),
+                );
+                StepWork::Native { what: *what, version: **version, with, env, post: None }
+            }
+            Action::Docker { image, with } => {
+                let with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
+                StepWork::Docker {
+                    image: Image::Name(e.text("uses", image)?),
+                    entrypoint: input(&with, "entrypoint"),
+                    args: Args::Text(input(&with, "args")),
+                    with,
+                    env: self.with_runner_env(env, &self.current_step_name()),
+                    path: self.paths.clone(),
+                }
+            }
+            Action::Program(program) => {
+                let invocation = ActionInvocation {
+                    path: self.path(),
+                    program: (**program).clone(),
+                    own_env: step.env.clone(),
+                    env_around: self.enclosing_actions_env(),
+                    step_name: self.current_step_name(),
+                    contexts: e.contexts.clone(),
+                    may_fail,
+                    limit_ms: own_limit,
+                };
+                let what = self.program(&invocation, Stage::Main, e.files)?;
+                used = Some(invocation);
+                what
+            }
+        };
+        let detaches = *step.background && matches!(what, StepWork::Run { .. });
+        let last = self.levels.len() == 1
+            && self.post_hooks.is_empty()
+            && self.levels[0].at + 1 == self.levels[0].steps.len()
+            && self.levels[0].steps.iter().all(|step| !*step.background)
+            && matches!(action, Action::Run { .. });
+        let (timeout_ms, limited_by) = self.effective_timeout(own_limit);
+        let mut next = self.order(self.index(), timeout_ms, Stage::Main, used, what);
+        if let (Some(open), NextAction::Order(order)) = (&mut self.active, &mut next) {
+            (open.limited_by, open.may_fail, open.logged_script) = (limited_by, may_fail, shown);
+            for order in [&mut open.order, order] {
+                (order.last, order.mode) = (last, if detaches { Mode::Detach } else { Mode::Foreground });
+            }
+        }
+        Ok(Some(next))
+    }
+
+    fn argv(&self, shell: &str) -> Result<Vec<String>, String> {
+        // With `container:`, the default shell is sh, even if the image has bash.
+        let image = self.pre_job_evaluator().text("container", &self.input.spec.container.image);
+        let is_own = self.input.spec.expressions && image.is_ok_and(|image| !image.is_empty());
+        shell::argv(if is_own && shell.trim().is_empty() { "sh" } else { shell })
+    }
+}
+
+/// Evaluates the inputs of a built-in action.
+pub(super) fn evaluate_built_in_inputs(
+    what: BuiltinAction,
+    with: &Variables,
+    e: &Evaluator<'_>,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
+    if what == BuiltinAction::Checkout && input(&with, "token").is_empty() {
+        // The default in GitHub's own action.
+        let token = e.contexts.get("github").map(|github| contexts::text_at(github, &["token"]));
+        with.extend(token.filter(|token| !token.is_empty()).map(|token| ("token".to_owned(), token)));
+    }
+    Ok(with)
+}
+
+/// Whether the log shows this script with the values of its expressions.
+#[must_use]
+pub fn shows_values(script: &str) -> bool {
+    script.contains("${{") && !mentions_secrets(script)
+}
+
+fn is_named_after_secrets(step: &StepSpec) -> bool {
+    matches!(&step.action, Action::Run { script, .. } if step.name == crate::default_script_title(script))
+        && mentions_secrets(&step.name)
+}
+
+/// Whether a script may have a value that is not masked yet, or that is a part of a secret.
+fn mentions_secrets(script: &str) -> bool {
+    let script = script.to_ascii_lowercase();
+    script.contains("add-mask") || script.contains("secrets")
+}

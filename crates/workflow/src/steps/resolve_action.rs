@@ -1,0 +1,79 @@
+//! Chooses the action of a step that is known only when the step is reached. Rules: actions/runner `ActionRunner.cs`.
+
+use domain::{Action, AnnotationLevel, DeferredAction, StepSpec, Variables};
+
+use super::StepSequencer;
+use super::evaluate::Evaluator;
+use super::order::{ActionLookup, ActionRequest};
+use super::prepare::evaluate_built_in_inputs;
+use crate::built_in;
+use crate::expression::Value;
+
+pub(super) enum ActionResolution {
+    Unknown(ActionRequest),
+    /// None if the step's own action runs.
+    Known(Option<Action>),
+}
+
+impl StepSequencer {
+    /// Answers [`super::Next::Read`].
+    pub fn provide_action(&mut self, step: Vec<usize>, found: ActionLookup) {
+        self.lookup_result = Some((step, found));
+    }
+
+    pub(super) fn resolve(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<ActionResolution, String> {
+        let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
+        let (mut lack, mut inputs) = ("", &Variables::new());
+        if let Action::Native { what, with, .. } = &step.action {
+            let github = e.contexts.get("github").unwrap_or(&Value::Null);
+            let Some(found) =
+                built_in::unsupported_feature(*what, &evaluate_built_in_inputs(*what, with, e)?, github)
+            else {
+                return Ok(ActionResolution::Known(None));
+            };
+            (lack, inputs) = (found, with);
+        }
+        let (path, index) = (self.path(), self.index());
+        // A cancel may have made the sequencer skip the step that an answer is for.
+        let Some((_, found)) = self.lookup_result.take().filter(|(of, _)| *of == path) else {
+            return Ok(ActionResolution::Unknown(ActionRequest {
+                step: path,
+                late: late.clone(),
+                inputs: inputs.clone(),
+            }));
+        };
+        let warning = match (found, late) {
+            (ActionLookup::Other(action), DeferredAction::Published { uses }) => {
+                self.begin(index);
+                self.log_message(index, &format!("the built-in action cannot {lack}, so {uses} itself runs"));
+                return Ok(ActionResolution::Known(Some(*action)));
+            }
+            (ActionLookup::Other(action), _) => return Ok(ActionResolution::Known(Some(*action))),
+            (ActionLookup::Unusable(why), DeferredAction::Published { .. }) => {
+                let why = format!("the built-in action cannot {lack}, and {why}");
+                // It would take the repository of that name from the run's own forge.
+                if matches!(step.action, Action::Native { what: domain::BuiltinAction::Checkout, .. }) {
+                    return Err(why);
+                }
+                why
+            }
+            (ActionLookup::Unusable(why), _) => return Err(format!("{}: {why}", e.place)),
+            (ActionLookup::Absent, DeferredAction::InWorkspace { path, digest: None, .. }) => {
+                return Err(format!(
+                    "{}: the workspace has no action.yml in {path:?}; check it out first, and use no link that leaves the workspace",
+                    e.place
+                ));
+            }
+            // Only a warning, because release 0.2 ran such steps.
+            (ActionLookup::Absent, DeferredAction::InWorkspace { path, .. }) => format!(
+                "the workspace has no action.yml in {path:?}, so that of the commit is used; on GitHub, this step fails \
+                 unless actions/checkout comes first"
+            ),
+            (ActionLookup::Unchanged | ActionLookup::Absent, _) => return Ok(ActionResolution::Known(None)),
+        };
+        self.begin(index);
+        self.log_message(index, &warning);
+        self.annotations.add_message(index, AnnotationLevel::Warning, warning);
+        Ok(ActionResolution::Known(None))
+    }
+}

@@ -1,0 +1,487 @@
+//! The state machine that decides which step of a job runs next.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use domain::{Annotation, Outcome, Variables};
+
+use super::background::BackgroundSteps;
+use super::carry_over::CarryOverBudget;
+use super::commands::Command;
+use super::evaluate::{Evaluator, override_variables};
+use super::frame::StepFrame;
+use super::order::{ActionLookup, Mode, NextAction, SequencerInput, StepOrder, StepWork};
+use super::order_result::{OrderResult, StepEffects, StepExit};
+use super::programs::{self, ActionInvocation, PostHook, PostWork, PreHook, Stage, StepPath};
+use super::report::{Annotations, JobResult, StepNotice};
+use crate::budget::size_of_variables;
+use crate::expression::Environment;
+
+/// The order that is running.
+#[derive(Debug, Clone)]
+pub(super) struct ActiveOrder {
+    pub(super) order: StepOrder,
+    stage: Stage,
+    /// The action whose program runs, if it brings its own.
+    used: Option<ActionInvocation>,
+    pub(super) may_fail: bool,
+    /// The level of the action whose time limit applies, if it ends before the step's own.
+    pub(super) limited_by: Option<usize>,
+    /// The script to show in the log.
+    pub(super) logged_script: Option<String>,
+    /// Outputs, variables and state set by workflow commands.
+    commands: StepEffects,
+    disabled_command: Option<&'static str>,
+}
+
+/// Controls the steps of a job. It is pure: call [`StepSequencer::next`] for an order and [`StepSequencer::complete_order`] with its
+/// result, in turn.
+#[derive(Debug, Clone)]
+pub struct StepSequencer {
+    pub(super) input: SequencerInput,
+    /// The environment of all steps, including what steps added.
+    pub(super) env: Variables,
+    pub(super) paths: Vec<String>,
+    pub(super) levels: Vec<StepFrame>,
+    /// Pre-job hooks that have not run yet.
+    pre_hooks: VecDeque<PreHook>,
+    /// Post-job hooks. The last one runs first.
+    pub(super) post_hooks: Vec<PostHook>,
+    /// The state that actions have saved for their later hooks.
+    pub(super) states: BTreeMap<StepPath, Variables>,
+    carry_over: CarryOverBudget,
+    pub(super) active: Option<ActiveOrder>,
+    pub(super) background: BackgroundSteps,
+    /// The answer to the last [`NextAction::Read`].
+    pub(super) lookup_result: Option<(StepPath, ActionLookup)>,
+    pub(super) count: u32,
+    /// Milliseconds. Pauses of the job do not count.
+    pub(super) now: u64,
+    /// The last step that was reported as started.
+    last_started: Option<u16>,
+    /// Set if the job was cancelled or timed out.
+    pub(super) stopped: Option<Outcome>,
+    /// The first failure, with its reason.
+    pub(super) first_failure: Option<(Outcome, String)>,
+    pub(super) annotations: Annotations,
+    /// Why the current action fails.
+    inner_failure: Option<String>,
+    pub(super) notes: Vec<StepNotice>,
+    end: Option<JobResult>,
+}
+
+impl StepSequencer {
+    #[must_use]
+    pub fn new(given: SequencerInput) -> Self {
+        let steps = StepFrame::new(&given.spec.steps, None);
+        let mut sequencer = Self {
+            env: Variables::new(),
+            paths: Vec::new(),
+            levels: vec![steps],
+            pre_hooks: VecDeque::new(),
+            post_hooks: Vec::new(),
+            states: BTreeMap::new(),
+            carry_over: CarryOverBudget::default(),
+            active: None,
+            background: BackgroundSteps::default(),
+            lookup_result: None,
+            count: 0,
+            now: 0,
+            last_started: None,
+            stopped: None,
+            first_failure: None,
+            annotations: Annotations::default(),
+            inner_failure: None,
+            notes: Vec::new(),
+            end: None,
+            input: given,
+        };
+        // Without expressions, these variables are already in the container's environment.
+        if sequencer.input.spec.expressions {
+            let evaluator = sequencer.pre_job_evaluator();
+            match evaluator.variables("env", &sequencer.input.spec.env) {
+                Ok(env) => sequencer.env = env,
+                Err(why) => {
+                    sequencer.end =
+                        Some(JobResult { outcome: Outcome::Failed, reason: why, outputs: Vec::new() })
+                }
+            }
+        }
+        sequencer.pre_hooks = programs::collect_pre_hooks(&sequencer.input.spec.steps);
+        sequencer
+    }
+
+    /// Returns the notes since the last call.
+    pub fn notes(&mut self) -> Vec<StepNotice> {
+        std::mem::take(&mut self.notes)
+    }
+
+    /// The annotations of all steps.
+    #[must_use]
+    pub fn annotations(&self) -> &[Annotation] {
+        &self.annotations.entries
+    }
+
+    /// The number of orders so far.
+    #[must_use]
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// True if no step has failed and the job has not been stopped.
+    #[must_use]
+    pub fn is_succeeding(&self) -> bool {
+        self.first_failure.is_none() && self.stopped.is_none()
+    }
+
+    /// The job was cancelled or timed out. From now on, only steps run whose condition allows that.
+    pub fn stop(&mut self, outcome: Outcome, reason: &str) {
+        if self.stopped.is_none() && self.end.is_none() {
+            self.stopped = Some(outcome);
+            self.first_failure = Some((outcome, reason.to_owned()));
+        }
+    }
+
+    /// The order with this number has started.
+    pub fn started(&mut self, number: u32) {
+        let open =
+            self.active.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
+        let Some(open) = open else { return };
+        let (step, mode) = (open.order.step, open.order.mode);
+        let shown = open.logged_script.take_if(|_| mode != Mode::Detach);
+        match mode {
+            Mode::Foreground => {
+                self.start_timeouts();
+                self.begin(step);
+            }
+            Mode::Detach => self.notes.push(StepNotice::Detached { step }),
+            Mode::Join { .. } => self.notes.push(StepNotice::Started { step }),
+        }
+        self.notes.extend(shown.map(|text| StepNotice::Script { step, text }));
+    }
+
+    /// Handles a command from the output of the current step.
+    pub fn apply_command(&mut self, command: Command) {
+        let Some(open) = &mut self.active else { return };
+        match command {
+            Command::Annotate(annotation) => self.annotations.add(open.order.step, annotation),
+            Command::Output(name, value) => open.commands.outputs.push((name, value)),
+            Command::Env(name, value) if open.order.allows_unsecure_commands() => {
+                open.commands.env.push((name, value))
+            }
+            Command::Path(path) if open.order.allows_unsecure_commands() => open.commands.paths.push(path),
+            Command::Env(..) => open.disabled_command = Some("set-env"),
+            Command::Path(_) => open.disabled_command = Some("add-path"),
+            Command::Refused(name) => open.disabled_command = Some(name),
+            // The log limits the number of masks, but does not count blanks or what only differs in line ends.
+            Command::Mask(secret) if secret.trim().is_empty() => {}
+            Command::Mask(secret) => {
+                self.input.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
+            }
+            Command::State(name, value) => open.commands.states.push((name, value)),
+            Command::Stop(_)
+            | Command::Debug
+            | Command::DisplayOnly
+            | Command::AddMatcher(_)
+            | Command::RemoveMatcher { .. }
+            | Command::Matchers { .. } => {}
+        }
+    }
+
+    /// The order with this number has ended. Unknown or repeated numbers are ignored.
+    pub fn complete_order(&mut self, number: u32, mut over: OrderResult) {
+        let Some(mut open) = self.active.take_if(|open| open.order.number == number) else { return };
+        let step = open.order.step;
+        if over.outcome == Outcome::TimedOut {
+            self.expire_timeout(open.limited_by);
+        }
+        let mode = open.order.mode;
+        if mode == Mode::Detach && over.outcome != Outcome::Skipped {
+            return self.detach(open);
+        }
+        if mode == Mode::Foreground && over.outcome == Outcome::Skipped || mode == Mode::Detach {
+            // It was ordered before the stop was known. Evaluate the step's condition again.
+            let again = self.stopped.is_some() && !open.order.stopping;
+            if let (true, Stage::Post, Some(used)) = (again, open.stage, open.used) {
+                self.post_hooks.push(PostHook { step, what: PostWork::Program(Box::new(used)) });
+            } else if !again && open.stage == Stage::Main {
+                self.finish(Outcome::Skipped.into(), open.may_fail, &[], String::new());
+            }
+            return;
+        }
+        let effects = self.collect_effects(&mut open, &mut over);
+        let mut reason = over.answer.why.unwrap_or_default();
+        if !reason.is_empty() {
+            self.log_message(step, &reason);
+        }
+        let (mut outcome, mut exit_code) = (over.outcome, over.exit_code);
+        for why in effects.errors {
+            self.log_message(step, &why);
+            if outcome == Outcome::Succeeded {
+                (outcome, exit_code, reason) = (Outcome::Failed, None, why);
+            }
+        }
+        if let Some(why) = effects.warning {
+            self.log_message(step, &why);
+            self.annotations.add_message(step, domain::AnnotationLevel::Warning, why);
+        }
+        if effects.has_node_options {
+            let why = "NODE_OPTIONS cannot be set for later steps; set it in `env` instead";
+            self.log_message(step, why);
+            self.annotations.add_message(step, domain::AnnotationLevel::Error, why.to_owned());
+        }
+        override_variables(&mut self.env, effects.env);
+        self.paths.extend(effects.paths);
+        if !over.written.summary.is_empty() {
+            self.notes.push(StepNotice::Summary { step, text: over.written.summary });
+        }
+        let outputs = effects.outputs;
+        let mut may_fail = open.may_fail;
+        if let Some(used) = open.used {
+            may_fail = used.may_fail;
+            self.save_state(&used.path, effects.states);
+            if open.stage != Stage::Post {
+                self.register_post_hook(step, used);
+            }
+        }
+        if let (Some(post), StepWork::Native { what, with, env, .. }) = (over.answer.post, open.order.what) {
+            self.post_hooks.push(PostHook { step, what: PostWork::Native { what, with, env, post } });
+        }
+        let reason =
+            if reason.is_empty() { failure_reason(step, exit_code, over.signal, outcome) } else { reason };
+        let exit = StepExit { exit_code, signal: over.signal, outcome };
+        match open.stage {
+            Stage::Main if mode != Mode::Foreground => {
+                let is_cancelled = matches!(mode, Mode::Join { cancel: true, .. });
+                self.finish_background(step, is_cancelled, exit, may_fail, &outputs, reason);
+            }
+            Stage::Main => self.finish(exit, may_fail, &outputs, reason),
+            Stage::Pre | Stage::Post if outcome == Outcome::Succeeded || may_fail => {}
+            stage => {
+                let part = if stage == Stage::Pre { "pre-job" } else { "post-job" };
+                let reason = format!("the {part} part of step {} failed: {reason}", step + 1);
+                self.fail_outside_steps(outcome, reason);
+            }
+        }
+    }
+
+    /// Collects a step's effects from its commands, files and result. Drops them if they exceed
+    /// the job's budget.
+    fn collect_effects(&mut self, open: &mut ActiveOrder, over: &mut OrderResult) -> StepEffects {
+        let mut found = over.written.parse_into(std::mem::take(&mut open.commands));
+        if let Some(name) = open.disabled_command {
+            found.errors.push(format!(
+                "the command {name} is disabled; write to the file $GITHUB_ENV or $GITHUB_PATH instead"
+            ));
+        }
+        found.outputs.append(&mut over.answer.outputs);
+        let of_post = match (&open.used, &open.order.what) {
+            (Some(used), _) if open.stage != Stage::Post => used.size_of_post(),
+            (_, StepWork::Native { with, env, .. }) if over.answer.post.is_some() => {
+                size_of_variables(env) + with.values().map(String::len).sum::<usize>()
+            }
+            _ => 0,
+        };
+        let Err(why) = self.carry_over.take(found.size() + of_post) else { return found };
+        (open.used, over.answer.post) = (None, None);
+        found.errors.push(why);
+        StepEffects { errors: found.errors, warning: found.warning, ..StepEffects::default() }
+    }
+
+    /// The next order. `files` answers `hashFiles`.
+    pub fn next(&mut self, files: &dyn Environment) -> NextAction {
+        loop {
+            if self.active.is_some() {
+                return NextAction::Wait;
+            }
+            if let Some(end) = &self.end {
+                return NextAction::Done(end.clone());
+            }
+            if let Some(hook) = self.pre_hooks.pop_front() {
+                let step = hook.step;
+                match self.prepare_pre_hook(hook, files) {
+                    Ok(Some((used, what))) => {
+                        return self.order(step, used.limit_ms, Stage::Pre, Some(used), what);
+                    }
+                    Ok(None) => {}
+                    Err(why) => self.hook_failed(step, why),
+                }
+                continue;
+            }
+            let is_late = self.is_action_timed_out();
+            let last = self.levels.len() - 1;
+            let level = &mut self.levels[last];
+            if is_late && level.step().is_some() {
+                level.time_out();
+            }
+            let Some(step) = level.step() else {
+                if last == 0
+                    && let Some(next) = self.join_remaining()
+                {
+                    return next;
+                }
+                match (self.levels.len() > 1).then(|| self.levels.pop()).flatten() {
+                    Some(level) => self.leave_composite(level, files),
+                    None => match self.next_post_hook(files) {
+                        Some((step, Ok((used, what)))) => {
+                            let limit_ms = used.as_ref().map_or(0, |used| used.limit_ms);
+                            return self.order(step, limit_ms, Stage::Post, used, what);
+                        }
+                        Some((step, Err(why))) => self.hook_failed(step, why),
+                        None => self.end = Some(self.conclude(files)),
+                    },
+                }
+                continue;
+            };
+            let step = step.clone();
+            match self.prepare(&step, files) {
+                Ok(None) => {}
+                Ok(Some(next)) => return next,
+                Err(why) => self.fail_step(why, false),
+            }
+        }
+    }
+
+    /// Ends the current step, which could not be started.
+    pub(super) fn fail_step(&mut self, why: String, may_fail: bool) {
+        let at = self.index();
+        self.begin(at);
+        self.log_message(at, &why);
+        self.finish(Outcome::Failed.into(), may_fail, &[], why);
+    }
+
+    pub(super) fn order(
+        &mut self,
+        step: u16,
+        timeout_ms: u64,
+        stage: Stage,
+        used: Option<ActionInvocation>,
+        what: StepWork,
+    ) -> NextAction {
+        self.count += 1;
+        let stopping = self.stopped.is_some();
+        let order = StepOrder {
+            number: self.count,
+            step,
+            stopping,
+            timeout_ms,
+            last: false,
+            mode: Mode::Foreground,
+            what,
+        };
+        self.active = Some(ActiveOrder {
+            order: order.clone(),
+            stage,
+            used,
+            may_fail: false,
+            limited_by: None,
+            logged_script: None,
+            commands: StepEffects::default(),
+            disabled_command: None,
+        });
+        NextAction::Order(order)
+    }
+
+    /// Fails the job because a pre-job or post-job hook could not start.
+    fn hook_failed(&mut self, step: u16, why: String) {
+        self.log_message(step, &why);
+        self.fail_outside_steps(Outcome::Failed, why);
+    }
+
+    /// Fails the job for something other than a step. Later steps run only if their conditions allow a failure.
+    pub(super) fn fail_outside_steps(&mut self, outcome: Outcome, why: String) {
+        self.first_failure.get_or_insert((outcome, why));
+        self.levels[0].outcome.get_or_insert(outcome);
+    }
+
+    /// Ends the current step, whether or not it was run.
+    pub(super) fn finish(
+        &mut self,
+        exit: StepExit,
+        may_fail: bool,
+        outputs: &[(String, String)],
+        reason: String,
+    ) {
+        let StepExit { exit_code, signal, outcome } = exit;
+        let (index, top) = (self.index(), self.levels.len() == 1);
+        if top && self.levels[0].step().is_some_and(|step| *step.background) {
+            self.levels[0].at += 1;
+            return self.finish_background(index, false, exit, may_fail, outputs, reason);
+        }
+        let last = self.levels.len() - 1;
+        let conclusion = self.levels[last].finish(outcome, may_fail, outputs);
+        if !top {
+            // `continue-on-error` does not help if the time of the whole action is over.
+            if outcome == Outcome::TimedOut && self.is_action_timed_out() {
+                self.levels[last].outcome.get_or_insert(outcome);
+            }
+            // The failure of an inner step is the reason why the action fails.
+            if let Some(why) =
+                Some(reason).filter(|_| conclusion == Outcome::Failed || conclusion == Outcome::TimedOut)
+            {
+                self.inner_failure = Some(why);
+            }
+            return;
+        }
+        self.notes.push(StepNotice::Finished { step: index, exit_code, signal, outcome });
+        if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) {
+            self.first_failure.get_or_insert((conclusion, reason));
+        }
+    }
+
+    /// Ends a composite action after its last step.
+    fn leave_composite(&mut self, level: StepFrame, files: &dyn Environment) {
+        let Some(action) = &level.action else { return };
+        let (mut outcome, may_fail) = (level.outcome.unwrap_or(Outcome::Succeeded), action.may_fail);
+        let (variables, env) = (action.outputs.clone(), [self.env.clone(), action.env.clone()].concat());
+        // Its outputs are evaluated with its own steps and inputs, so its level must be there.
+        self.levels.push(level);
+        let step = self.levels.get(self.levels.len() - 2).and_then(StepFrame::step);
+        let place = step.map(|step| Evaluator::place(&self.input.path, step)).unwrap_or_default();
+        let outputs = self.evaluator(&env, files, place).variables("outputs", &variables);
+        self.levels.pop();
+        let outputs =
+            outputs.and_then(|outputs| self.carry_over.take(size_of_variables(&outputs)).map(|()| outputs));
+        let mut reason = self.inner_failure.take();
+        let outputs = outputs.unwrap_or_else(|why| {
+            self.log_message(self.index(), &why);
+            if outcome == Outcome::Succeeded {
+                (outcome, reason) = (Outcome::Failed, Some(why));
+            }
+            Vec::new()
+        });
+        let reason = reason.unwrap_or_else(|| failure_reason(self.index(), None, None, outcome));
+        self.finish(outcome.into(), may_fail, &outputs, reason);
+    }
+
+    /// Where the current step is: its index at each level.
+    pub(super) fn path(&self) -> StepPath {
+        self.levels.iter().map(|level| level.at).collect()
+    }
+
+    /// The index of the job's current step, also within an action.
+    pub(super) fn index(&self) -> u16 {
+        self.levels[0].at as u16
+    }
+
+    pub(super) fn begin(&mut self, step: u16) {
+        if self.last_started != Some(step) && usize::from(step) >= self.levels[0].at {
+            self.last_started = Some(step);
+            self.notes.push(StepNotice::Started { step });
+        }
+    }
+
+    pub(super) fn log_message(&mut self, step: u16, words: &str) {
+        self.notes.push(StepNotice::Message { step, words: words.to_owned() });
+    }
+}
+
+fn failure_reason(index: u16, exit_code: Option<i32>, signal: Option<i32>, outcome: Outcome) -> String {
+    let step = index + 1;
+    match (outcome, exit_code, signal) {
+        (Outcome::TimedOut, ..) => format!("step {step} timed out"),
+        (_, Some(code), _) => format!("step {step} exited with {code}"),
+        (_, _, Some(signal)) => format!("step {step} was killed by signal {signal}"),
+        (Outcome::Cancelled, ..) => format!("step {step} was cancelled"),
+        _ => format!("step {step} could not start"),
+    }
+}

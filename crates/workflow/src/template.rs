@@ -1,0 +1,145 @@
+//! A value of a workflow file that may contain expressions. The schema creates it, and the model is made from
+//! it.
+
+use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
+use crate::diagnostic::Position;
+use crate::expression::{Environment, Error, Expression, Object, Options, Value, evaluate};
+use crate::yaml::{Node, number_text};
+
+/// Limits the size of an evaluated list or map.
+const COLLECTION_BUDGET: Budget = Budget::mebibytes(8);
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Template {
+    pub at: Position,
+    pub content: Content,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Content {
+    Null,
+    Boolean(bool),
+    Number(f64),
+    /// Text without expressions.
+    Text(String),
+    /// For text that contains expressions, the expression that combines them.
+    Expression(Expression),
+    /// `${{ insert }}` as a key: the entries of its value are inserted here.
+    Insert,
+    List(Vec<Template>),
+    /// Keys and values in order.
+    Map(Vec<(Template, Template)>),
+    /// Troupe's own YAML, which GitHub's language does not define.
+    Foreign(ExtensionYaml),
+}
+
+/// Unparsed YAML of a key that only Troupe has.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ExtensionYaml(pub(crate) Node);
+
+impl Template {
+    /// The value as text. None for expressions, lists and maps.
+    #[must_use]
+    pub fn text(&self) -> Option<String> {
+        match &self.content {
+            Content::Null => Some(String::new()),
+            Content::Boolean(value) => Some(value.to_string()),
+            Content::Number(value) => Some(number_text(*value)),
+            Content::Text(text) => Some(text.clone()),
+            _ => None,
+        }
+    }
+
+    /// True if the value is or contains an expression.
+    #[must_use]
+    pub fn is_dynamic(&self) -> bool {
+        match &self.content {
+            Content::Expression(_) | Content::Insert => true,
+            Content::List(items) => items.iter().any(Self::is_dynamic),
+            Content::Map(entries) => {
+                entries.iter().any(|(key, value)| key.is_dynamic() || value.is_dynamic())
+            }
+            _ => false,
+        }
+    }
+
+    /// Approximate memory use in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let content = match &self.content {
+            Content::Null | Content::Boolean(_) | Content::Number(_) | Content::Insert => 0,
+            Content::Text(text) => text.len(),
+            Content::Expression(expression) => expression.size(),
+            Content::List(items) => items.iter().map(Self::size).sum(),
+            Content::Map(entries) => entries.iter().map(|(key, value)| key.size() + value.size()).sum(),
+            Content::Foreign(ExtensionYaml(node)) => node.size(),
+        };
+        ENTRY_OVERHEAD_BYTES + content
+    }
+
+    /// Evaluates all expressions in the value. An item of a list whose expression gives a list is replaced by that
+    /// list's items. The error has the place of the value with the first expression
+    /// that failed, or that made a list or a map too large.
+    pub fn resolve(
+        &self,
+        contexts: &Object,
+        environment: &dyn Environment,
+    ) -> Result<Value, (Position, Error)> {
+        Resolver { contexts, environment, budget: COLLECTION_BUDGET }.value(self)
+    }
+}
+
+struct Resolver<'a> {
+    contexts: &'a Object,
+    environment: &'a dyn Environment,
+    budget: Budget,
+}
+
+impl Resolver<'_> {
+    fn value(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
+        Ok(match &template.content {
+            Content::Null | Content::Insert | Content::Foreign(_) => Value::Null,
+            Content::Boolean(value) => Value::Boolean(*value),
+            Content::Number(value) => Value::Number(*value),
+            Content::Text(text) => Value::text(text),
+            Content::Expression(expression) => {
+                evaluate(expression, self.contexts, self.environment, Options::default())
+                    .map_err(|error| (template.at, error))?
+            }
+            Content::List(items) => {
+                let mut values = Vec::new();
+                for item in items {
+                    match (&item.content, self.part(item)?) {
+                        (Content::Expression(_), Value::Array(list)) => values.extend_from_slice(&list.items),
+                        (_, value) => values.push(value),
+                    }
+                }
+                Value::array(values)
+            }
+            Content::Map(entries) => {
+                let mut object = Object::default();
+                for (key, value) in entries {
+                    let value = self.part(value)?;
+                    match (&key.content, &value) {
+                        (Content::Insert, Value::Object(inner)) => {
+                            inner.iter().for_each(|(name, value)| object.insert(name, value.clone()));
+                        }
+                        (Content::Insert, _) => {}
+                        _ => object.insert(&self.part(key)?.as_text(), value),
+                    }
+                }
+                Value::Object(std::sync::Arc::new(object))
+            }
+        })
+    }
+
+    /// A part of a list or a map. Only the results of expressions count: the rest is limited by the file.
+    fn part(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
+        let value = self.value(template)?;
+        if matches!(template.content, Content::Expression(_)) {
+            self.budget.take(value.size()).map_err(|over| {
+                (template.at, Error::evaluation(format!("the expressions of this list or map give {over}")))
+            })?;
+        }
+        Ok(value)
+    }
+}

@@ -1,0 +1,36 @@
+//! `troupe config`.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+use super::{Failure, output};
+use crate::config::{Config, reference};
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Print the configuration that a node would use, with environment variables applied.
+    Print {
+        /// Configuration file; without one, only defaults and environment variables apply.
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+    /// Print every setting with its meaning and default.
+    Reference,
+}
+
+pub fn run(command: &Command, json: bool) -> Result<(), Failure> {
+    let text = match command {
+        Command::Print { config } => {
+            let config = Config::load(config.as_deref())?.masked();
+            if json {
+                return output::print_json(&config);
+            }
+            toml::to_string(&config).map_err(std::io::Error::other)?
+        }
+        Command::Reference => reference(),
+    };
+    std::io::stdout().write_all(text.as_bytes())?;
+    Ok(())
+}

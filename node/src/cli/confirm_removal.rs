@@ -1,0 +1,102 @@
+//! Asks before a repository or a member is removed, and lists what is removed with it.
+
+use std::io::{IsTerminal as _, Write as _};
+
+use domain::{RepoName, is_same_source};
+use git::CloneUrl;
+
+use super::{Client, Failure, output, storage};
+use api::operations::caches::ListCaches;
+use api::operations::environments::ListEnvironments;
+use api::operations::repos::GetRepo;
+use api::operations::secrets::ListSecrets;
+use api::operations::variables::ListVariables;
+
+/// Asks on a terminal whether to remove the repository. Without a terminal, returns true: a program asked for
+/// it.
+pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<bool, Failure> {
+    if !is_interactive() {
+        return Ok(true);
+    }
+    let repo = || name.to_string();
+    let environments = client.get(&ListEnvironments { repo: repo() }).await?.items;
+    let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
+    for environment in &environments {
+        let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
+        // A node of release 0.1 has no secrets of environments.
+        secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
+    }
+    let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
+    let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX_LIMIT), ..ListCaches::default() };
+    let caches = client.call(&caches).await?.raw_page()?;
+    let counts = [
+        ("", secrets, "secret"),
+        ("", variables.len(), "variable"),
+        ("", environments.len(), "environment"),
+        (if caches.next.is_some() { "more than " } else { "" }, caches.items.len(), "cache"),
+    ];
+    let removed: Vec<_> = counts
+        .into_iter()
+        .filter(|(_, count, _)| *count > 0)
+        .map(|(more, count, noun)| format!("{more}{}", common::text::count(count, noun)))
+        .collect();
+    let with = if removed.is_empty() { String::new() } else { format!(" with {}", removed.join(", ")) };
+    output::notice(&format!(
+        "this removes {name}{with}; its runs stay, and its webhooks are refused from then on"
+    ));
+    confirm()
+}
+
+/// Asks on a terminal before a clone URL of another source replaces a repository.
+pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str) -> Result<bool, Failure> {
+    if !is_interactive() {
+        return Ok(true);
+    }
+    // The request that follows reports what is wrong with a URL or with the cluster.
+    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get(&GetRepo { repo: name.to_string() }).await)
+    else {
+        return Ok(true);
+    };
+    if is_same_source(&known.clone_url, &url.redacted()) {
+        return Ok(true);
+    }
+    output::notice(&format!(
+        "the new URL leads to another repository, so this removes {name} of {} with its secrets, variables and \
+         caches; if it was only renamed or moved, add --renamed",
+        known.clone_url
+    ));
+    confirm()
+}
+
+/// Asks on a terminal before a member is removed that has the only copy of something.
+pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool, Failure> {
+    if !is_interactive() {
+        return Ok(true);
+    }
+    let Some(only) = storage::describe_sole_copies(&storage::fetch_node(client, member).await?) else {
+        return Ok(true);
+    };
+    output::notice(&describe_loss(member, &only));
+    confirm()
+}
+
+pub(super) fn describe_loss(member: &str, only: &str) -> String {
+    format!("removing {member} would lose {only}; to copy them first, try `troupe drain {member} --wait`")
+}
+
+fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
+fn confirm() -> Result<bool, Failure> {
+    let asked = write!(std::io::stderr(), "remove it? [y/N] ").and_then(|()| std::io::stderr().flush());
+    asked.map_err(Failure::Output)?;
+    let mut answer = String::new();
+    let read = std::io::stdin().read_line(&mut answer);
+    read.map_err(|source| Failure::ReadInput { path: "-".into(), source })?;
+    let is_confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
+    if !is_confirmed {
+        output::notice("nothing was removed");
+    }
+    Ok(is_confirmed)
+}

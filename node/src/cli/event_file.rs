@@ -1,0 +1,102 @@
+//! Reads an event from a file: a forge's payload of a push or pull request, or a few fields written by hand.
+
+use std::path::Path;
+
+use domain::{Event, EventKind};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::{Failure, input};
+
+#[derive(Debug)]
+pub struct EventFile {
+    /// Its ref is empty if the file names none.
+    pub event: Event,
+    /// The changed paths, if the file lists them.
+    pub changed: Option<Vec<String>>,
+}
+
+/// Reads a file; `-` is the standard input.
+pub fn read(path: &Path) -> Result<EventFile, Failure> {
+    parse(&input::read_bytes(path)?).map_err(|why| {
+        let source = std::io::Error::new(std::io::ErrorKind::InvalidData, why);
+        Failure::ReadInput { path: path.to_owned(), source }
+    })
+}
+
+/// The fields of both forms.
+#[derive(Debug, Default, Deserialize)]
+struct File {
+    event: Option<String>,
+    #[serde(rename = "ref")]
+    git_ref: Option<String>,
+    sha: Option<String>,
+    before: Option<String>,
+    after: Option<String>,
+    actor: Option<String>,
+    base_ref: Option<String>,
+    changed: Option<Vec<String>>,
+    payload: Option<Map<String, Value>>,
+    pull_request: Option<Value>,
+}
+
+fn parse(bytes: &[u8]) -> Result<EventFile, String> {
+    let whole: Value = serde_json::from_str(&input::decode_text(bytes)?)
+        .map_err(|error| format!("expected a JSON object: {error}"))?;
+    let fields: File = serde_json::from_value(whole.clone()).map_err(|error| error.to_string())?;
+    let kinds = || EventKind::ALL.iter().filter(|kind| **kind != EventKind::AdHoc);
+    let name = fields.event.clone().unwrap_or_else(|| {
+        let default = if fields.pull_request.is_some() { EventKind::PullRequest } else { EventKind::Push };
+        default.as_str().to_owned()
+    });
+    let kind = *kinds().find(|kind| kind.as_str() == name).ok_or_else(|| {
+        let known: Vec<_> = kinds().map(|kind| kind.as_str()).collect();
+        format!("event: {name:?} is not one of {}", known.join(", "))
+    })?;
+    let is_forge_payload = fields.event.is_none();
+    let payload = match fields.payload {
+        Some(payload) => Value::Object(payload),
+        None if is_forge_payload => whole.clone(),
+        None => json!({}),
+    };
+    let text_at = |path: &str| whole.pointer(path).and_then(Value::as_str).map(str::to_owned);
+    let full_ref = |branch: Option<String>| {
+        branch.map(|branch| match branch.starts_with("refs/") {
+            true => branch,
+            false => format!("refs/heads/{branch}"),
+        })
+    };
+    let event = Event {
+        title: payload.pointer("/workflow_run/name").and_then(Value::as_str).unwrap_or_default().to_owned(),
+        git_ref: fields.git_ref.unwrap_or_default(),
+        commit: fields.sha.or(fields.after).or_else(|| text_at("/pull_request/head/sha")).unwrap_or_default(),
+        before: fields.before.unwrap_or_default(),
+        sender: fields.actor.or_else(|| text_at("/sender/login")).unwrap_or_default(),
+        base_ref: full_ref(fields.base_ref.or_else(|| text_at("/pull_request/base/ref"))).unwrap_or_default(),
+        payload: payload.to_string(),
+        ..Event::new(kind)
+    };
+    Ok(EventFile { event, changed: fields.changed })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_give_the_same_event() {
+        let forge =
+            r#"{"ref": "refs/heads/x", "before": "aa", "after": "bb", "sender": {"login": "me"}, "more": 1}"#;
+        let fields = r#"{"event": "push", "ref": "refs/heads/x", "before": "aa", "sha": "bb", "actor": "me", "changed": ["y"]}"#;
+        let (forge, fields) = (parse(forge.as_bytes()).unwrap(), parse(fields.as_bytes()).unwrap());
+        assert_eq!(fields.event.payload, "{}", "only a forge's payload is the event's own");
+        assert_eq!(Event { payload: "{}".to_owned(), ..forge.event.clone() }, fields.event);
+        assert!(forge.event.payload.contains("more"));
+        assert_eq!((forge.changed, fields.changed), (None, Some(vec!["y".to_owned()])));
+        assert_eq!(fields.event.before, "aa");
+        let marked = parse("\u{feff}{\"ref\": \"refs/heads/x\"}".as_bytes()).unwrap();
+        assert_eq!(marked.event.git_ref, "refs/heads/x");
+        let unknown = parse(b"{\"event\": \"x\"}").unwrap_err();
+        assert!(unknown.contains("\"x\" is not one of push"), "{unknown}");
+    }
+}

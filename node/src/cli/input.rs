@@ -1,0 +1,80 @@
+//! Reads the files that options name.
+
+use std::io::Read;
+use std::path::Path;
+
+use super::Failure;
+use api::dto::MAX_SECRET_BYTES;
+
+/// Decodes UTF-8, or UTF-16 with a byte-order mark, which PowerShell's `>` writes. Drops the mark.
+pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
+    let units = |unit: fn([u8; 2]) -> u16| {
+        bytes[2..].chunks(2).map(move |pair| unit([pair[0], *pair.get(1).unwrap_or(&0)]))
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => char::decode_utf16(units(u16::from_le_bytes)).collect::<Result<String, _>>().ok(),
+        [0xfe, 0xff, ..] => char::decode_utf16(units(u16::from_be_bytes)).collect::<Result<String, _>>().ok(),
+        _ => {
+            std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok().map(str::to_owned)
+        }
+    };
+    text.ok_or_else(|| "expected UTF-8, or UTF-16 with a byte-order mark".to_owned())
+}
+
+/// Reads a file; `-` is the standard input.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    let read = || {
+        if path != Path::new("-") {
+            return std::fs::read(path);
+        }
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+    };
+    read().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
+}
+
+pub fn read_text(path: &Path) -> Result<String, Failure> {
+    decode_text(&read_bytes(path)?).map_err(|why| Failure::ReadInput {
+        path: path.to_owned(),
+        source: std::io::Error::new(std::io::ErrorKind::InvalidData, why),
+    })
+}
+
+/// Reads a file without the byte order mark and the last newlines, which editors add.
+pub fn read_secret_file(path: &Path) -> Result<String, Failure> {
+    let file = std::fs::File::open(path);
+    read_secret(file.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?, path)
+}
+
+/// `path` names the source in errors.
+pub fn read_secret(from: impl Read, path: &Path) -> Result<String, Failure> {
+    let mut text = String::new();
+    // Read slightly more than the limit, so that the API can refuse the value and name the limit.
+    let limit = MAX_SECRET_BYTES as u64 + 6;
+    let read = from.take(limit).read_to_string(&mut text);
+    read.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?;
+    Ok(common::text::trim_secret(&text).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::decode_text;
+
+    #[test]
+    fn texts_are_read_by_their_marks() {
+        let utf16 = |mark: [u8; 2], unit: fn(u16) -> [u8; 2]| {
+            [mark.to_vec(), "aé𝄞".encode_utf16().flat_map(unit).collect()].concat()
+        };
+        for bytes in [
+            "aé𝄞".as_bytes().to_vec(),
+            "\u{feff}aé𝄞".as_bytes().to_vec(),
+            utf16([0xff, 0xfe], u16::to_le_bytes),
+            utf16([0xfe, 0xff], u16::to_be_bytes),
+        ] {
+            assert_eq!(decode_text(&bytes).as_deref(), Ok("aé𝄞"), "{bytes:?}");
+        }
+        for bad in [&b"a\xff"[..], &[0xff, 0xfe, 0, 0xd8], &[0xff]] {
+            assert!(decode_text(bad).is_err(), "{bad:?}");
+        }
+    }
+}

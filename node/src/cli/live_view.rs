@@ -1,0 +1,157 @@
+//! The live view of a run on a terminal: one line per job, redrawn as the job changes and as time passes.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::duration;
+use domain::RunId;
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use super::event_stream::{Notifier, ReconnectPolicy};
+use super::hints::WhyHint;
+use super::nodes::NodeNames;
+use super::run_stream::RunStream;
+
+use super::target::job_status;
+use super::{Client, Failure, colour, jobs, table, times};
+use api::dto::{JobView, RunView};
+
+/// Interval between redraws while nothing changes.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+
+pub struct LiveView {
+    client: Client,
+    terminal: MultiProgress,
+    lines: BTreeMap<String, ProgressBar>,
+    names: NodeNames,
+}
+
+impl LiveView {
+    #[must_use]
+    pub fn new(client: &Client) -> Self {
+        let terminal = MultiProgress::with_draw_target(ProgressDrawTarget::stdout());
+        Self { client: client.clone(), terminal, lines: BTreeMap::new(), names: NodeNames::default() }
+    }
+
+    /// Draws until the run is finished. The lines stay on the terminal.
+    pub async fn follow(mut self, id: RunId) -> Result<RunView, Failure> {
+        let terminal = self.terminal.clone();
+        let notify: Notifier = Arc::new(move |text: &str| {
+            // Ignore the error: without the terminal, nobody can read the message.
+            drop(terminal.println(format!("troupe: {}", table::sanitize(text))));
+        });
+        let mut events = RunStream::new(&self.client, id, ReconnectPolicy::default(), Arc::clone(&notify));
+        let mut hint = WhyHint::default();
+        let mut clock = tokio::time::interval(REDRAW_INTERVAL);
+        let mut run: Option<RunView> = None;
+        loop {
+            let mut next = pin!(events.next());
+            let now = loop {
+                tokio::select! {
+                    changed = &mut next => break changed?,
+                    _ = clock.tick() => if let Some(run) = &run { self.draw(run) },
+                }
+            };
+            if !self.names.contains_all(now.jobs.iter().filter_map(|job| job.node.as_deref())) {
+                self.names = NodeNames::fetch(&self.client).await?;
+            }
+            if let Some(hint) = hint.next(&now.jobs) {
+                notify(&hint);
+            }
+            self.draw(&now);
+            if now.outcome.is_some() {
+                // The last line has no newline yet.
+                println!();
+                return Ok(now);
+            }
+            run = Some(now);
+        }
+    }
+
+    fn draw(&mut self, run: &RunView) {
+        let width = run.jobs.iter().map(|job| table::sanitize(&job.key).chars().count()).max().unwrap_or(0);
+        let now = times::now();
+        for job in &run.jobs {
+            let line = self.lines.entry(job.id.clone()).or_insert_with(|| {
+                self.terminal.add(ProgressBar::new_spinner().with_style(style("{spinner} {wide_msg}")))
+            });
+            if line.is_finished() {
+                continue;
+            }
+            let text = job_line(job, &self.names, width, now, colour::paint_state);
+            if job.outcome.is_some() {
+                line.set_style(style("  {wide_msg}"));
+                line.finish_with_message(text);
+            } else {
+                line.set_message(text);
+                line.tick();
+            }
+        }
+    }
+}
+
+/// An invalid template falls back to the default style.
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner())
+}
+
+/// Formats a job's key, state, node, time in that state (or total time once finished), and why it waits or
+/// failed.
+fn job_line(job: &JobView, names: &NodeNames, width: usize, now: u64, paint: fn(&str) -> String) -> String {
+    let since = match job.state.as_str() {
+        "running" | "finished" => job.started_at,
+        "placed" => job.placed_at,
+        _ => job.queued_at,
+    };
+    let until = job.finished_at.unwrap_or(now);
+    let elapsed = since.map_or_else(|| "-".to_owned(), |since| duration::format(until.saturating_sub(since)));
+    let again = if job.attempts > 1 { format!("  attempt {}", job.attempts) } else { String::new() };
+    let why = jobs::reason(job).map(|why| format!("  {}", table::sanitize(&why))).unwrap_or_default();
+    let (key, node) = (table::sanitize(&job.key), table::sanitize(names.display(jobs::current_node(job))));
+    let state = paint(&format!("{:<9}", table::sanitize(job_status(job))));
+    format!("{key:width$}  {state}  {node:<12}  {elapsed:<6}{again}{why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(state: &str, outcome: Option<&str>) -> JobView {
+        JobView {
+            id: "x.0".to_owned(),
+            key: "te\u{1b}st".to_owned(),
+            name: String::new(),
+            group: None,
+            needs: Vec::new(),
+            reused_from: None,
+            form: String::new(),
+            state: state.to_owned(),
+            outcome: outcome.map(str::to_owned),
+            attempts: 2,
+            node: Some("0000000000000001".to_owned()),
+            reason: (state == "queued").then(|| "no room\u{7}".to_owned()),
+            cancel_requested: false,
+            environment: None,
+            approved_by: None,
+            retry_at: None,
+            priority: 0,
+            labels: Vec::new(),
+            queued_at: Some(1_000),
+            placed_at: Some(2_000),
+            started_at: Some(3_000),
+            finished_at: outcome.map(|_| 6_500),
+            ..JobView::default()
+        }
+    }
+
+    #[test]
+    fn a_line_says_key_state_node_and_time() {
+        let line = |job: &JobView| job_line(job, &NodeNames::default(), 6, 5_000, str::to_owned);
+        let queued = "te\u{fffd}st   queued     -             4s      attempt 2  no room\u{fffd}";
+        assert_eq!(line(&job("queued", None)), queued, "the node that lost it is not where it is");
+        assert!(line(&job("running", None)).contains("running    0000000000000001  2s"));
+        assert!(line(&job("finished", Some("failed"))).contains("failed     0000000000000001  3.5s"));
+    }
+}

@@ -1,0 +1,94 @@
+//! Creates the directory of a run, and removes what killed runs left behind.
+//!
+//! A directory is locked while its run lives.
+
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+use super::local_node::Leftovers;
+use crate::cli::output;
+use crate::config::{self, Config};
+
+/// Prefix of the directories' names.
+const RUN_DIR_PREFIX: &str = "troupe-run-";
+/// Subdirectory with the data of the run's node.
+pub const DATA_DIR: &str = "data";
+
+/// Creates the directory of a run. Only this user can read it, since it holds keys and sources. The run
+/// counts as alive until the file is dropped.
+pub fn create_run_dir(temporary: &Path) -> io::Result<(TempDir, File)> {
+    let own = Permissions::from_mode(0o700);
+    let dir = tempfile::Builder::new().prefix(RUN_DIR_PREFIX).permissions(own).tempdir_in(temporary)?;
+    let lock = File::open(dir.path())?;
+    // This does not block: nobody else locks a directory without a node's data.
+    lock.lock()?;
+    Ok((dir, lock))
+}
+
+/// Removes what killed runs of this user left, and prints what was removed and what could not be.
+pub async fn remove(config: &Config) {
+    // Without an engine their containers could not be removed, and without the directory nobody would find
+    // them.
+    if config.runner.executor == config::Executor::Fake {
+        return;
+    }
+    for (dir, _lock) in find_abandoned(&std::env::temp_dir()) {
+        let path = dir.display().to_string();
+        let removed = match Leftovers::from_dir(dir, &config.runner.executor) {
+            Ok(leftovers) => leftovers.remove().await.map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        match removed {
+            Ok(()) => output::notice(&format!("removed what a killed run had left, including {path}")),
+            Err(why) => output::notice(&format!("cannot remove {path}, which a killed run left: {why}")),
+        }
+    }
+}
+
+/// Returns the abandoned directories of this user, each with its lock.
+fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
+    let user = rustix::process::geteuid().as_raw();
+    let Ok(entries) = std::fs::read_dir(temporary) else { return Vec::new() };
+    let run_dirs = entries.flatten().filter(|entry| {
+        let named = entry.file_name().to_string_lossy().starts_with(RUN_DIR_PREFIX);
+        // This does not follow symbolic links.
+        named && entry.metadata().is_ok_and(|seen| seen.is_dir() && seen.uid() == user)
+    });
+    let dead = run_dirs.map(|entry| entry.path()).filter_map(|dir| {
+        // Only a directory with a node's data: somebody may use the same prefix for something else.
+        let lock = dir.join(DATA_DIR).join("lock").is_file().then(|| File::open(&dir).ok())??;
+        lock.try_lock().ok()?;
+        Some((dir, lock))
+    });
+    dead.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_directory_of_a_node_that_nobody_holds_is_abandoned() {
+        let temporary = tempfile::tempdir().unwrap();
+        let of_a_node = |dir: &Path| {
+            std::fs::create_dir(dir.join(DATA_DIR)).unwrap();
+            std::fs::write(dir.join(DATA_DIR).join("lock"), "").unwrap();
+        };
+        let found = || find_abandoned(temporary.path()).into_iter().map(|(dir, _)| dir).collect::<Vec<_>>();
+        let (run, lock) = create_run_dir(temporary.path()).unwrap();
+        of_a_node(run.path());
+        let somebodys = temporary.path().join("troupe-run-by-hand");
+        std::fs::create_dir(&somebodys).unwrap();
+        let other = temporary.path().join("other");
+        std::fs::create_dir(&other).unwrap();
+        of_a_node(&other);
+        std::os::unix::fs::symlink(&other, temporary.path().join("troupe-run-link")).unwrap();
+        assert_eq!(found(), Vec::<PathBuf>::new());
+        drop(lock);
+        assert_eq!(found(), [run.path()]);
+    }
+}

@@ -1,0 +1,115 @@
+//! Parses files with `NAME=VALUE` on each line, as shells, Docker and other workflow runners use them: with
+//! `export`, comments, quotes, and values of several lines.
+//!
+//! Does not expand `$NAME`: a secret is taken literally.
+
+/// Returns the names, in capitals, and their values. An error gives the number of the wrong line but not its
+/// text, which may be a secret.
+pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
+    let (mut found, mut rest) = (Vec::new(), text);
+    while !rest.is_empty() {
+        let line = rest.lines().next().unwrap_or_default();
+        if matches!(line.trim_start().chars().next(), None | Some('#')) {
+            rest = after_first_line(rest);
+            continue;
+        }
+        let name = line.split_once('=').map(|(name, _)| name.trim());
+        let name = name.map(|name| name.strip_prefix("export ").unwrap_or(name).trim_start());
+        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+        let Some(name) = name.filter(|name| !name.is_empty() && name.bytes().all(is_part)) else {
+            let number = text[..text.len() - rest.len()].matches('\n').count() + 1;
+            let of = "with letters, digits and _ in the name, and quotes around a value of several lines";
+            return Err(format!("line {number}: expected NAME=VALUE, {of}"));
+        };
+        let (_, behind) = rest.split_once('=').unwrap_or_default();
+        let value;
+        (value, rest) = quoted_value(behind.trim_start_matches([' ', '\t']))
+            .unwrap_or_else(|| (unquoted_value(behind), behind));
+        rest = after_first_line(rest);
+        found.push((name.to_ascii_uppercase(), value));
+    }
+    Ok(found)
+}
+
+/// Returns the text after its first line.
+fn after_first_line(text: &str) -> &str {
+    text.split_once('\n').map_or("", |(_, below)| below)
+}
+
+/// Returns a value without quotes, up to a comment or the end of the line.
+fn unquoted_value(text: &str) -> String {
+    let line = text.lines().next().unwrap_or_default();
+    let comment = [" #", "\t#"].iter().filter_map(|mark| line.find(mark)).min();
+    line[..comment.unwrap_or(line.len())].trim().to_owned()
+}
+
+/// Returns a value in quotes and the text after it, or `None` if no quote closes it. Double quotes allow the
+/// escapes `\n`, `\r`, `\"` and `\\`.
+fn quoted_value(text: &str) -> Option<(String, &str)> {
+    let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''))?;
+    let (mut value, mut chars) = (String::new(), text[1..].chars());
+    while let Some(next) = chars.next() {
+        let behind = chars.as_str();
+        if next == quote {
+            let left = behind.lines().next().unwrap_or_default().trim();
+            if left.is_empty() || left.starts_with('#') {
+                return Some((value, behind));
+            }
+            // A quote inside the value: use the one at the end of the line.
+            let line = text.lines().next().unwrap_or_default().trim_end();
+            return Some((line[1..].strip_suffix(quote)?.to_owned(), &text[line.len()..]));
+        }
+        let escaped = match behind.chars().next() {
+            Some('n') => Some('\n'),
+            Some('r') => Some('\r'),
+            Some(same @ ('"' | '\\')) => Some(same),
+            _ => None,
+        };
+        match escaped.filter(|_| next == '\\' && quote == '"') {
+            Some(escaped) => {
+                value.push(escaped);
+                chars.next();
+            }
+            None if next == '\r' && behind.starts_with('\n') => {}
+            None => value.push(next),
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_read_as_people_write_them() {
+        for (text, expected) in [
+            (
+                "# x\n\nA=1\n B = \"two = 2\" \nC='3'\nD=\n",
+                vec![("A", "1"), ("B", "two = 2"), ("C", "3"), ("D", "")],
+            ),
+            ("# mine\r\nA=val\r\n", vec![("A", "val")]),
+            ("A=val # remark\nB=a#b\nC= # fill in", vec![("A", "val"), ("B", "a#b"), ("C", "")]),
+            ("export A=\"val\" # remark\na_b='#1'\n", vec![("A", "val"), ("A_B", "#1")]),
+            (
+                "A=\"one\ntwo\"\nB='-----\r\nx=\r\n-----'\nC=3",
+                vec![("A", "one\ntwo"), ("B", "-----\nx=\n-----"), ("C", "3")],
+            ),
+            (
+                r#"A="a\nb\"c\\d\e"
+B='a\nb'"#,
+                vec![("A", "a\nb\"c\\d\\e"), ("B", "a\\nb")],
+            ),
+            ("A=\"a\"b\"\nB=\"open\nC=$A\n", vec![("A", "a\"b"), ("B", "\"open"), ("C", "$A")]),
+        ] {
+            let expected: Vec<_> = expected.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
+            assert_eq!(parse(text), Ok(expected), "{text}");
+        }
+        for (text, line) in
+            [("A=1\nhunter2\n", "line 2:"), ("A='1\n2'\nhunter 2=x\n", "line 3:"), ("=x", "line 1:")]
+        {
+            let wrong = parse(text).unwrap_err();
+            assert!(wrong.starts_with(line) && !wrong.contains("hunter"), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Follows all jobs of a local run at once until it is finished. An interrupt cancels the run.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+
+use domain::{AttemptId, ClusterState, JobId, JobSpec, RunId, StepSpec};
+use futures::StreamExt as _;
+use futures::stream::{FuturesUnordered, try_unfold};
+use tokio::sync::watch;
+
+use super::job_output::{JobOutput, OutputStream};
+use super::local_node::NodeHandle;
+use super::unrunnable;
+use crate::cli::event_stream::{ReconnectPolicy, to_stderr};
+use crate::cli::interrupts::Interrupts;
+use crate::cli::logs::reader::LogReader;
+use crate::cli::run_stream::RunStream;
+use crate::cli::target::{Target, job_status};
+use crate::cli::{Client, Failure, output, run_view, times};
+use api::dto::{JobView, RunView};
+use api::operations::runs::CancelRun;
+
+pub struct FinishedRun {
+    /// The finished run.
+    pub run: RunView,
+    /// The reason for each job that this machine cannot run, by the job's key.
+    pub stuck: BTreeMap<String, String>,
+}
+
+pub async fn follow(
+    node: &NodeHandle,
+    id: RunId,
+    interrupts: &Interrupts,
+    to: OutputStream,
+) -> Result<FinishedRun, Failure> {
+    let client = &node.client;
+    let events = RunStream::for_new_run(client, id, ReconnectPolicy::default(), to_stderr());
+    let mut events = pin!(try_unfold(events, |mut events| async {
+        Ok::<_, Failure>(Some((events.next().await?, events)))
+    }));
+    let Some(first) = events.next().await.transpose()? else { return Err(stream_ended_early()) };
+    let (sender, runs) = watch::channel(first);
+    let (mut jobs, mut known, mut stuck) = (FuturesUnordered::new(), 0, BTreeMap::new());
+    let (mut cancelled, mut forced) = (false, false);
+    loop {
+        let run = runs.borrow().clone();
+        let width = run.jobs.iter().map(|job| job.key.chars().count()).max().unwrap_or_default();
+        for (job, view) in Target::Run(id).jobs(&run)?.into_iter().filter(|(job, _)| job.index >= known) {
+            let store = node.store.clone();
+            let steps = Box::new(move || read_steps(&store.state(), job));
+            let lines = JobOutput::new(to, &view.key, usize::from(job.index), width, steps);
+            jobs.push(follow_job(client, job, runs.clone(), lines));
+        }
+        known = run.jobs.len() as u16;
+        let stuck_now = unrunnable::find(&node.store.state(), id);
+        for (key, why) in &stuck_now.why {
+            if stuck.insert(key.clone(), why.clone()).is_none() {
+                output::notice(&format!("{key} cannot run here: {why}"));
+            }
+        }
+        if stuck_now.blocks_run() && !forced {
+            // Force the second cancel: jobs that run despite the first may not be able to run here either.
+            (cancelled, forced) = (true, cancelled);
+            output::notice("nothing else is left to run, so the run is cancelled");
+            cancel(client, id, forced).await?;
+        }
+        if run.outcome.is_some() {
+            break;
+        }
+        tokio::select! {
+            next = events.next() => match next.transpose()? {
+                Some(run) => drop(sender.send(run)),
+                None => return Err(stream_ended_early()),
+            },
+            Some(ended) = jobs.next() => ended?,
+            () = interrupts.wait_for(1), if !cancelled => {
+                cancelled = true;
+                output::notice("interrupted: cancelling the run and removing what it created; interrupt again to stop at once");
+                cancel(client, id, false).await?;
+            }
+        }
+    }
+    // All their output exists by now.
+    while let Some(ended) = jobs.next().await {
+        ended?;
+    }
+    // Fetch the run again: unlike events, this includes the annotations.
+    let run = run_view::fetch(client, id).await?;
+    Ok(FinishedRun { run, stuck })
+}
+
+/// Returns the steps of a job. They only label its output, so a run goes on without them.
+fn read_steps(state: &ClusterState, job: JobId) -> Vec<StepSpec> {
+    match codec::job_spec::<JobSpec>(state, job) {
+        Ok(spec) => spec.map(|spec| spec.steps).unwrap_or_default(),
+        Err(error) => {
+            output::notice(&format!("cannot read the steps of job {job}: {error}"));
+            Vec::new()
+        }
+    }
+}
+
+fn stream_ended_early() -> Failure {
+    Failure::RunNotCreated { why: "its events ended before the run did".to_owned() }
+}
+
+async fn cancel(client: &Client, run: RunId, force: bool) -> Result<(), Failure> {
+    client.call(&CancelRun { run: run.to_string(), force: Some(force) }).await.map(drop)
+}
+
+/// Prints a job's output, attempt by attempt, and how it ended.
+async fn follow_job(
+    client: &Client,
+    id: JobId,
+    mut runs: watch::Receiver<RunView>,
+    lines: JobOutput,
+) -> Result<(), Failure> {
+    let reader = LogReader::new(client, Box::new(lines));
+    let mut seen = 0;
+    loop {
+        let has_changed = |job: &JobView| job.attempts > seen || job.outcome.is_some();
+        let found = runs.wait_for(|run| run.jobs.get(usize::from(id.index)).is_none_or(has_changed)).await;
+        let Some(job) = found.ok().and_then(|run| run.jobs.get(usize::from(id.index)).cloned()) else {
+            return Ok(());
+        };
+        if job.attempts == seen {
+            report_end(&job);
+            return Ok(());
+        }
+        seen += 1;
+        let attempt = AttemptId { job: id, number: seen };
+        let finished = reader.follow(attempt, 0).await?;
+        reader.end()?;
+        if finished.outcome.as_deref() == Some("lost") {
+            output::notice(&format!("{}: attempt {seen} was lost: {}", job.key, finished.reason));
+        }
+    }
+}
+
+fn report_end(job: &JobView) {
+    let why = job.reason.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
+    let outcome = job_status(job).replace('_', " ");
+    let took = match job.started_at {
+        Some(_) => format!(" after {}", times::elapsed(job.started_at, job.finished_at)),
+        None => String::new(),
+    };
+    output::notice(&format!("{} {outcome}{took}{why}", job.key));
+}

@@ -1,0 +1,240 @@
+//! Runs a cluster of one normal node in this process, with a temporary directory.
+//!
+//! Removes its containers, networks and volumes at the end.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use containers::DockerExecutor;
+use domain::{NodeId, Release};
+use raft_store::Store;
+use raft_store::disk::LocalDisk;
+use safe_fs::remove_tree;
+use tokio::time::Instant;
+
+use super::abandoned;
+use super::node_error::Error;
+use crate::cli::{Client, Failure, output};
+use crate::config::{self, Config};
+use crate::server::Server;
+
+const NODE_NAME: &str = "local";
+/// Time limit for the node to become its own leader.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Labels that the node always has: the usual ones for Linux in workflows.
+const LABELS: [&str; 7] =
+    ["self-hosted", "linux", "ubuntu-latest", "ubuntu-26.04", "ubuntu-24.04", "ubuntu-22.04", "ubuntu-slim"];
+/// Additional labels on an Arm machine.
+const ARM_LABELS: [&str; 3] = ["ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"];
+/// Time limit for the node to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for removing containers, networks and volumes, including retries.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Number of checks in a row that must find nothing at the engine. A container that the node
+/// requested just before it stopped may appear late.
+const REQUIRED_EMPTY_CHECKS: u32 = 2;
+/// Size of a log segment in MiB. Such a short-lived node needs no more.
+const LOG_SEGMENT_MIB: u64 = 4;
+/// The least memory of a job that names no resources, if the machine has that much.
+const MIN_JOB_MEMORY_MIB: u32 = 4096;
+
+pub struct LocalNode {
+    handle: NodeHandle,
+    server: Server,
+    leftovers: Leftovers,
+    /// The lock that marks the run as alive.
+    _alive: File,
+}
+
+/// What a run needs from its node.
+#[derive(Clone)]
+pub struct NodeHandle {
+    pub client: Client,
+    pub store: Store,
+    /// A path for sources, removed with the node. It does not exist yet.
+    pub sources: PathBuf,
+}
+
+/// What a node leaves behind: its directory, and what it has at the engine.
+pub struct Leftovers {
+    node: NodeId,
+    engine: Option<DockerExecutor>,
+    dir: PathBuf,
+}
+
+/// Fails if there is no engine. Makes containers run as this process's user, unless this is root, the engine
+/// is rootless or a user is configured.
+pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
+    if config.runner.executor == config::Executor::Fake {
+        return Ok(());
+    }
+    let unusable = |error: containers::Error| Error::Engine { why: error.to_string() };
+    let engine = DockerExecutor::connect(NodeId(rand::random()), PathBuf::new()).map_err(unusable)?;
+    let rootless = engine.is_rootless().await.map_err(unusable)?;
+    let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
+    if config.runner.user.is_empty() && !user.is_root() && !rootless {
+        config.runner.user = format!("{}:{}", user.as_raw(), group.as_raw());
+        let user = &config.runner.user;
+        output::notice(&format!(
+            "jobs run as {user}, the user of this process; started by root, they run as their images' users"
+        ));
+    }
+    Ok(())
+}
+
+impl LocalNode {
+    /// Starts the node. Uses the job settings of the configuration, and adds the labels in `images`.
+    pub async fn start(mut config: Config, images: &[(String, Option<String>)]) -> Result<Self, Failure> {
+        let temporary = std::env::temp_dir();
+        let created = abandoned::create_run_dir(&temporary);
+        let (dir, alive) = created.map_err(|source| Error::Directory { path: temporary, source })?;
+        configure_single_node(&mut config, dir.path())?;
+        if config.runner.reachable.is_empty() {
+            // It is the user's own machine, and jobs may need the services on it.
+            config.runner.reachable.push("*".to_owned());
+        }
+        let (known, more) = (config.runner.images.keys().cloned().collect::<Vec<_>>(), images);
+        let arm_labels = ARM_LABELS.into_iter().filter(|_| cfg!(target_arch = "aarch64"));
+        config.node.labels.extend(LABELS.into_iter().chain(arm_labels).map(str::to_owned).chain(known));
+        for (label, image) in more {
+            config.node.labels.push(label.clone());
+            if let Some(image) = image {
+                config.runner.images.insert(label.clone(), image.clone());
+            }
+        }
+        let server = Server::start(&config).await?;
+        let store = server.store.clone();
+        let mut applied = store.applied();
+        // The node announces its traits once the cluster has agreed on the release. Jobs depend on both.
+        let is_ready =
+            |_: &_| store.state().release >= Release::current() && !store.state().traits.is_empty();
+        let ready = tokio::time::timeout(STARTUP_TIMEOUT, applied.wait_for(is_ready)).await;
+        let path = dir.path().to_owned();
+        let Ok(Ok(_)) = ready else {
+            return Err(Error::NotReady { seconds: STARTUP_TIMEOUT.as_secs(), path }.into());
+        };
+        let token = std::fs::read_to_string(config.node.data_dir.join(raft_store::TOKEN_FILE))?;
+        let client = Client::new(&[format!("http://{}", server.http_addr)], &token)?;
+        let engine = connect_engine(server.node, &config.runner.executor)?;
+        let handle = NodeHandle { client, store, sources: dir.path().join("sources") };
+        // From here on, `Leftovers` removes the directory.
+        let leftovers = Leftovers { node: server.node, engine, dir: dir.keep() };
+        Ok(Self { handle, server, leftovers, _alive: alive })
+    }
+
+    #[must_use]
+    pub fn handle(&self) -> NodeHandle {
+        self.handle.clone()
+    }
+
+    /// Resolves when the node fails.
+    pub async fn failed(&mut self) -> Failure {
+        self.server.failed().await.into()
+    }
+
+    /// Stops the node, even if jobs still run, and removes what it left behind.
+    pub async fn stop(self) -> Result<(), Error> {
+        // Whatever still runs after the time limit is removed below.
+        let _in_time = tokio::time::timeout(STOP_TIMEOUT, self.server.stop()).await;
+        self.leftovers.remove().await
+    }
+}
+
+impl Leftovers {
+    /// Finds the leftovers of a dead run by its directory.
+    pub fn from_dir(dir: PathBuf, executor: &config::Executor) -> Result<Self, Failure> {
+        let node = raft_store::identity::load_or_create(&LocalDisk, &dir.join(abandoned::DATA_DIR));
+        let node = node.map_err(crate::server::Error::from)?;
+        Ok(Self { node, engine: connect_engine(node, executor)?, dir })
+    }
+
+    /// Removes containers, networks, volumes and the directory. Retries for some seconds, since another
+    /// process may be removing them or still writing.
+    pub async fn remove(&self) -> Result<(), Error> {
+        let end = Instant::now() + CLEANUP_TIMEOUT;
+        let mut empty_checks = 0;
+        loop {
+            let tried = match tokio::time::timeout_at(end, self.clear_engine(&mut empty_checks)).await {
+                // The directory goes last, because a later run finds the rest by it. A large build takes long to delete.
+                Ok(Ok(())) => self.remove_directory().await,
+                Ok(failed) => failed,
+                Err(_) => Err(format!("timed out after {} s", CLEANUP_TIMEOUT.as_secs())),
+            };
+            let Err(why) = tried else { return Ok(()) };
+            if Instant::now() + CLEANUP_RETRY_DELAY >= end {
+                return Err(Error::CleanupFailed { node: self.node, dir: self.dir.clone(), why });
+            }
+            tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
+        }
+    }
+
+    /// `empty_checks` counts the checks in a row that found nothing.
+    async fn clear_engine(&self, empty_checks: &mut u32) -> Result<(), String> {
+        while let (Some(engine), true) = (&self.engine, *empty_checks < REQUIRED_EMPTY_CHECKS) {
+            if *empty_checks > 0 {
+                tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
+            }
+            let had = engine.remove_all().await.map_err(|error| error.to_string())?;
+            if !had.is_empty() {
+                *empty_checks = 0;
+                return Err(format!("the engine still had {}", had.join(", ")));
+            }
+            *empty_checks += 1;
+        }
+        Ok(())
+    }
+
+    async fn remove_directory(&self) -> Result<(), String> {
+        let dir = self.dir.clone();
+        // Jobs can leave directories that are very deep or without permissions, which std cannot remove.
+        let removed = tokio::task::spawn_blocking(move || remove_tree(&dir));
+        let removed = removed.await.unwrap_or_else(|join| Err(std::io::Error::other(join)));
+        removed.map_err(|error| error.to_string())
+    }
+}
+
+/// Connects to the engine that has the node's containers, if there is one.
+fn connect_engine(node: NodeId, executor: &config::Executor) -> Result<Option<DockerExecutor>, Error> {
+    match executor {
+        config::Executor::Fake => Ok(None),
+        config::Executor::Docker => {
+            let engine = DockerExecutor::connect(node, PathBuf::new());
+            engine.map(Some).map_err(|error| Error::Engine { why: error.to_string() })
+        }
+    }
+}
+
+/// Changes the configuration to that of a cluster of one in this directory.
+fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure> {
+    let name = NODE_NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
+    transport::ca::init(dir)?;
+    let files = transport::ca::issue(dir, dir, &name, 1)?;
+    let key = dir.join("secrets.key");
+    std::fs::write(&key, hex::encode(rand::random::<[u8; 32]>()))?;
+    config.node.name = NODE_NAME.to_owned();
+    config.node.data_dir = dir.join(abandoned::DATA_DIR);
+    config.http.listen = "127.0.0.1:0".to_owned();
+    config.http.advertise = String::new();
+    (config.http.cert, config.http.key) = (PathBuf::new(), PathBuf::new());
+    config.mail = config::Mail::default();
+    config.cluster = config::Cluster {
+        listen: "127.0.0.1:0".to_owned(),
+        ca: files.ca,
+        cert: files.cert,
+        key: files.key,
+        ..config::Cluster::default()
+    };
+    config.secrets.key_file = key;
+    config.storage = config::Storage::default();
+    config.github_app = config::GithubApp::default();
+    config.raft.log_segment_mib = LOG_SEGMENT_MIB;
+    // Fewer jobs at once are better than a build that is killed.
+    let with_enough_memory = crate::wiring::capacity(&config.node).resources.memory_mib / MIN_JOB_MEMORY_MIB;
+    config.node.slots = config.node.slots.min(u16::try_from(with_enough_memory).unwrap_or(u16::MAX).max(1));
+    // The start waits for the cluster to agree on this release, which is checked every second heartbeat.
+    config.raft.heartbeat_ms = 10;
+    Ok(())
+}

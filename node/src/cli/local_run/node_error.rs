@@ -1,0 +1,27 @@
+//! Why the node of a local run cannot be started or removed.
+
+use std::path::PathBuf;
+
+use domain::NodeId;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "cannot use the Docker engine, which jobs need: {why}; start it or set DOCKER_HOST, and check that \
+         `docker ps` works as this user"
+    )]
+    Engine { why: String },
+    #[error("cannot create a directory for this run in {}: {source} (see TMPDIR)", path.display())]
+    Directory { path: PathBuf, source: std::io::Error },
+    #[error(
+        "timed out after {seconds} s waiting for the node in this process to be ready; is the disk of {} very busy?",
+        path.display()
+    )]
+    NotReady { seconds: u64, path: PathBuf },
+    #[error(
+        "cannot remove all that this run created: {why}; what is left is {}, and what `docker ps -a`, \
+         `docker network ls` and `docker volume ls` list, each with `--filter label=troupe.node={node}`",
+        dir.display()
+    )]
+    CleanupFailed { node: NodeId, dir: PathBuf, why: String },
+}

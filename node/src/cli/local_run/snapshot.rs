@@ -1,0 +1,200 @@
+//! Makes a commit of the working tree as it is, with uncommitted changes and untracked files that are not
+//! ignored.
+//!
+//! New objects go into a separate bare repository, which borrows the checkout's objects. The checkout's
+//! index, refs, stash and objects do not change.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use super::checkout::{Checkout, Error};
+use crate::cli::git::Git;
+
+/// Author and committer of the commit, which never appears in a real history.
+const COMMIT_IDENTITY: [(&str, &str); 4] = [
+    ("GIT_AUTHOR_NAME", "troupe workflow run"),
+    ("GIT_AUTHOR_EMAIL", "troupe@localhost"),
+    ("GIT_COMMITTER_NAME", "troupe workflow run"),
+    ("GIT_COMMITTER_EMAIL", "troupe@localhost"),
+];
+
+#[derive(Debug, Clone)]
+pub struct Snapshot {
+    pub dir: PathBuf,
+    /// The checked-out commit if nothing has changed since, else a new one.
+    pub commit: String,
+}
+
+/// A file whose text replaces that in the checkout.
+#[derive(Debug, Clone)]
+pub struct Replacement {
+    pub path: String,
+    pub text: Vec<u8>,
+}
+
+/// Creates the snapshot in `dir`, which must not exist yet. It includes the checkout's branches and tags, and
+/// the branches of its origin that it knows. `git_ref` and the checked-out branch point to the commit.
+pub async fn take(
+    checkout: &Checkout,
+    dir: &Path,
+    git_ref: &str,
+    replacement: Option<Replacement>,
+) -> Result<Snapshot, Error> {
+    let own = checkout.git();
+    let path = |what: &'static str| {
+        let own = own.clone();
+        async move { own.run(&["rev-parse", "--path-format=absolute", "--git-path", what]).await }
+    };
+    let (objects, index) = (path("objects").await?, path("index").await?);
+    let format = own.run(&["rev-parse", "--show-object-format"]).await?;
+    // A shallow clone lacks older objects, so nobody could fetch its history: leave it out.
+    let shallow = own.run(&["rev-parse", "--is-shallow-repository"]).await? == "true";
+    std::fs::create_dir_all(dir).map_err(io_error(dir))?;
+    let format = format!("--object-format={format}");
+    Git::in_dir(dir).run(&["init", "--quiet", "--bare", "--template=", &format, "."]).await?;
+    let alternates = dir.join("objects/info/alternates");
+    write(&alternates, format!("{objects}\n").as_bytes())?;
+
+    let temporary = dir.join("index");
+    match std::fs::copy(&index, &temporary) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        copied => drop(copied.map_err(io_error(Path::new(&index)))?),
+    }
+    let git = own
+        .clone()
+        .with_env("GIT_INDEX_FILE", &temporary)
+        .with_env("GIT_OBJECT_DIRECTORY", dir.join("objects"))
+        .with_env("GIT_ALTERNATE_OBJECT_DIRECTORIES", quote_path(&objects));
+    git.run(&["add", "--all", "--", "."]).await?;
+    // Add the workflow even if it is ignored: the user asked for it.
+    git.run(&["add", "--force", "--", &checkout.workflow]).await?;
+    if let Some(Replacement { path, text }) = replacement {
+        let file = dir.join("instead");
+        write(&file, &text)?;
+        let file = file.display().to_string();
+        let blob = git.run(&["hash-object", "-w", "--no-filters", "--", &file]).await?;
+        let entry = format!("100644,{blob},{path}");
+        git.run(&["update-index", "--cacheinfo", &entry]).await?;
+    }
+    let tree = git.run(&["write-tree"]).await?;
+    let commit = create_commit(&git, checkout, &tree, shallow).await?;
+
+    let own_refs = [git_ref, &checkout.git_ref];
+    let known = if shallow { String::new() } else { known_refs(&own).await? };
+    let refs = merge_refs(&known, &own_refs, &commit);
+    let mut packed = String::new();
+    for (name, id) in refs {
+        // Writing to a string cannot fail.
+        let _ = writeln!(packed, "{id} {name}");
+    }
+    write(&dir.join("packed-refs"), packed.as_bytes())?;
+    write(&dir.join("HEAD"), format!("ref: {}\n", checkout.default).as_bytes())?;
+    Ok(Snapshot { dir: dir.to_owned(), commit })
+}
+
+async fn create_commit(git: &Git, checkout: &Checkout, tree: &str, shallow: bool) -> Result<String, Error> {
+    let message = checkout.message().await?;
+    let mut args = vec!["commit-tree", tree, "-m", &message];
+    if let Some(head) = checkout.head.as_deref().filter(|_| !shallow) {
+        if git.run(&["rev-parse", "HEAD^{tree}"]).await? == tree {
+            return Ok(head.to_owned());
+        }
+        args.extend(["-p", head]);
+    }
+    let git = COMMIT_IDENTITY.into_iter().fold(git.clone(), |git, (name, value)| git.with_env(name, value));
+    Ok(git.run(&args).await?)
+}
+
+/// Lists the branches, the tags and the origin's branches as `OBJECT REF`.
+async fn known_refs(own: &Git) -> Result<String, Error> {
+    let format = "--format=%(objectname) %(refname)";
+    Ok(own.run(&["for-each-ref", format, "refs/heads", "refs/tags", "refs/remotes/origin"]).await?)
+}
+
+/// Returns the refs of the snapshot: `own` at the commit, then those of the checkout, then those that only
+/// the origin has. Leaves out a ref that conflicts with an earlier one, since a repository with both cannot
+/// be fetched.
+fn merge_refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
+    let mut refs = BTreeMap::new();
+    let mut add = |name: &str, id: &str| {
+        if !refs.keys().any(|other: &String| refs_conflict(other, name)) {
+            refs.entry(name.to_owned()).or_insert_with(|| id.to_owned());
+        }
+    };
+    for name in own {
+        add(name, commit);
+    }
+    let mut remote_only = Vec::new();
+    for (id, name) in known.lines().filter_map(|line| line.split_once(' ')) {
+        match name.strip_prefix("refs/remotes/origin/") {
+            Some("HEAD") => {}
+            Some(branch) => remote_only.push((format!("refs/heads/{branch}"), id)),
+            None => add(name, id),
+        }
+    }
+    for (name, id) in remote_only {
+        add(&name, id);
+    }
+    refs
+}
+
+/// True if both refs cannot exist at once, such as `a` and `a/b`.
+fn refs_conflict(one: &str, other: &str) -> bool {
+    let within = |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('/'));
+    within(one, other) || within(other, one)
+}
+
+/// Quotes a directory for git's list of them, so that a colon in it does not end it.
+fn quote_path(path: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in path.chars() {
+        match c {
+            '"' | '\\' => quoted.extend(['\\', c]),
+            '\n' => quoted.push_str("\\n"),
+            c => quoted.push(c),
+        }
+    }
+    quoted.push('"');
+    quoted
+}
+
+fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> Error + use<> {
+    let path = path.to_owned();
+    move |source| Error::Io { path, source }
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    std::fs::write(path, bytes).map_err(io_error(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conflicting_refs_keep_the_events_then_the_checkouts() {
+        let known = "1 refs/heads/feature\n2 refs/heads/other/x\n3 refs/remotes/origin/HEAD\n4 refs/remotes/origin/feature/x\n\
+                     5 refs/remotes/origin/main\n6 refs/remotes/origin/other\n7 refs/remotes/origin/far\n8 refs/tags/feature";
+        let seen = |own: &[&str]| {
+            let refs = merge_refs(known, own, "0");
+            refs.iter().map(|(name, id)| format!("{id} {name}")).collect::<Vec<_>>()
+        };
+        let there = ["7 refs/heads/far", "1 refs/heads/feature", "0 refs/heads/main", "2 refs/heads/other/x"];
+        assert_eq!(seen(&["refs/heads/main"]), [&there[..], &["8 refs/tags/feature"]].concat());
+        let asked = [
+            "7 refs/heads/far",
+            "4 refs/heads/feature/x",
+            "0 refs/heads/feature/y",
+            "0 refs/heads/main",
+            "2 refs/heads/other/x",
+        ];
+        let asked = [&asked[..], &["8 refs/tags/feature"]].concat();
+        assert_eq!(seen(&["refs/heads/feature/y", "refs/heads/main"]), asked, "feature is in the way");
+    }
+
+    #[test]
+    fn a_directory_in_a_list_is_one_whatever_is_in_its_name() {
+        assert_eq!(quote_path("/a:b/\"c\"\\d e"), r#""/a:b/\"c\"\\d e""#);
+    }
+}

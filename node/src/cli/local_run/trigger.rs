@@ -1,0 +1,97 @@
+//! The event that a local run is for: one from a file, a dispatch, or a push of what is checked out.
+
+use std::path::Path;
+
+use domain::{Event, EventKind};
+use git::check_ref;
+use serde_json::{Map, Value, json};
+use workflow::model::Workflow;
+
+use super::checkout::Checkout;
+use crate::cli::{Failure, event_file};
+
+/// Longest title, in characters.
+const MAX_TITLE: usize = 200;
+
+/// Returns the event without its commit, which does not exist yet.
+pub fn event(
+    file: Option<&Path>,
+    inputs: &[(String, String)],
+    checkout: &Checkout,
+    model: Option<&Workflow>,
+) -> Result<Event, Failure> {
+    let has = |kind: EventKind| {
+        model.is_some_and(|model| model.on.iter().any(|one| one.event.value == kind.as_str()))
+    };
+    let (push, by_hand) = (EventKind::Push, EventKind::WorkflowDispatch);
+    let mut event = match file {
+        Some(file) => event_file::read(file)?.event,
+        None if !inputs.is_empty() || (has(by_hand) && !has(push)) => dispatch_event(inputs, checkout),
+        None => Event::new(push),
+    };
+    if event.git_ref.is_empty() {
+        event.git_ref = match event.kind {
+            EventKind::PullRequest => format!("refs/pull/{}/head", pull_request_number(&event.payload)),
+            EventKind::Schedule | EventKind::RepositoryDispatch | EventKind::WorkflowRun => {
+                checkout.default.clone()
+            }
+            _ => checkout.git_ref.clone(),
+        };
+    }
+    if !event.git_ref.starts_with("refs/") {
+        event.git_ref = format!("refs/heads/{}", event.git_ref);
+    }
+    if event.kind == EventKind::PullRequest && event.base_ref.is_empty() {
+        event.base_ref.clone_from(&checkout.default);
+    }
+    check_ref(&event.git_ref).map_err(|error| Failure::WrongInput { why: format!("its ref: {error}") })?;
+    if event.sender.is_empty() {
+        let user = ["USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
+        event.sender = user.filter(|user| !user.is_empty()).unwrap_or_else(|| "somebody".to_owned());
+    }
+    Ok(event)
+}
+
+/// Returns the number of a pull request from a forge's payload.
+fn pull_request_number(payload: &str) -> u64 {
+    let payload: Value = serde_json::from_str(payload).unwrap_or_default();
+    let explicit = [&payload["number"], &payload["pull_request"]["number"]];
+    explicit.into_iter().find_map(Value::as_u64).unwrap_or(1)
+}
+
+fn dispatch_event(inputs: &[(String, String)], checkout: &Checkout) -> Event {
+    let text = |(name, value): &(String, String)| (name.clone(), Value::String(value.clone()));
+    let inputs: Map<_, _> = inputs.iter().map(text).collect();
+    let payload = json!({ "inputs": inputs, "ref": checkout.git_ref, "workflow": checkout.workflow });
+    Event { payload: payload.to_string(), ..Event::new(EventKind::WorkflowDispatch) }
+}
+
+/// Adds the commit and its message to the event.
+#[must_use]
+pub fn with_commit(event: Event, checkout: &Checkout, commit: &str, message: &str) -> Event {
+    let title = message.lines().next().unwrap_or_default().chars().take(MAX_TITLE).collect();
+    let payload = match event.payload.as_str() {
+        "" => push_payload(&event, checkout, commit, message).to_string(),
+        explicit => explicit.to_owned(),
+    };
+    Event { commit: commit.to_owned(), title, payload, ..event }
+}
+
+/// Builds a forge's payload for a push, as far as the checkout has the data.
+fn push_payload(event: &Event, checkout: &Checkout, commit: &str, message: &str) -> Value {
+    let branch = checkout.default.trim_start_matches("refs/heads/");
+    let name = checkout.name.as_str();
+    json!({
+        "ref": event.git_ref,
+        "before": checkout.head.as_deref().unwrap_or_default(),
+        "after": commit,
+        "head_commit": { "id": commit, "message": message },
+        "pusher": { "name": event.sender },
+        "sender": { "login": event.sender },
+        "repository": {
+            "name": name.rsplit('/').next().unwrap_or(name),
+            "full_name": name,
+            "default_branch": branch,
+        },
+    })
+}

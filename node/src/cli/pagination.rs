@@ -1,0 +1,69 @@
+//! Fetches lists page by page until there are as many entries as requested.
+
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::client::Reply;
+use super::{Client, Failure, output, table};
+use api::Operation;
+use api::page::{self, Page};
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Limit {
+    /// Show at most this many entries.
+    #[arg(long, value_name = "N", default_value_t = Limit::default().limit, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self { limit: 50 }
+    }
+}
+
+/// Fetches the first entries of a list as one page. `page_request` makes the operation for a limit and a cursor.
+pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
+    client: &Client,
+    Limit { limit }: Limit,
+    page_request: impl Fn(Option<usize>, Option<String>) -> O,
+) -> Result<Reply<Page<T>>, Failure> {
+    let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
+    loop {
+        let size = (limit - items.len()).min(page::MAX_LIMIT);
+        let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;
+        let is_empty = page.items.is_empty();
+        items.extend(page.items);
+        items.truncate(limit);
+        next = page.next;
+        if next.is_none() || is_empty || items.len() >= limit {
+            return Ok(Reply::new(json!(Page { items, next }), client.addr()));
+        }
+    }
+}
+
+/// How to show a list.
+pub struct ListFormat<'a, T> {
+    /// Plural name of the entries, as in "no runs".
+    pub noun: &'a str,
+    pub columns: &'a [&'a str],
+    /// Returns an entry's cells.
+    pub row: &'a dyn Fn(T) -> Vec<String>,
+}
+
+impl<T: DeserializeOwned> ListFormat<'_, T> {
+    /// Prints a list. Says on the standard error if it is empty, or if there are more entries.
+    pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
+        let Page { items, next } = list.raw_page()?;
+        if json {
+            output::print_json(list)?;
+        } else if items.is_empty() {
+            output::notice(&format!("no {}", self.noun));
+        } else {
+            table::print(self.columns, list.parse()?.items.into_iter().map(self.row))?;
+        }
+        if next.is_some() {
+            output::notice(&format!("there are more than these {}; use --limit N to see N", items.len()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,73 @@
+//! Fetches a run, and describes it in the words that all commands share.
+
+use std::io::IsTerminal as _;
+
+use domain::RunId;
+
+use super::{Client, Failure, output};
+use api::dto::{JobView, RunView};
+use api::operations::runs::GetRun;
+
+pub async fn fetch(client: &Client, id: RunId) -> Result<RunView, Failure> {
+    client.get(&GetRun { run: id.to_string() }).await
+}
+
+/// Returns the exit code for an outcome: 0 for success or an open run, else 1.
+#[must_use]
+pub fn exit_code(outcome: Option<&str>) -> u8 {
+    u8::from(outcome.is_some_and(|outcome| outcome != "succeeded"))
+}
+
+/// Tells a person at a terminal what to do about a run that failed.
+pub fn suggest_next(run: &RunView) {
+    let has_failed = |job: &JobView| {
+        job.attempts > 0 && matches!(job.outcome.as_deref(), Some("failed" | "timed_out" | "lost"))
+    };
+    if let Some(index) = run.jobs.iter().position(has_failed)
+        && exit_code(run.outcome.as_deref()) != 0
+        && std::io::stdout().is_terminal()
+    {
+        // A job's key could contain anything that a shell acts on; its index cannot.
+        let run = label(run);
+        output::notice(&format!("to see why it failed: troupe logs {run}.{index} --tail 50"));
+        output::notice(&format!("to try again: troupe run rerun {run} --failed"));
+    }
+}
+
+/// Returns a name that commands accept: `REPO#NUMBER`, or the id of a run without a repository.
+#[must_use]
+pub fn label(run: &RunView) -> String {
+    run.repo.as_ref().map_or_else(|| run.id.clone(), |repo| format!("{repo}#{}", run.number))
+}
+
+/// Describes a run in a few words, without its id.
+#[must_use]
+pub fn summary(run: &RunView) -> String {
+    let name = run.repo.as_ref().map(|_| label(run)).unwrap_or_default();
+    format!("{name} {} ({}) {}", run.name, status(run), run.title).trim().to_owned()
+}
+
+/// Returns the run's outcome, or its state while it has none.
+#[must_use]
+pub fn status(run: &RunView) -> &str {
+    match &run.outcome {
+        Some(outcome) => outcome,
+        None if run.paused_at.is_some() => "paused",
+        None if run.needs_approval => "held",
+        None => "open",
+    }
+}
+
+/// Returns the run's branch, or the short form of another ref.
+#[must_use]
+pub fn branch(run: &RunView) -> &str {
+    ["refs/heads/", "refs/"]
+        .iter()
+        .find_map(|prefix| run.git_ref.strip_prefix(prefix))
+        .unwrap_or(&run.git_ref)
+}
+
+#[must_use]
+pub fn short_commit(commit: &str) -> String {
+    commit.chars().take(12).collect()
+}

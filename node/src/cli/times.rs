@@ -1,0 +1,41 @@
+//! Formats times for tables. All are in milliseconds since 1970.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use common::{duration, text};
+
+/// Returns the time in milliseconds since 1970.
+#[must_use]
+pub fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}
+
+/// Formats how long ago something was; `-` if it has not happened.
+#[must_use]
+pub fn age(at: Option<u64>) -> String {
+    at.map_or_else(|| "-".to_owned(), |at| duration::format(now().saturating_sub(at)))
+}
+
+/// Formats a time relative to the present; `-` if there is none.
+#[must_use]
+pub fn relative(at: Option<u64>) -> String {
+    at.map_or_else(|| "-".to_owned(), |at| text::relative(at, now()))
+}
+
+/// Formats how long something took, or has taken so far; `-` if it has not started.
+#[must_use]
+pub fn elapsed(from: Option<u64>, to: Option<u64>) -> String {
+    from.map_or_else(|| "-".to_owned(), |from| duration::format(to.unwrap_or_else(now).saturating_sub(from)))
+}
+
+#[cfg(test)]
+mod tests {
+    use common::text::relative;
+
+    #[test]
+    fn relative_times_go_both_ways() {
+        let now = 1_000_000_000;
+        let shown = [now + 900, now - 61_000, now + 599_990, 0].map(|at| relative(at, now));
+        assert_eq!(shown, ["just now", "1 minute ago", "in 10 minutes", "12 days ago"]);
+    }
+}

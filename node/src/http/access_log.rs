@@ -1,0 +1,49 @@
+//! Writes one log line for each HTTP request, if `log.access` is set.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use domain::TokenId;
+use warp::http::{Method, StatusCode};
+
+use crate::logging::ACCESS_TARGET;
+
+/// Longer paths are cut, in characters.
+const MAX_PATH: usize = 1024;
+
+pub(super) struct AccessEntry<'a> {
+    pub request_id: &'a str,
+    pub peer: SocketAddr,
+    pub method: &'a Method,
+    /// Without the query, which may hold a token.
+    pub path: &'a str,
+    pub status: StatusCode,
+    /// Time until the headers of the answer were ready. A stream may go on for much longer.
+    pub duration: Duration,
+}
+
+impl AccessEntry<'_> {
+    pub(super) fn write(&self) {
+        tracing::info!(
+            target: ACCESS_TARGET,
+            method = %self.method,
+            path = %common::text::shorten(&mask_secrets(self.path), MAX_PATH),
+            status = self.status.as_u16(),
+            duration_ms = self.duration.as_micros() as f64 / 1000.0,
+            peer = %self.peer,
+            request_id = %self.request_id,
+            "answered a request"
+        );
+    }
+}
+
+/// Masks the code of a sign-in link, and a token that was sent in place of its id.
+fn mask_secrets(path: &str) -> String {
+    // The router decodes the path, too.
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    match decoded.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>()[..] {
+        ["sign-in", _, ..] => "/sign-in/***".to_owned(),
+        ["v1", "tokens", id, ..] if id.parse::<TokenId>().is_err() => "/v1/tokens/***".to_owned(),
+        _ => path.to_owned(),
+    }
+}

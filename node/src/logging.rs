@@ -1,0 +1,150 @@
+//! Sets up the log of the process: its format, and which lines it keeps.
+
+use std::io::IsTerminal as _;
+
+use tracing_subscriber::EnvFilter;
+
+use crate::config;
+use crate::telemetry::Error;
+
+/// Target of the lines of the access log.
+pub(crate) const ACCESS_TARGET: &str = "access";
+
+/// At info, openraft logs each step of an election and dumps its state, and ractor identifies actors only by
+/// number. If a member is unreachable, openraft warns several times a second; raft-store logs it once.
+/// `log.level` overrides these.
+const LIBRARY_DEFAULTS: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,\
+                                openraft::engine::handler=error,ractor=warn";
+
+/// Below info, ractor_cluster logs whole payloads, so `log.level` cannot override this.
+const LIBRARY_LIMITS: &str = "ractor_cluster=warn";
+
+/// Crates and modules of release 0.2 that `log.level` may still name, and where their code is now.
+const MOVED_TARGETS: [(&str, &str); 20] = [
+    ("actors", "expansion"),
+    ("actors::app", "attempt::github_app"),
+    ("actors::attempt", "attempt"),
+    ("actors::runner::expander", "expansion::delivery"),
+    ("actors::runner::report", "attempt::report"),
+    ("actors::secrets", "expansion::job_secrets"),
+    ("addresses", "egress"),
+    ("buckets", "replication::buckets"),
+    ("copies", "replication"),
+    ("links", "transport"),
+    ("node::api", "api"),
+    ("node::backup", "api::archive"),
+    ("node::health", "api::health"),
+    ("node::web", "web"),
+    ("pages", "web::html"),
+    ("runtimes", "attempt::nodejs"),
+    ("sources", "git"),
+    ("toolkit", "job_services"),
+    ("trees", "safe_fs"),
+    ("vault", "secrets"),
+];
+
+/// Starts logging to stderr.
+pub fn start(log: &config::Log) -> Result<(), Error> {
+    let has_colours =
+        std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter(&log.level)?)
+        .with_writer(std::io::stderr)
+        .with_ansi(has_colours);
+    let started = match log.format {
+        config::LogFormat::Text => builder.try_init(),
+        config::LogFormat::Json => builder.json().try_init(),
+    };
+    started.map_err(|why| Error::AlreadySetUp { why: why.to_string() })?;
+    for (target, moved_to) in moved_submodules(&log.level) {
+        tracing::warn!(
+            "log.level names {target}, whose code is now in {moved_to} and may have another name there"
+        );
+    }
+    Ok(())
+}
+
+/// The targets below a moved one, each with the new name of that one. They match only if their own name has stayed.
+fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
+    let targets = level.split(',').filter_map(|directive| directive.trim().split(['[', '=']).next());
+    let moved_to = |target| {
+        // The first row is for the whole of `actors`, most of which has not moved.
+        let mut rows = MOVED_TARGETS[1..].iter();
+        rows.find(|(old, _)| path_below(target, old).is_some_and(|rest| !rest.is_empty()))
+            .map(|(_, new)| *new)
+    };
+    targets.filter_map(|target| Some((target, moved_to(target)?))).collect()
+}
+
+/// Of two directives for the same target, the later one wins.
+fn filter(level: &str) -> Result<EnvFilter, Error> {
+    let moved = directives_for_moved_targets(level).join(",");
+    // `log.access` decides whether the access log is written, whatever the default level is.
+    let directives = format!("{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS}");
+    EnvFilter::try_new(directives)
+        .map_err(|why| Error::InvalidLevel { level: level.to_owned(), why: why.to_string() })
+}
+
+/// Repeats each directive that covers a moved target, with the target's present name.
+fn directives_for_moved_targets(level: &str) -> Vec<String> {
+    let split = |directive: &str| directive.find(['[', '=']).unwrap_or(directive.len());
+    let mut directives: Vec<_> = level.split(',').map(str::trim).map(|it| it.split_at(split(it))).collect();
+    // `actors::attempt` must win over `actors`, although both become `attempt`.
+    directives.sort_by_key(|(target, _)| target.len());
+    let mut repeated = Vec::new();
+    for (target, rest) in directives {
+        for (old, new) in MOVED_TARGETS {
+            if let Some(submodule) = path_below(target, old) {
+                repeated.push(format!("{new}{submodule}{rest}"));
+            } else if path_below(old, target).is_some() {
+                repeated.push(format!("{new}{rest}"));
+            }
+        }
+    }
+    repeated
+}
+
+/// Returns what `module` adds to the path `parent`, such as `::b` for `a::b` and `a`. None if it is outside.
+fn path_below<'a>(module: &'a str, parent: &str) -> Option<&'a str> {
+    module.strip_prefix(parent).filter(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn targets_of_release_0_2_get_their_present_names() {
+        for (level, expected) in [
+            ("info,copies=debug,links", &["replication=debug", "transport"][..]),
+            ("node::api::auth=trace", &["api::auth=trace"]),
+            ("node=debug", &["api=debug", "web=debug"]),
+            ("actors::runner=off", &["expansion::delivery=off"]),
+            ("toolkit[request]=debug", &["job_services[request]=debug"]),
+        ] {
+            let directives = directives_for_moved_targets(level);
+            assert!(expected.iter().all(|one| directives.iter().any(|it| it == one)), "{directives:?}");
+            assert!(filter(level).is_ok(), "{level}");
+        }
+        for level in ["", "warn", "raft_store=debug", "linkstats=debug"] {
+            assert_eq!(directives_for_moved_targets(level), [""; 0], "{level}");
+            assert!(filter(level).is_ok(), "{level}");
+        }
+    }
+
+    #[test]
+    fn old_submodules_get_a_warning() {
+        let level = "info,copies=debug,actors::queue=debug,node::api::hooks=trace";
+        assert_eq!(moved_submodules(level), [("node::api::hooks", "api")]);
+    }
+
+    #[test]
+    fn more_specific_old_target_wins_and_so_does_a_present_one() {
+        let levels_of_attempt = |level| {
+            let filter = filter(level).unwrap().to_string();
+            filter.split(',').filter_map(|it| it.strip_prefix("attempt=")).collect::<String>()
+        };
+        assert_eq!(levels_of_attempt("actors::attempt=debug,actors=warn"), "debug");
+        assert_eq!(levels_of_attempt("attempt=trace,actors::attempt=debug"), "trace");
+    }
+}

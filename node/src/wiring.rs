@@ -1,0 +1,325 @@
+//! Creates the actors of a node from its configuration: executor, sources, logs, queue and runners.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::fitness::Fitness;
+use actors::replica::SharedReplica;
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{WorkflowSources, reaper};
+use actors::supervisor::Policy;
+use actors::{bulk, gateway, queue, runner};
+use attempt::PublishedActions;
+use attempt::github_app::App;
+use attempt::nodejs::Runtimes;
+use attempt::{self, ContainerWork};
+use containers::eviction::{Budget, DiskSpace};
+use containers::init_binary;
+use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
+use domain::{BootId, Capacity, NodeId, NodeName, NodeProperties, NodeRegistration, Resources};
+use expansion::isolation::Isolation;
+use expansion::published::ActionRules;
+use futures::future::BoxFuture;
+use git::Mirrors;
+use raft_store::Store;
+use replication::ClusterStorage;
+use replication::buckets::Bucket;
+use secrets::{SigningKey, Vault};
+use storage::artifacts::Limits;
+use storage::blobs::Blobs;
+use storage::caches;
+use storage::logs::LogStore;
+use tokio::sync::mpsc;
+use transport::{Dialer, Link};
+
+use crate::config::{self, Config};
+use api::health::obstacles;
+
+/// Limit for one git command, including the fetch of a large repository.
+const GIT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time limit for another node to answer a request for a blob or log.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit for the download of one Node.js.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Limit for the files, directories and links in one cache.
+const MAX_CACHE_ENTRIES: u64 = 500_000;
+/// How many times larger than its archive a cache may be. Zeros compress that well, but so do archive bombs.
+const MAX_CACHE_RATIO: u64 = 1000;
+
+/// Why the actors of a node do not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot install the init for containers below {}: {source} (see node.data_dir)", path.display())]
+    Init { path: std::path::PathBuf, source: std::io::Error },
+    #[error("cannot read the size of the disk that holds {}: {source} (set node.disk_mib)", path.display())]
+    Disk { path: std::path::PathBuf, source: std::io::Error },
+    #[error("{0} (see runner.executor)")]
+    Executor(#[from] containers::Error),
+    #[error("{0} (see github_app.key_file)")]
+    AppKey(#[from] secrets::SigningKeyError),
+    #[error("cannot set up the client for the GitHub App: {0}")]
+    App(#[from] reqwest::Error),
+    #[error("cannot use storage.bucket with storage.bucket_options: {0}")]
+    Bucket(#[from] replication::buckets::InvalidBucket),
+    #[error(transparent)]
+    Start(#[from] root::StartError),
+}
+
+/// Identifies the node and holds its connections to others.
+pub(crate) struct NodeContext {
+    pub(crate) node: NodeId,
+    pub(crate) name: NodeName,
+    pub(crate) cluster_addr: String,
+    pub(crate) http_addr: String,
+    pub(crate) dialer: Dialer,
+    pub(crate) actors: mpsc::Receiver<Link>,
+    pub(crate) bulk: mpsc::Receiver<Link>,
+    pub(crate) vault: Vault,
+    pub(crate) notify: notify::Settings,
+}
+
+/// The running actors, and what the rest of the node shares with them.
+pub(crate) struct RunningActors {
+    pub(crate) actors: Handle,
+    pub(crate) storage: ClusterStorage,
+    pub(crate) fitness: Fitness,
+    /// Keeps the firewall rules for jobs in place while it runs.
+    pub(crate) guard: BoxFuture<'static, ()>,
+}
+
+pub(crate) async fn start(
+    config: &Config,
+    store: &Store,
+    context: NodeContext,
+    program: &Path,
+) -> Result<RunningActors, Error> {
+    let NodeContext { node, name, cluster_addr, http_addr, dialer, actors, bulk, vault, notify } = context;
+    let replica: SharedReplica = Arc::new(store.clone());
+    // Docker mounts directories only by absolute path.
+    let data = std::path::absolute(&config.node.data_dir)
+        .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
+    let attempts = data.join("attempts");
+    let storage = cluster_storage(config, node, &replica, &dialer, &data)?;
+    let mirrors = Mirrors::new(data.join("mirrors"), GIT_TIMEOUT).with_vault(vault.clone());
+    let init = init_binary::install(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
+    let executor: Arc<dyn Executor> = match config.runner.executor {
+        config::Executor::Docker => {
+            Arc::new(DockerExecutor::connect_with(node, init, docker_options(config, &data))?)
+        }
+        config::Executor::Fake => Arc::new(FakeExecutor::new(init)),
+    };
+    let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
+    let (fitness, guard) = obstacles::watch(node, store.clone(), vault.clone(), guarded);
+    let work = ContainerWork::new(
+        attempt_options(config, node, name.clone(), attempts.clone()),
+        storage.clone(),
+        executor,
+        mirrors.clone(),
+    )
+    .with_secrets(secret_selector(vault));
+    let work = match github_app(&config.github_app)? {
+        Some(app) => work.with_github_app(app),
+        None => work,
+    };
+    let published = published_actions(&config.actions, &data, program);
+    let work = work.with_published_actions(published.clone());
+    let boot = BootId(rand::random());
+    let lease = Duration::from_millis(config.leases.leader_ms);
+    let facts = NodeRegistration {
+        node,
+        name: name.clone(),
+        boot,
+        cluster_addr,
+        http_addr,
+        labels: config.node.labels.iter().cloned().collect(),
+        capacity: capacity(&config.node),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let handle = root::start(ActorDependencies {
+        replica: Arc::clone(&replica),
+        work: Arc::new(work),
+        sources: WorkflowSources::new(mirrors, published.rules, Isolation::in_children(program)),
+        wire: Some(gateway::PeerLinks { dialer: dialer.clone(), incoming: actors }),
+        bulk: Some(bulk::child(Arc::new(storage.clone()), bulk, bulk::Options::default())),
+        gateway: gateway::Options::new(node, name, boot),
+        queue: queue::Options {
+            lease,
+            retention: Duration::from_secs(config.queue.retention_hours * 3600),
+            outbox: notify,
+            // Separate child processes, so that decisions do not wait for expansions.
+            isolation: Isolation::in_children(program),
+            ..queue::Options::default()
+        },
+        runner: runner::Options {
+            facts,
+            traits: Arc::new(node_traits(&config.node, &attempts)?),
+            fitness: fitness.clone(),
+            attempts,
+            heartbeat: heartbeat_interval(config),
+            first_lease: lease,
+            margin: lease - Duration::from_millis(config.leases.node_ms),
+            storage: storage.clone(),
+            reaper: reaper::Options::default(),
+        },
+        policy: Policy::default(),
+    })
+    .await?;
+    Ok(RunningActors { actors: handle, storage, fitness, guard: Box::pin(guard) })
+}
+
+fn cluster_storage(
+    config: &Config,
+    node: NodeId,
+    replica: &SharedReplica,
+    dialer: &Dialer,
+    data: &Path,
+) -> Result<ClusterStorage, Error> {
+    let config::Storage { replicas, copy_timeout_ms, bucket, .. } = &config.storage;
+    let bucket = (!bucket.is_empty()).then(|| Bucket::connect(bucket, &config.storage.options()));
+    Ok(ClusterStorage::new(replication::StorageParts {
+        node,
+        replica: Arc::clone(replica),
+        blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
+        logs: LogStore::new(data.join("attempts"), config.runner.max_log_bytes),
+        log_copies: LogStore::new(data.join("log-copies"), config.runner.max_log_bytes),
+        peers: Arc::new(replication::bulk::Client::new(dialer.clone(), Arc::clone(replica), PEER_TIMEOUT)),
+        bucket: bucket.transpose()?,
+        replicas: *replicas,
+        copy_timeout: Duration::from_millis(*copy_timeout_ms),
+    }))
+}
+
+/// Selects the secrets that a job gets from its repository.
+fn secret_selector(vault: Vault) -> attempt::SecretSource {
+    Arc::new(move |state, repo, job, event| {
+        expansion::job_secrets::open_for_job(&vault, state, repo, job, event)
+    })
+}
+
+/// The GitHub App that makes tokens for jobs, if one is configured.
+fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
+    if config.id.is_empty() {
+        return Ok(None);
+    }
+    let key = SigningKey::read(&config.key_file)?;
+    Ok(Some(App::new(config.api_url.clone(), config.id.clone(), key)?))
+}
+
+/// What jobs need for actions of other repositories.
+fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> PublishedActions {
+    let rules = ActionRules {
+        source: config.source.clone(),
+        sources: config.sources.clone(),
+        allowed: config.allowed.clone(),
+        commits_only: config.commits_only,
+        prefer_javascript: config.prefer_javascript,
+    };
+    let runtimes = Runtimes::new(attempt::nodejs::Options {
+        directory: config.node_directory.clone(),
+        url: config.node_url.clone(),
+        musl_url: config.node_musl_url.clone(),
+        cache: data.join("runtimes"),
+        timeout: DOWNLOAD_TIMEOUT,
+    });
+    PublishedActions {
+        rules: Arc::new(rules),
+        runtimes: Arc::new(runtimes),
+        isolation: Isolation::in_children(program),
+    }
+}
+
+/// Frequent enough that several heartbeats can be lost before the lease expires.
+fn heartbeat_interval(config: &Config) -> Duration {
+    Duration::from_millis((config.leases.node_ms / 10).clamp(50, 2000))
+}
+
+fn attempt_options(
+    config: &Config,
+    node: NodeId,
+    name: NodeName,
+    attempts: std::path::PathBuf,
+) -> attempt::Options {
+    attempt::Options {
+        node,
+        name,
+        attempts,
+        budget: disk_budget(config),
+        default_image: config.runner.default_image.clone(),
+        engine_image: config.runner.engine_image.clone(),
+        images: config.runner.images.clone(),
+        devices: config.node.device_kinds(),
+        grace: Duration::from_millis(config.runner.grace_ms),
+        pids: config.runner.pids,
+        git_timeout: GIT_TIMEOUT,
+        artifacts: Limits { files: config.artifacts.files, bytes: config.artifacts.artifact_mib << 20 },
+        artifacts_quota: Some(config.artifacts.repository_mib << 20).filter(|bytes| *bytes > 0),
+        cache: caches::Limits {
+            entries: MAX_CACHE_ENTRIES,
+            bytes: config.caches.cache_mib << 20,
+            ratio: MAX_CACHE_RATIO,
+        },
+        caches_bytes: config.caches.repository_mib << 20,
+        public_url: config.http.public_url.trim_end_matches('/').to_owned(),
+    }
+}
+
+fn docker_options(config: &Config, data: &Path) -> DockerOptions {
+    let user = &config.runner.user;
+    // Unreadable values were already refused when the configuration was checked.
+    let reachable: Vec<Reachable> =
+        config.runner.reachable.iter().filter_map(|text| text.parse().ok()).collect();
+    let registries = config.runner.registries.clone().into_iter().map(|(host, one)| {
+        (host, containers::Registry { mirror: one.mirror, user: one.user, password_file: one.password_file })
+    });
+    DockerOptions {
+        pull_after: Duration::from_secs(config.runner.pull_after_seconds),
+        registries: registries.collect(),
+        user: (!user.is_empty()).then(|| user.clone()),
+        reachable: (!reachable.contains(&Reachable::Everything)).then_some(reachable),
+        own_images: config.runner.images.values().chain([&config.runner.default_image]).cloned().collect(),
+        engine_capabilities: config.runner.engine_capabilities.clone(),
+        private_images: Some(data.join("private-images")),
+        ledger: Some(data.join("brought")),
+        budget: disk_budget(config),
+        ..DockerOptions::default()
+    }
+}
+
+fn disk_budget(config: &Config) -> Budget {
+    Budget {
+        bytes: Some(config.runner.disk_budget_mib << 20).filter(|bytes| *bytes > 0),
+        low: Some(config.runner.disk_low_mib << 20).filter(|bytes| *bytes > 0),
+        // Below this, the node takes no copies from others.
+        reserve: 4 * (config.raft.min_free_mib << 20),
+        ..Budget::default()
+    }
+}
+
+fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeProperties, Error> {
+    let mut traits = node.traits();
+    if traits.disk_mib == 0 {
+        // The workspaces may have a disk of their own. Otherwise their directory may not exist yet.
+        let disk = DiskSpace::measure(attempts).or_else(|_| DiskSpace::measure(&node.data_dir));
+        let total_mib = disk.map_err(|source| Error::Disk { path: attempts.to_owned(), source })?.total >> 20;
+        traits.disk_mib = u32::try_from(total_mib / 4 * 3).unwrap_or(u32::MAX);
+    }
+    Ok(traits)
+}
+
+/// What the node offers to jobs: the configured values or, if they are 0, those of the machine.
+pub(crate) fn capacity(node: &config::Node) -> Capacity {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let info = rustix::system::sysinfo();
+    let total_mib = (info.totalram as u64).saturating_mul(u64::from(info.mem_unit)) >> 20;
+    let memory_mib = match node.memory_mib {
+        0 => u32::try_from(total_mib / 4 * 3).unwrap_or(u32::MAX),
+        configured => configured,
+    };
+    let cpu_millis = match node.cpu_millis {
+        0 => u32::try_from(cpus * 1000).unwrap_or(u32::MAX),
+        configured => configured,
+    };
+    Capacity { resources: Resources { cpu_millis, memory_mib }, slots: node.slots }
+}

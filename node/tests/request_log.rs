@@ -1,0 +1,159 @@
+//! Request ids in answers and in the log, the access log, and targets of release 0.2 in `log.level`.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::cli_support::command;
+use crate::support::Alone;
+
+const ID_HEADER: &str = "x-request-id";
+
+/// A node in a process of its own, because a process has only one log.
+struct LoggingNode {
+    _process: tokio::process::Child,
+    dir: tempfile::TempDir,
+    url: String,
+    http: reqwest::Client,
+}
+
+impl LoggingNode {
+    /// `log` is the content of the configuration's table of that name.
+    async fn start(log: &str) -> Self {
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let (dir, ip) = (tempfile::tempdir().unwrap(), *fixtures::own_address().unwrap().ip());
+        transport::ca::init(dir.path()).unwrap();
+        transport::ca::issue(dir.path(), dir.path(), &"one".parse().unwrap(), 1).unwrap();
+        let config = format!(
+            "node = {{ name = 'one', slots = 0 }}
+            http.listen = '{ip}:7070'
+            cluster = {{ listen = '{ip}:7071', cert = 'one.pem', key = 'one-key.pem' }}
+            metrics.listen = '{ip}:7072'
+            runner.executor = 'fake'
+            log = {{ {log} }}"
+        );
+        std::fs::write(dir.path().join("node.toml"), config).unwrap();
+        let stderr = std::fs::File::create(dir.path().join("log")).unwrap();
+        let mut troupe = command(&[], "", &["node", "--config", "node.toml"]);
+        let process = troupe.current_dir(&dir).stderr(stderr).spawn().unwrap();
+        let node =
+            Self { _process: process, dir, url: format!("http://{ip}:7070"), http: reqwest::Client::new() };
+        let serves = async {
+            while node.http.get(format!("{}/healthz", node.url)).send().await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(tokio::time::timeout(Duration::from_secs(60), serves).await.is_ok(), "{}", node.log());
+        node
+    }
+
+    /// The node writes its lines about a request before it answers.
+    async fn get(&self, path: &str, id: &str) {
+        self.http.get(format!("{}{path}", self.url)).header(ID_HEADER, id).send().await.unwrap();
+    }
+
+    /// Sends a wrong token until it is refused, and returns the line that the API logs about that.
+    async fn refusal_line(&self, id: &str) -> String {
+        let logged = async {
+            loop {
+                let request = self.http.get(format!("{}/v1/runs", self.url)).bearer_auth("wrong");
+                request.header(ID_HEADER, id).send().await.unwrap();
+                if let Some(line) = self.lines_with("without a valid token").pop() {
+                    return line;
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), logged)
+            .await
+            .unwrap_or_else(|_| panic!("{}", self.log()))
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap()
+    }
+
+    fn lines_with(&self, part: &str) -> Vec<String> {
+        self.log().lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
+    }
+}
+
+async fn answered_id(node: &Alone, path: &str, sent: Option<&str>) -> String {
+    let mut request = node.http.get(node.url(path));
+    if let Some(id) = sent {
+        request = request.header(ID_HEADER, id);
+    }
+    request.send().await.unwrap().headers()[ID_HEADER].to_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn every_answer_has_a_request_id_of_its_own() {
+    let node = Alone::start().await;
+    let mut ids = std::collections::BTreeSet::new();
+    for path in ["/healthz", "/healthz", "/v1/runs", "/v1/nothing", "/%ff", "/sign-in", "/assets/none"] {
+        let id = answered_id(&node, path, None).await;
+        assert!(!id.is_empty() && ids.insert(id), "{path}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn request_id_of_the_client_is_kept_only_if_it_is_safe_to_log() {
+    let node = Alone::start().await;
+    for id in ["a", "3f2b8c1e-0d4a-4c6e-9b7f-5a1d2e3c4b5a", "proxy_1:42.7", &"x".repeat(128)] {
+        assert_eq!(answered_id(&node, "/healthz", Some(id)).await, id);
+    }
+    for id in ["", "two words", "a\"b", "a\tb", "status=200", &"x".repeat(129)] {
+        let answered = answered_id(&node, "/healthz", Some(id)).await;
+        assert!(answered.len() == 16 && answered.bytes().all(|byte| byte.is_ascii_hexdigit()), "{id:?}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn access_log_has_one_line_per_request_without_secrets_even_at_level_warn() {
+    let node = LoggingNode::start("access = true, format = 'json', level = 'warn'").await;
+    node.get("/v1/nothing?token=hunter2", "first").await;
+    node.get("/sign-in/hunter2", "second").await;
+    node.get("/v1/tokens/hunter2", "third").await;
+    let entry = |id: &str| {
+        let lines = node.lines_with(r#""target":"access""#);
+        let entries = lines.iter().map(|line| serde_json::from_str::<Value>(line).unwrap()["fields"].take());
+        let entries: Vec<_> = entries.filter(|fields| fields["request_id"] == id).collect();
+        assert_eq!(entries.len(), 1, "{lines:?}");
+        entries[0].clone()
+    };
+    let first = entry("first");
+    assert!(first["method"] == "GET" && first["path"] == "/v1/nothing", "{first}");
+    assert!(first["status"].as_u64().unwrap() >= 400 && first["duration_ms"].is_f64(), "{first}");
+    assert!(first["peer"].as_str().unwrap().parse::<std::net::SocketAddr>().is_ok(), "{first}");
+    assert_eq!(entry("second")["path"], "/sign-in/***");
+    assert_eq!(entry("third")["path"], "/v1/tokens/***");
+    assert!(!node.log().contains("hunter2"), "{}", node.log());
+}
+
+#[tokio::test]
+async fn access_log_is_off_by_default() {
+    let node = LoggingNode::start("").await;
+    node.get("/healthz", "first").await;
+    assert_eq!(node.lines_with("answered a request"), [""; 0]);
+}
+
+/// `node::api` is the API's target in release 0.2. The span must exist although its own target is at warn.
+const OLD_API_TARGET: &str = "level = 'warn,node::api=info'";
+
+#[tokio::test]
+async fn text_lines_of_a_request_carry_its_id() {
+    let line = LoggingNode::start(OLD_API_TARGET).await.refusal_line("first").await;
+    assert!(line.contains("request{request_id=first}"), "{line}");
+}
+
+#[tokio::test]
+async fn json_lines_of_a_request_carry_its_id_and_keep_their_keys() {
+    let line =
+        LoggingNode::start(&format!("{OLD_API_TARGET}, format = 'json'")).await.refusal_line("second").await;
+    let line: Value = serde_json::from_str(&line).unwrap();
+    assert_eq!(line["span"]["request_id"], "second");
+    assert!(["timestamp", "level", "target"].iter().all(|key| line[key].is_string()), "{line}");
+    assert!(line["fields"]["message"].is_string(), "{line}");
+}

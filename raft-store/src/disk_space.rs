@@ -1,0 +1,120 @@
+//! Watches the free space on the disk. When space is low, new work is refused, so that running work can
+//! finish. When the disk is almost full, everything that would make the log grow is refused, so that Raft
+//! itself can still write.
+//!
+//! Votes and purges of the log continue: they fit into the space that the log has reserved.
+
+use std::path::PathBuf;
+
+use std::time::Duration;
+
+use domain::Command;
+use tokio::sync::watch;
+
+use crate::LogStore;
+use crate::disk::{SharedDisk, blocking};
+
+/// Pause between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Space {
+    #[default]
+    Enough,
+    /// Less than the configured minimum. No new work is accepted.
+    Low,
+    /// Less than a quarter of the minimum. No entries are accepted.
+    Full,
+}
+
+impl Space {
+    /// `min_free` is the configured minimum of free bytes.
+    #[must_use]
+    pub fn from_free_bytes(free: u64, min_free: u64) -> Self {
+        match free {
+            _ if free >= min_free => Self::Enough,
+            _ if free >= min_free / 4 => Self::Low,
+            _ => Self::Full,
+        }
+    }
+
+    /// Whether the command may enter the log.
+    #[must_use]
+    pub fn allows(self, command: &Command) -> bool {
+        match self {
+            Self::Enough => true,
+            Self::Low => !command.brings_work(),
+            Self::Full => false,
+        }
+    }
+}
+
+/// Runs until every receiver is dropped.
+pub(crate) async fn watch(
+    disk: SharedDisk,
+    dir: PathBuf,
+    min_free: u64,
+    log: LogStore,
+    sender: watch::Sender<Space>,
+) {
+    while !sender.is_closed() {
+        let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
+        match blocking(&*disk, move || task_disk.free_bytes(&at)).await {
+            Ok(free) => {
+                metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::number(free));
+                publish(&sender, Space::from_free_bytes(free, min_free), free, min_free, &dir);
+                log.reserve();
+            }
+            Err(error) => {
+                tracing::warn!(%error, dir = %dir.display(), "failed to read the free space of the disk")
+            }
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &std::path::Path) {
+    let changed = sender.send_if_modified(|before| std::mem::replace(before, space) != space);
+    let (dir, free_mib, least_mib) = (dir.display(), free >> 20, min_free >> 20);
+    match space {
+        _ if !changed => {}
+        Space::Enough => tracing::info!(%dir, free_mib, "the disk has room again"),
+        Space::Low => {
+            tracing::error!(%dir, free_mib, least_mib, "the disk is nearly full: no new work is accepted")
+        }
+        Space::Full => tracing::error!(%dir, free_mib, least_mib, "the disk is full: nothing is accepted"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::{RunId, TokenId};
+
+    use super::*;
+
+    #[test]
+    fn low_space_refuses_new_work_and_a_full_disk_everything() {
+        const LEAST: u64 = 4096;
+        let submit = Command::from(domain::Rerun {
+            id: RunId(2),
+            of: RunId(1),
+            sender: "me".to_owned(),
+            key: String::new(),
+        });
+        let others = [
+            Command::from(domain::RevokeToken { id: TokenId(1) }),
+            Command::from(domain::CancelRun { run: RunId(1), force: false }),
+        ];
+        for (free, work, rest) in [
+            (4096, true, true),
+            (4095, false, true),
+            (1024, false, true),
+            (1023, false, false),
+            (0, false, false),
+        ] {
+            let space = Space::from_free_bytes(free, LEAST);
+            assert_eq!(space.allows(&submit), work, "{free} bytes free");
+            assert!(others.iter().all(|other| space.allows(other) == rest), "{free} bytes free");
+        }
+    }
+}

@@ -1,0 +1,407 @@
+//! Raft's records as they are stored and sent. The formats are our own, so that a new version of openraft
+//! changes neither the disk nor the wire.
+//!
+//! [`Encodable`] defines how each type of openraft is written and read; `#[serde(with = "crate::encoding")]` uses it
+//! for a field. These formats belong to format version 1 and must never change: `tests/golden/raft.txt` has
+//! their bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{EntryPayload, LogId as RaftLogId, Membership as RaftMembership};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::types::{NodeAddress, Proposal, TypeConfig};
+
+/// A type of openraft that is stored or sent.
+pub(crate) trait Encodable: Sized {
+    /// The type that is written. It borrows commands, because an append writes thousands of them.
+    type Encoded<'a>: Serialize
+    where
+        Self: 'a;
+    /// The type that is read.
+    type Read: DeserializeOwned;
+
+    fn to_encoded(&self) -> Self::Encoded<'_>;
+
+    /// Converts from the type that is read.
+    ///
+    /// # Errors
+    /// A message, when the values are invalid.
+    fn from_encoded(encoded: Self::Read) -> Result<Self, String>;
+}
+
+pub(crate) fn serialize<T: Encodable, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
+    value.to_encoded().serialize(serializer)
+}
+
+pub(crate) fn deserialize<'de, T: Encodable, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    T::from_encoded(T::Read::deserialize(deserializer)?).map_err(de::Error::custom)
+}
+
+impl<T: Encodable> Encodable for Option<T> {
+    type Encoded<'a>
+        = Option<T::Encoded<'a>>
+    where
+        Self: 'a;
+    type Read = Option<T::Read>;
+
+    fn to_encoded(&self) -> Self::Encoded<'_> {
+        self.as_ref().map(T::to_encoded)
+    }
+
+    fn from_encoded(encoded: Self::Read) -> Result<Self, String> {
+        encoded.map(T::from_encoded).transpose()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LogId {
+    term: u64,
+    index: u64,
+}
+
+impl Encodable for LogIdOf<TypeConfig> {
+    type Encoded<'a> = LogId;
+    type Read = LogId;
+
+    fn to_encoded(&self) -> LogId {
+        LogId { term: self.leader_id.term, index: self.index }
+    }
+
+    fn from_encoded(LogId { term, index }: LogId) -> Result<Self, String> {
+        Ok(RaftLogId { leader_id: term.into(), index })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Vote {
+    term: u64,
+    /// Always set. The format has an option here.
+    voted_for: Option<u64>,
+    committed: bool,
+}
+
+impl Encodable for VoteOf<TypeConfig> {
+    type Encoded<'a> = Vote;
+    type Read = Vote;
+
+    fn to_encoded(&self) -> Vote {
+        let (term, voted_for) = (self.leader_id.term, Some(self.leader_id.voted_for));
+        Vote { term, voted_for, committed: self.committed }
+    }
+
+    fn from_encoded(Vote { term, voted_for, committed }: Vote) -> Result<Self, String> {
+        let voted_for = voted_for.ok_or("a vote without a node")?;
+        Ok(if committed { Self::new_committed(term, voted_for) } else { Self::new(term, voted_for) })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Membership {
+    /// One set of voters; two during a membership change.
+    voters: Vec<BTreeSet<u64>>,
+    nodes: BTreeMap<u64, NodeAddress>,
+}
+
+impl Encodable for RaftMembership<u64, NodeAddress> {
+    type Encoded<'a> = Membership;
+    type Read = Membership;
+
+    fn to_encoded(&self) -> Membership {
+        let nodes = self.nodes().map(|(id, address)| (*id, address.clone())).collect();
+        Membership { voters: self.get_joint_config().clone(), nodes }
+    }
+
+    fn from_encoded(Membership { voters, nodes }: Membership) -> Result<Self, String> {
+        Self::new(voters, nodes).map_err(|error| error.to_string())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredMembership {
+    log_id: Option<LogId>,
+    membership: Membership,
+}
+
+impl Encodable for StoredMembershipOf<TypeConfig> {
+    type Encoded<'a> = StoredMembership;
+    type Read = StoredMembership;
+
+    fn to_encoded(&self) -> StoredMembership {
+        StoredMembership { log_id: self.log_id().to_encoded(), membership: self.membership().to_encoded() }
+    }
+
+    fn from_encoded(StoredMembership { log_id, membership }: StoredMembership) -> Result<Self, String> {
+        Ok(Self::new(Encodable::from_encoded(log_id)?, Encodable::from_encoded(membership)?))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SnapshotMeta {
+    last_log_id: Option<LogId>,
+    last_membership: StoredMembership,
+    /// Always empty. Kept for the format.
+    snapshot_id: String,
+}
+
+impl Encodable for SnapshotMetaOf<TypeConfig> {
+    type Encoded<'a> = SnapshotMeta;
+    type Read = SnapshotMeta;
+
+    fn to_encoded(&self) -> SnapshotMeta {
+        let (last_log_id, last_membership) =
+            (self.last_log_id.to_encoded(), self.last_membership.to_encoded());
+        SnapshotMeta { last_log_id, last_membership, snapshot_id: String::new() }
+    }
+
+    fn from_encoded(SnapshotMeta { last_log_id, last_membership, .. }: SnapshotMeta) -> Result<Self, String> {
+        Ok(Self {
+            last_log_id: Encodable::from_encoded(last_log_id)?,
+            last_membership: Encodable::from_encoded(last_membership)?,
+        })
+    }
+}
+
+/// A log entry. `P` is its command, or the place where the command is stored.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Entry<P> {
+    log_id: LogId,
+    payload: Payload<P>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Payload<P> {
+    Blank,
+    Command(P),
+    Membership(Membership),
+}
+
+impl Encodable for EntryOf<TypeConfig> {
+    type Encoded<'a> = Entry<&'a Proposal>;
+    type Read = Entry<Proposal>;
+
+    fn to_encoded(&self) -> Entry<&Proposal> {
+        let payload = match &self.payload {
+            EntryPayload::Blank => Payload::Blank,
+            EntryPayload::Normal(proposal) => Payload::Command(proposal),
+            EntryPayload::Membership(membership) => Payload::Membership(membership.to_encoded()),
+        };
+        Entry { log_id: self.log_id.to_encoded(), payload }
+    }
+
+    fn from_encoded(Entry { log_id, payload }: Entry<Proposal>) -> Result<Self, String> {
+        let payload = match payload {
+            Payload::Blank => EntryPayload::Blank,
+            Payload::Command(proposal) => EntryPayload::Normal(proposal),
+            Payload::Membership(membership) => EntryPayload::Membership(Encodable::from_encoded(membership)?),
+        };
+        Ok(Self { log_id: Encodable::from_encoded(log_id)?, payload })
+    }
+}
+
+/// Serialises entries one by one, without copying them.
+pub(crate) struct Entries<'a>(&'a [EntryOf<TypeConfig>]);
+
+impl Serialize for Entries<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(Encodable::to_encoded))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Append<E> {
+    vote: Vote,
+    previous: Option<LogId>,
+    entries: E,
+    committed: Option<LogId>,
+}
+
+impl Encodable for AppendEntriesRequest<TypeConfig> {
+    type Encoded<'a> = Append<Entries<'a>>;
+    type Read = Append<Vec<Entry<Proposal>>>;
+
+    fn to_encoded(&self) -> Append<Entries<'_>> {
+        Append {
+            vote: self.vote.to_encoded(),
+            previous: self.prev_log_id.to_encoded(),
+            entries: Entries(&self.entries),
+            committed: self.leader_commit.to_encoded(),
+        }
+    }
+
+    fn from_encoded(Append { vote, previous, entries, committed }: Self::Read) -> Result<Self, String> {
+        Ok(Self {
+            vote: Encodable::from_encoded(vote)?,
+            prev_log_id: Encodable::from_encoded(previous)?,
+            entries: entries.into_iter().map(Encodable::from_encoded).collect::<Result<_, _>>()?,
+            leader_commit: Encodable::from_encoded(committed)?,
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AppendResult {
+    Success,
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl Encodable for AppendEntriesResponse<TypeConfig> {
+    type Encoded<'a> = AppendResult;
+    type Read = AppendResult;
+
+    fn to_encoded(&self) -> AppendResult {
+        match self {
+            Self::Success => AppendResult::Success,
+            Self::PartialSuccess(last) => AppendResult::PartialSuccess(last.to_encoded()),
+            Self::Conflict => AppendResult::Conflict,
+            Self::HigherVote(vote) => AppendResult::HigherVote(vote.to_encoded()),
+        }
+    }
+
+    fn from_encoded(encoded: AppendResult) -> Result<Self, String> {
+        Ok(match encoded {
+            AppendResult::Success => Self::Success,
+            AppendResult::PartialSuccess(last) => Self::PartialSuccess(Encodable::from_encoded(last)?),
+            AppendResult::Conflict => Self::Conflict,
+            AppendResult::HigherVote(vote) => Self::HigherVote(Encodable::from_encoded(vote)?),
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncodedVoteRequest {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    leadership_transfer: bool,
+}
+
+impl Encodable for VoteRequest<TypeConfig> {
+    type Encoded<'a> = EncodedVoteRequest;
+    type Read = EncodedVoteRequest;
+
+    fn to_encoded(&self) -> EncodedVoteRequest {
+        let (vote, last_log_id) = (self.vote.to_encoded(), self.last_log_id.to_encoded());
+        EncodedVoteRequest { vote, last_log_id, leadership_transfer: self.leadership_transfer }
+    }
+
+    fn from_encoded(
+        EncodedVoteRequest { vote, last_log_id, leadership_transfer }: EncodedVoteRequest,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            vote: Encodable::from_encoded(vote)?,
+            last_log_id: Encodable::from_encoded(last_log_id)?,
+            leadership_transfer,
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncodedVoteResponse {
+    vote: Vote,
+    granted: bool,
+    last_log_id: Option<LogId>,
+}
+
+impl Encodable for VoteResponse<TypeConfig> {
+    type Encoded<'a> = EncodedVoteResponse;
+    type Read = EncodedVoteResponse;
+
+    fn to_encoded(&self) -> EncodedVoteResponse {
+        let (vote, last_log_id) = (self.vote.to_encoded(), self.last_log_id.to_encoded());
+        EncodedVoteResponse { vote, granted: self.vote_granted, last_log_id }
+    }
+
+    fn from_encoded(
+        EncodedVoteResponse { vote, granted, last_log_id }: EncodedVoteResponse,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            vote: Encodable::from_encoded(vote)?,
+            vote_granted: granted,
+            last_log_id: Encodable::from_encoded(last_log_id)?,
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TransferRequest {
+    from: Vote,
+    to: u64,
+    last_log_id: Option<LogId>,
+}
+
+impl Encodable for TransferLeaderRequest<TypeConfig> {
+    type Encoded<'a> = TransferRequest;
+    type Read = TransferRequest;
+
+    fn to_encoded(&self) -> TransferRequest {
+        let last_log_id = self.last_log_id().map(Encodable::to_encoded);
+        TransferRequest { from: self.from_leader().to_encoded(), to: *self.to_node_id(), last_log_id }
+    }
+
+    fn from_encoded(TransferRequest { from, to, last_log_id }: TransferRequest) -> Result<Self, String> {
+        Ok(Self::new(Encodable::from_encoded(from)?, to, Encodable::from_encoded(last_log_id)?))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum TransferFailure {
+    VoteChanged { expected: Vote, actual: Vote },
+    LogNotFlushed { expected: Option<LogId>, actual: Option<LogId> },
+}
+
+impl Encodable for TransferLeaderResponse<TypeConfig> {
+    type Encoded<'a> = Result<(), TransferFailure>;
+    type Read = Result<(), TransferFailure>;
+
+    fn to_encoded(&self) -> Result<(), TransferFailure> {
+        self.as_ref().copied().map_err(|why| match why {
+            TransferLeaderError::VoteChanged { expected, actual } => {
+                TransferFailure::VoteChanged { expected: expected.to_encoded(), actual: actual.to_encoded() }
+            }
+            TransferLeaderError::LogNotFlushed { expected, actual } => TransferFailure::LogNotFlushed {
+                expected: expected.to_encoded(),
+                actual: actual.to_encoded(),
+            },
+        })
+    }
+
+    fn from_encoded(encoded: Result<(), TransferFailure>) -> Result<Self, String> {
+        Ok(match encoded {
+            Ok(()) => Ok(()),
+            Err(TransferFailure::VoteChanged { expected, actual }) => Err(TransferLeaderError::VoteChanged {
+                expected: Encodable::from_encoded(expected)?,
+                actual: Encodable::from_encoded(actual)?,
+            }),
+            Err(TransferFailure::LogNotFlushed { expected, actual }) => {
+                Err(TransferLeaderError::LogNotFlushed {
+                    expected: Encodable::from_encoded(expected)?,
+                    actual: Encodable::from_encoded(actual)?,
+                })
+            }
+        })
+    }
+}
+
+impl Encodable for SnapshotResponse<TypeConfig> {
+    type Encoded<'a> = Vote;
+    type Read = Vote;
+
+    fn to_encoded(&self) -> Vote {
+        self.vote.to_encoded()
+    }
+
+    fn from_encoded(vote: Vote) -> Result<Self, String> {
+        Ok(Self::new(Encodable::from_encoded(vote)?))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,80 @@
+//! Marks in the data directory that tell a new node from a member that lost its log and vote. Such a member
+//! must not start again as a new node under its old id: it could vote twice in one term.
+//!
+//! `founders` holds the ids of the nodes with which this one may form a new cluster. It is written before the
+//! other nodes hear of them, and it stays: a node that has voted but was not sent a log yet knows from it who
+//! may call. `member` exists once the node has a vote or a log.
+
+use std::io;
+use std::path::Path;
+
+use crate::disk::{Disk, atomic_file};
+use crate::quarantine::REPAIR_HINT;
+
+const FOUNDERS_FILE: &str = "begins";
+const MEMBER_FILE: &str = "member";
+
+/// The nodes with which this one may form a new cluster. Empty when it has not seen a full set yet. Blocking.
+pub(crate) fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
+    let Some(bytes) = read(disk, &data_dir.join(FOUNDERS_FILE))? else { return Ok(Vec::new()) };
+    let bad = |_| {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("invalid node id in {FOUNDERS_FILE}. {REPAIR_HINT}"),
+        )
+    };
+    String::from_utf8_lossy(&bytes).lines().map(|line| u64::from_str_radix(line, 16).map_err(bad)).collect()
+}
+
+/// Stores the nodes durably. Blocking.
+pub(crate) fn save_founders(disk: &dyn Disk, data_dir: &Path, nodes: &[u64]) -> io::Result<()> {
+    let text: String = nodes.iter().map(|id| format!("{id:016x}\n")).collect();
+    atomic_file::write(disk, &data_dir.join(FOUNDERS_FILE), text.as_bytes())
+}
+
+/// Whether this node ever had a log. Blocking.
+pub(crate) fn is_marked_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
+    read(disk, &data_dir.join(MEMBER_FILE)).map(|mark| mark.is_some())
+}
+
+/// Records that this node has a log. Blocking.
+pub(crate) fn mark_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    if is_marked_as_member(disk, data_dir)? {
+        return Ok(());
+    }
+    atomic_file::write(disk, &data_dir.join(MEMBER_FILE), b"this node has a log and a vote\n")
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match atomic_file::read(disk, path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::LocalDisk;
+
+    #[test]
+    fn what_was_seen_is_remembered() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        assert_eq!(
+            (load_founders(&LocalDisk, dir.path())?, is_marked_as_member(&LocalDisk, dir.path())?),
+            (vec![], false)
+        );
+        save_founders(&LocalDisk, dir.path(), &[1, u64::MAX])?;
+        assert_eq!(load_founders(&LocalDisk, dir.path())?, [1, u64::MAX]);
+        mark_as_member(&LocalDisk, dir.path())?;
+        mark_as_member(&LocalDisk, dir.path())?;
+        assert_eq!(
+            (load_founders(&LocalDisk, dir.path())?, is_marked_as_member(&LocalDisk, dir.path())?),
+            (vec![1, u64::MAX], true)
+        );
+        std::fs::write(dir.path().join(FOUNDERS_FILE), "x\n")?;
+        assert!(load_founders(&LocalDisk, dir.path()).is_err());
+        Ok(())
+    }
+}

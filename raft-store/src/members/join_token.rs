@@ -1,0 +1,143 @@
+//! A join token as people copy it: the secret, the fingerprint of the CA, and the members to ask.
+
+use std::fmt::{self, Write as _};
+use std::str::FromStr;
+
+use sha2::{Digest, Sha256};
+
+const PREFIX: &str = "troupe-join";
+/// Limits the length of a token, in bytes.
+const MAX_BYTES: usize = 2048;
+/// Limits the number of members in a token.
+pub(crate) const MAX_ADDRS: usize = 5;
+
+/// A join token: `troupe-join.SECRET.FINGERPRINT.HOST:PORT,...`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JoinTicket {
+    /// 64 hexadecimal digits. Only the holder of the token knows them.
+    secret: String,
+    /// The SHA-256 of the CA's certificate.
+    pub fingerprint: [u8; 32],
+    /// The cluster ports of 1 to 5 members.
+    pub addrs: Vec<String>,
+}
+
+/// Debug output must not contain the secret.
+impl fmt::Debug for JoinTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ticket").field("addrs", &self.addrs).finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("invalid join token: {0}; copy the whole token that `troupe token create NAME --right join` prints")]
+pub struct InvalidJoinTicket(&'static str);
+
+impl JoinTicket {
+    /// Creates a token for a secret. Only the first 5 addresses are used.
+    #[must_use]
+    pub fn new(secret: [u8; 32], fingerprint: [u8; 32], addrs: impl IntoIterator<Item = String>) -> Self {
+        Self { secret: hex(&secret), fingerprint, addrs: addrs.into_iter().take(MAX_ADDRS).collect() }
+    }
+
+    /// The SHA-256 of the secret. The cluster stores only this.
+    #[must_use]
+    pub fn hash(&self) -> [u8; 32] {
+        hash(&self.secret)
+    }
+
+    pub(crate) fn secret(&self) -> &str {
+        &self.secret
+    }
+}
+
+pub(crate) fn hash(secret: &str) -> [u8; 32] {
+    Sha256::digest(secret).into()
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+fn unhex(text: &str) -> Option<[u8; 32]> {
+    let mut bytes = [0; 32];
+    if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_digit() || (b'a'..=b'f').contains(&digit))
+    {
+        return None;
+    }
+    for (byte, at) in bytes.iter_mut().zip((0..64).step_by(2)) {
+        *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
+    }
+    Some(bytes)
+}
+
+impl fmt::Display for JoinTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}.{}.{}.{}", self.secret, hex(&self.fingerprint), self.addrs.join(","))
+    }
+}
+
+impl FromStr for JoinTicket {
+    type Err = InvalidJoinTicket;
+    fn from_str(text: &str) -> Result<Self, InvalidJoinTicket> {
+        if text.len() > MAX_BYTES {
+            return Err(InvalidJoinTicket("it is too long"));
+        }
+        let mut parts = text.trim().splitn(4, '.');
+        if parts.next() != Some(PREFIX) {
+            return Err(InvalidJoinTicket("it does not begin with troupe-join"));
+        }
+        let secret = parts.next().filter(|part| unhex(part).is_some());
+        let secret = secret.ok_or(InvalidJoinTicket("its secret is not 64 hexadecimal digits"))?.to_owned();
+        let fingerprint = parts
+            .next()
+            .and_then(unhex)
+            .ok_or(InvalidJoinTicket("its fingerprint is not 64 hexadecimal digits"))?;
+        let addrs: Vec<String> = parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
+        let is_addr = |addr: &String| {
+            let port = addr.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+            port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
+        };
+        if addrs.len() > MAX_ADDRS || !addrs.iter().all(is_addr) {
+            return Err(InvalidJoinTicket("it does not end with one to five addresses HOST:PORT"));
+        }
+        Ok(Self { secret, fingerprint, addrs })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn join_token_round_trips_and_garbage_is_refused() {
+        let ticket =
+            JoinTicket::new([7; 32], [0xab; 32], ["127.0.0.1:7071".to_owned(), "n.example:1".to_owned()]);
+        let text = ticket.to_string();
+        assert_eq!(text.parse(), Ok(ticket.clone()));
+        assert_eq!(format!(" {text}\n").parse(), Ok(ticket.clone()));
+        assert!(!format!("{ticket:?}").contains("0707"));
+        let long = format!("{text},{}", "x".repeat(MAX_BYTES));
+        let many = format!("{text},a:1,b:1,c:1,d:1");
+        for bad in [
+            "",
+            "troupe_0123",
+            "troupe-join",
+            "troupe-join.07.ab.h:1",
+            &text[..text.len() - 30],
+            &text.replace("07", "zz"),
+            &text.replace("abab", "ab"),
+            &text.replace(":7071", ""),
+            &text.replace(":7071", ":0"),
+            &long,
+            &many,
+            "troupe-join.ü.ü.h:1",
+        ] {
+            assert!(bad.parse::<JoinTicket>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Restricts the links of the other protocols to present members. These links carry no node id, so the name
+//! in the certificate counts.
+
+use std::time::Duration;
+
+use domain::NodeName;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use transport::{Link, LinkGuard, PeerName};
+
+use super::Members;
+use crate::store::{Store, upgrade};
+
+/// How soon a link is closed after its other side was removed.
+const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Store {
+    /// Passes on only links that members have opened. Closes them when the member is removed.
+    #[must_use]
+    pub fn members_only(&self, mut incoming: mpsc::Receiver<Link>) -> mpsc::Receiver<Link> {
+        let (passed, links) = mpsc::channel(incoming.max_capacity());
+        let (store, shutdown) = (self.downgrade(), self.shutdown_token());
+        self.tasks().spawn(async move {
+            let (mut open, mut unknown) = (Vec::<(PeerName, LinkGuard)>::new(), JoinSet::new());
+            let mut leader_view = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
+            loop {
+                let link = tokio::select! {
+                    biased;
+                    () = shutdown.cancelled() => return,
+                    link = incoming.recv() => match link {
+                        Some(link) => link,
+                        None => return,
+                    },
+                    Some(Ok(Some(link))) = unknown.join_next() => link,
+                    _ = leader_view.tick() => {
+                        let Some(store) = upgrade(&store) else { return };
+                        open.retain(|(peer, hold)| !hold.is_closed() && store.membership().is_member_name(peer));
+                        continue;
+                    }
+                };
+                let Some(store) = upgrade(&store) else { return };
+                if !store.membership().is_member_name(&link.peer) {
+                    unknown.spawn(wait_for(store, link));
+                    continue;
+                }
+                let mut link = link;
+                open.push((link.peer.clone(), link.stream.hold()));
+                // Drop the link if the receiver has ended or has too many.
+                drop(passed.try_send(link));
+            }
+        });
+        links
+    }
+}
+
+/// Returns the link if its other side turns out to be a member. It may have joined a moment ago.
+async fn wait_for(store: Store, link: Link) -> Option<Link> {
+    let current = store.linearizable().await;
+    if store.membership().is_member_name(&link.peer) {
+        return Some(link);
+    }
+    let (peer, remote) = (&link.peer, &link.remote);
+    match current {
+        Ok(_) => {
+            tracing::warn!(%peer, %remote, "refused a link: its certificate names no member of this cluster")
+        }
+        Err(error) => {
+            tracing::info!(
+                %peer, %remote, %error,
+                "refused a link: its certificate names no member known to this node"
+            )
+        }
+    }
+    None
+}
+
+impl Members {
+    fn is_member_name(&self, peer: &PeerName) -> bool {
+        let state = &self.view.current().state;
+        let in_state = |name: NodeName| state.find_member(&name).is_some();
+        if peer.as_str().parse().is_ok_and(in_state) {
+            return true;
+        }
+        // One of the first nodes of the cluster that has not registered yet.
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut nodes = metrics.membership_config.nodes();
+        nodes.any(|(id, node)| node.name == peer.as_str() && !state.removed.contains(&domain::NodeId(*id)))
+    }
+}

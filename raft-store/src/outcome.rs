@@ -1,0 +1,53 @@
+//! The outcome of a proposal: committed, or why it may not be.
+
+use domain::{LogIndex, Release, Reply};
+
+/// Why a proposal was not confirmed as committed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ProposeError {
+    /// Certainly not committed: no leader was found in time. Try again later.
+    #[error("timed out looking for a leader; nothing was changed, try again")]
+    Unavailable,
+    /// May or may not be committed: the connection to the leader was lost.
+    #[error("lost the leader during the change; it may or may not have been made")]
+    Unknown,
+    /// Certainly not committed.
+    #[error("command too large: {size} bytes, the limit is {limit}")]
+    TooLarge { size: usize, limit: usize },
+    /// Certainly not committed: the leader's disk is nearly full.
+    #[error("not enough disk space on the leader (raft.min_free_mib); nothing was changed")]
+    NoSpace,
+    /// Certainly not committed: a node of the cluster runs a release that does not know the command.
+    #[error(
+        "this needs release {needed} on every node, and the cluster is at {release}; upgrade all nodes, then try again"
+    )]
+    NotYet {
+        /// The first release that knows the command.
+        needed: Release,
+        /// The release that the cluster has agreed on.
+        release: Release,
+    },
+    #[error("this node is shutting down")]
+    Stopped,
+    /// Certainly not committed: the asker is not allowed to.
+    #[error("the leader refused this: {why}")]
+    Denied { why: String },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Committed {
+    /// The reply of the state machine.
+    pub reply: Reply,
+    /// The index of the log entry.
+    pub index: LogIndex,
+}
+
+impl Committed {
+    /// Returns the reply, or the refusal of the state machine as an error.
+    pub fn accepted(self) -> Result<Reply, domain::Refusal> {
+        match self.reply {
+            Reply::Refused(refusal) => Err(refusal),
+            reply => Ok(reply),
+        }
+    }
+}

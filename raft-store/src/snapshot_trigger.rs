@@ -1,0 +1,85 @@
+//! Decides when to write a snapshot: when the log since the last one is as long as the state is large.
+//!
+//! A snapshot writes the whole state. At a fixed interval, a large state would be written again and again
+//! although little of it changed. With 100,000 jobs and a snapshot every 20,000 entries, nodes spent half of
+//! their processor time and most of their disk writes on snapshots. With this rule, snapshots cost about as
+//! much per entry as the entry itself, whatever the size of the state, and a starting node applies about as
+//! much as it reads.
+
+use domain::{ClusterState, LogIndex};
+use openraft::async_runtime::watch::WatchReceiver;
+
+use crate::state_machine::{RaftHandle, View};
+
+/// Requests snapshots until Raft ends. They are at least `min_entries` entries apart.
+pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
+    let mut metrics = raft.metrics();
+    // The index of the last snapshot when a new one was requested, so that each one is requested only once.
+    let mut requested_after = None;
+    loop {
+        let (applied, snapshot) = {
+            let metrics = metrics.borrow_watched();
+            let index = |id: Option<openraft::alias::LogIdOf<crate::TypeConfig>>| id.map_or(0, |id| id.index);
+            (index(metrics.last_applied), index(metrics.snapshot))
+        };
+        if requested_after != Some(snapshot) && is_due(applied, snapshot, min_entries, &view.current().state)
+        {
+            requested_after = Some(snapshot);
+            if let Err(error) = raft.trigger().snapshot().await {
+                tracing::debug!(%error, "stopped requesting snapshots: raft has ended");
+                return;
+            }
+        }
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The number of jobs stands for the size of the state, because almost everything in it belongs to a job.
+fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &ClusterState) -> bool {
+    applied.saturating_sub(snapshot) >= min_entries.max(state.jobs.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::{Command, Entry, JobId, NewJob, NewRun, RunId, SpecBytes, Timestamp};
+
+    use super::*;
+
+    /// A state with this many jobs.
+    fn with_jobs(jobs: u16) -> ClusterState {
+        let mut state = ClusterState::default();
+        for number in 0..jobs {
+            let id = RunId(u128::from(number) + 1);
+            let run = NewRun::new(id, "", vec![NewJob::named("job")], vec![SpecBytes([][..].into())]);
+            let command = Command::from(domain::SubmitRun {
+                key: String::new(),
+                digest: [0; 32],
+                sender: String::new(),
+                run,
+                max_open_jobs: u32::MAX,
+            });
+            state.apply(u64::from(number) + 1, &Entry::new(Timestamp(1), command));
+            assert!(state.jobs.contains(&JobId { run: id, index: 0 }));
+        }
+        state
+    }
+
+    #[test]
+    fn snapshot_interval_grows_with_the_state() {
+        let (small, large) = (with_jobs(0), with_jobs(300));
+        for (applied, snapshot, due_small, due_large) in [
+            (99, 0, false, false),
+            (100, 0, true, false),
+            (299, 0, true, false),
+            (300, 0, true, true),
+            (399, 100, true, false),
+            (400, 100, true, true),
+        ] {
+            assert_eq!(is_due(applied, snapshot, 100, &small), due_small, "{applied} after {snapshot}");
+            assert_eq!(is_due(applied, snapshot, 100, &large), due_large, "{applied} after {snapshot}");
+        }
+        assert!(!is_due(5, 300, 100, &small), "a snapshot that was received may be ahead");
+    }
+}

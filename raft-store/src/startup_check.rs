@@ -1,0 +1,36 @@
+//! Checks, before Raft starts, that a node can go on with the log and the state on its disk.
+
+use std::path::Path;
+
+use domain::NodeId;
+use openraft::storage::{RaftLogStorage, RaftStateMachine, StorageHelper};
+
+use crate::options::OpenError;
+use crate::{LogDoubt, LogStore, StateMachine};
+
+pub(crate) async fn check(
+    data_dir: &Path,
+    me: NodeId,
+    mut log: LogStore,
+    machine: &mut StateMachine,
+) -> Result<(), OpenError> {
+    let path = || data_dir.to_owned();
+    let failed = |source| OpenError::Storage { what: "the log and the state", path: path(), source };
+    let purged = log.get_log_state().await.map_err(failed)?.last_purged_log_id;
+    let (applied, _) = machine.applied_state().await.map_err(failed)?;
+    if let Some(purged) = purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
+        return Err(OpenError::NoSnapshot { path: path(), purged: purged.index });
+    }
+    let Some(doubt) = log.doubt() else { return Ok(()) };
+    let known = StorageHelper::new(&mut log, machine).get_membership().await;
+    let known = known.map_err(|error| OpenError::Raft { why: error.to_string() })?;
+    if known.effective().nodes().any(|(id, _)| *id != me.0) {
+        return Ok(());
+    }
+    // Nobody can be asked, so a quarantine would never end.
+    if matches!(doubt, LogDoubt::Shortened { .. }) {
+        return Err(OpenError::Shortened { path: path(), doubt });
+    }
+    tracing::warn!("{doubt}; going on with it, because this node knows no other member");
+    log.clear_doubt().await.map_err(failed)
+}

@@ -1,0 +1,61 @@
+//! Raft's state as one node sees it: the leader, the members and the log indexes.
+
+use domain::{LogIndex, NodeId};
+use openraft::{RaftMetrics, ServerState};
+
+use crate::types::{NodeAddress, TypeConfig};
+
+/// The leader as this node knows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Leadership {
+    pub term: u64,
+    /// The leader's id and address. None during an election.
+    pub leader: Option<(u64, NodeAddress)>,
+    /// Whether this node leads.
+    pub is_me: bool,
+}
+
+/// The status of a store, for people.
+#[derive(Debug, Clone)]
+pub struct Status {
+    pub leadership: Leadership,
+    /// The index of the last log entry. 0 before the first one.
+    pub last_log: LogIndex,
+    /// The index of the last applied entry.
+    pub applied: LogIndex,
+    /// The index of the last entry in the newest snapshot. 0 without a snapshot.
+    pub snapshot: LogIndex,
+    pub voters: Vec<NodeId>,
+    /// A change of the voters is in progress. Until it ends, a majority of the old voters is needed as well.
+    pub changing: bool,
+    pub learners: Vec<NodeId>,
+    /// How many entries each member is behind. Only set on the leader.
+    pub lag: Vec<(NodeId, u64)>,
+    /// Set when Raft has stopped for good. The process must end then.
+    pub fatal: Option<String>,
+}
+
+impl Status {
+    pub(crate) fn from_metrics(metrics: &RaftMetrics<TypeConfig>, me: u64) -> Self {
+        let membership = metrics.membership_config.membership();
+        let address = |id: u64| membership.get_node(&id).cloned().unwrap_or_default();
+        let last_log = metrics.last_log_index.unwrap_or(0);
+        let behind = |index: Option<u64>| last_log.saturating_sub(index.unwrap_or(0));
+        let replication = metrics.replication.iter().flatten();
+        Self {
+            leadership: Leadership {
+                term: metrics.current_term,
+                leader: metrics.current_leader.map(|id| (id, address(id))),
+                is_me: metrics.current_leader == Some(me) && metrics.state == ServerState::Leader,
+            },
+            last_log,
+            applied: metrics.last_applied.map_or(0, |id| id.index),
+            snapshot: metrics.snapshot.map_or(0, |id| id.index),
+            voters: membership.voter_ids().map(NodeId).collect(),
+            changing: membership.get_joint_config().len() > 1,
+            learners: membership.learner_ids().map(NodeId).collect(),
+            lag: replication.map(|(id, at)| (NodeId(*id), behind(at.map(|at| at.index)))).collect(),
+            fatal: metrics.running_state.as_ref().err().map(ToString::to_string),
+        }
+    }
+}

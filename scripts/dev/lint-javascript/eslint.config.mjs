@@ -1,0 +1,5 @@
+// scripts/dev/lint-javascript.sh copies this file to where the packages are installed.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [js.configs.recommended, { languageOptions: { globals: { ...globals.browser, ...globals.node } } }];

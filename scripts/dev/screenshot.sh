@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Takes docs/run.png: runs the workflow in tests/browser/picture on three nodes, and opens its page in Chromium.
+#
+# Environment:
+#   TROUPE_BIN   the binary of the nodes; without it, the script builds one
+set -euo pipefail
+
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+readonly ROOT PROGRAM=screenshot
+cd "$ROOT"
+# shellcheck source=scripts/lib/common.sh
+source scripts/lib/common.sh
+
+find_rust
+on_path chromedriver || install_packages chromium chromium-driver
+[[ -n ${TROUPE_BIN:-} ]] || cargo build --quiet -p node
+exec cargo run --quiet -p chaos --bin browse -- screenshot docs/run.png

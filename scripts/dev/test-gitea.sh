@@ -1,0 +1,124 @@
+#!/usr/bin/env bash
+# Tests pull requests with a real Gitea from conda-forge: one that breaks only when it is merged is red, and a single
+# job can be required. Gitea and the node share a network namespace that has only loopback. Needs root and micromamba.
+#
+#   scripts/dev/test-gitea.sh
+#
+# Environment:
+#   TROUPE_BIN           the binary to test (default: build it)
+#   TROUPE_BUILD_CACHE   where Gitea is installed (default: troupe in XDG_CACHE_HOME, or in ~/.cache)
+set -euo pipefail
+
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+readonly ROOT PROGRAM=test-gitea FORGE=http://127.0.0.1:3000 LOGIN=team:a-password SECRET=a-secret-for-webhooks
+readonly GITEA=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}/gitea
+readonly REQUIRED='troupe / CI / test (pull_request)'
+# shellcheck source=scripts/lib/common.sh
+source "$ROOT/scripts/lib/common.sh"
+
+# Arguments: METHOD PATH [JSON]
+api() {
+    curl --silent --show-error --fail-with-body --user "$LOGIN" -X "$1" -H 'Content-Type: application/json' \
+        ${3:+--data "$3"} "$FORGE/api/v1/$2"
+}
+
+# Arguments: WHAT COMMAND...
+wait_for() {
+    local deadline=$((SECONDS + 120))
+    until "${@:2}" >last 2>&1; do
+        ((SECONDS < deadline)) || die "timed out waiting for $1" "$(cat last)" "$(tail node.log)"
+        sleep 0.2
+    done
+}
+
+start_gitea() {
+    # It refuses to run as root.
+    local gitea=(unshare --user --map-user=65534 --map-group=65534 "$GITEA/bin/gitea" --work-path "$PWD/gitea" --config "$PWD/app.ini")
+    printf '%s\n' 'RUN_USER = nobody' '[server]' 'HTTP_ADDR = 127.0.0.1' "ROOT_URL = $FORGE" 'DISABLE_SSH = true' '[database]' 'DB_TYPE = sqlite3' \
+        '[security]' 'INSTALL_LOCK = true' '[webhook]' 'ALLOWED_HOST_LIST = loopback' '[actions]' 'ENABLED = false' >app.ini
+    "${gitea[@]}" migrate >gitea.log || die "cannot set up Gitea" "$(tail gitea.log)"
+    "${gitea[@]}" admin user create --admin --username team --password "${LOGIN#*:}" --email team@example.com >>gitea.log
+    "${gitea[@]}" web >>gitea.log 2>&1 &
+    wait_for Gitea api POST user/repos '{"name": "app"}'
+    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:repository"]}' | jq -r .sha1 >token
+    api POST repos/team/app/hooks "$(jq -n --arg secret "$SECRET" '{type: "gitea", active: true, events: ["push", "pull_request"],
+        config: {url: "http://127.0.0.1:7070/v1/hooks/team/app", content_type: "json", secret: $secret}}')" >/dev/null
+}
+
+start_node() {
+    { "$TROUPE_BIN" ca init && "$TROUPE_BIN" ca issue node-1; } >/dev/null
+    head -c 32 /dev/urandom | base64 >secrets.key
+    printf '%s\n' 'node.labels = ["self-hosted"]' 'runner.executor = "fake"' 'secrets.key_file = "secrets.key"' >node.toml
+    "$TROUPE_BIN" node --config node.toml >node.log 2>&1 &
+    wait_for "the node" test -s data/admin-token
+    TROUPE_TOKEN=$(cat data/admin-token)
+    export TROUPE_TOKEN
+    wait_for "the repository" "$TROUPE_BIN" repo add team/app "$FORGE/team/app.git" --secret "$SECRET" --build-merge true \
+        --job-statuses true --status-api "$FORGE/api/v1" --status-forge gitea --status-token-file token
+}
+
+# Commits the working copy to a branch, and pushes it. Arguments: BRANCH
+push() {
+    git -C app add --all
+    git -C app -c user.name=test -c user.email=test@example.com commit --quiet --message "Change $1"
+    git -C app push --quiet "http://$LOGIN@${FORGE#http://}/team/app.git" "HEAD:refs/heads/$1"
+}
+
+# Whether the status of the working copy's commit has this state. Arguments: CONTEXT STATE
+has_status() {
+    api GET "repos/team/app/commits/$(git -C app rev-parse HEAD)/status" |
+        jq --exit-status --arg context "$1" --arg state "$2" 'any(.statuses[]?; .context == $context and .status == $state)'
+}
+
+merge() { api POST repos/team/app/pulls/1/merge '{"Do": "merge"}'; }
+is_merge_refused() { [[ $(merge) == *'required status'* ]]; }
+
+check() {
+    ip link set lo up
+    start_gitea
+    start_node
+    git init --quiet --initial-branch main app
+    mkdir -p app/.github/workflows app/tests
+    printf '%s\n' 'name: CI' 'on: pull_request' 'jobs:' \
+        "  test: {runs-on: self-hosted, steps: [{uses: actions/checkout@v4}, {run: 'for test in tests/*; do sh \$test; done'}]}" \
+        "  style: {runs-on: self-hosted, steps: [{run: exit 1}]}" >app/.github/workflows/ci.yml
+    touch app/old app/tests/none
+    push main
+    git -C app mv old new
+    push main
+    api POST repos/team/app/branch_protections \
+        "$(jq -n --arg name "$REQUIRED" '{rule_name: "main", enable_status_check: true, status_check_contexts: [$name]}')" >/dev/null
+
+    git -C app checkout --quiet HEAD^
+    echo 'test -f old' >app/tests/file
+    (cd app && sh tests/file)
+    push topic
+    api POST repos/team/app/pulls '{"title": "Test the file", "head": "topic", "base": "main"}' >/dev/null
+    wait_for "a red status" has_status "$REQUIRED" failure
+    wait_for "Gitea to refuse the merge" is_merge_refused
+    say "a pull request that passes alone and breaks when merged is red, and cannot be merged"
+
+    echo 'test -f new' >app/tests/file
+    push topic
+    wait_for "a green status" has_status "$REQUIRED" success
+    wait_for "a red run" has_status 'troupe / CI (pull_request)' failure
+    wait_for "the merge" merge
+    say "it can be merged when the required job is green, although another job is red"
+}
+
+main() {
+    local work
+    [[ -x $GITEA/bin/gitea ]] || micromamba create -q -y -p "$GITEA" -c conda-forge gitea || die "cannot install Gitea with micromamba"
+    if [[ -z ${TROUPE_BIN:-} ]]; then
+        (cd "$ROOT" && cargo build --locked -p node)
+        TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
+    fi
+    work=$(mktemp -d)
+    # shellcheck disable=SC2064
+    trap "rm -rf '$work'" EXIT
+    # All processes end with the first one of the namespace.
+    TROUPE_BIN=$(realpath "$TROUPE_BIN") TROUPE_BUILD_CACHE=${GITEA%/gitea} HOME=$work \
+        unshare --net --pid --fork --kill-child --mount-proc --wd "$work" "$ROOT/scripts/dev/test-gitea.sh" --inside
+}
+
+if [[ ${1:-} == --inside && $$ -eq 1 ]]; then check; else main; fi
