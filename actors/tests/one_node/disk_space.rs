@@ -43,14 +43,7 @@ fn submit_script(copy: &OneCopy, id: u128, script: &str) -> JobId {
 }
 
 async fn until_gone(path: &Path, is_gone: impl Fn(&Path) -> bool) {
-    let gone = async {
-        while !is_gone(path) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(support::PATIENCE, gone)
-        .await
-        .unwrap_or_else(|_| panic!("{} is left", path.display()));
+    support::peers::until(|| is_gone(path)).await.unwrap_or_else(|_| panic!("{} is left", path.display()));
 }
 
 #[tokio::test]

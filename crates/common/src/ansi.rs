@@ -61,7 +61,7 @@ impl Scanner {
             _ if self.pending >= MAX_SEQUENCE_CHARS => return,
             _ => self.pending += 1,
         }
-        let Self { parser, raw_params, pending } = self;
+        let Self { parser, raw_params, pending, .. } = self;
         match byte {
             ESCAPE => raw_params.clear(),
             b'0'..=b';' if raw_params.len() < MAX_SEQUENCE_CHARS => raw_params.push(character),

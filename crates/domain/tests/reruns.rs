@@ -134,6 +134,21 @@ fn attempts_count_on_after_a_loss_even_if_nothing_is_reused() {
 }
 
 #[test]
+fn full_rerun_is_recorded_and_its_partial_reruns_inherit_it() {
+    let mut cluster = Cluster::of_third_release();
+    cluster.push(vec![run(1, vec![needing("a", &[])])]);
+    cluster.finish(job(1, 0), Failed);
+    let full = domain::Rerun { id: RunId(2), of: RunId(1), sender: "s".to_owned(), key: String::new() };
+    cluster.reply(full.into());
+    cluster.finish(job(2, 0), Failed);
+    cluster.reply(rerun(3, 2, RerunScope::Failed).into());
+    for id in [2, 3] {
+        let first = cluster.state.first_runs.get(&RunId(id)).unwrap();
+        assert_eq!((first.id, *first.full_rerun), (RunId(1), Some(RunId(2))), "run {id}");
+    }
+}
+
+#[test]
 fn idempotency_key_is_bound_to_the_chosen_jobs() {
     let mut cluster = pushed(vec![needing("a", &[])]);
     cluster.finish(job(1, 0), Cancelled);

@@ -155,7 +155,7 @@ pub enum Action {
     ReadyForReview,
     ConvertedToDraft,
     /// Any other action, under the forge's own name, cut to 100 characters.
-    Other(String),
+    ForgeSpecific(String),
 }
 
 impl Action {
@@ -172,7 +172,7 @@ impl Action {
             "unlabeled" => Self::Unlabeled,
             "ready_for_review" => Self::ReadyForReview,
             "converted_to_draft" => Self::ConvertedToDraft,
-            other => Self::Other(other.chars().take(100).collect()),
+            other => Self::ForgeSpecific(other.chars().take(100).collect()),
         }
     }
 
@@ -189,7 +189,7 @@ impl Action {
             Self::Unlabeled => "unlabeled",
             Self::ReadyForReview => "ready_for_review",
             Self::ConvertedToDraft => "converted_to_draft",
-            Self::Other(name) => name,
+            Self::ForgeSpecific(name) => name,
         }
     }
 }

@@ -299,7 +299,7 @@ fn classify_update(changes: &Changes) -> Action {
     match &changes.labels.0 {
         Some(labels) if labels.current.items.len() < labels.previous.items.len() => Action::Unlabeled,
         Some(_) => Action::Labeled,
-        None => Action::Other("update".to_owned()),
+        None => Action::ForgeSpecific("update".to_owned()),
     }
 }
 

@@ -107,7 +107,7 @@ fn gitlabs_updates_are_told_apart() -> Result<(), WebhookError> {
         ("update", "", json!({ "title": changed(json!("x")) }), Action::Edited),
         ("update", "", labels(json!([]), json!([{}])), Action::Labeled),
         ("update", "", labels(json!([{}]), json!([])), Action::Unlabeled),
-        ("update", "", json!({}), Action::Other("update".to_owned())),
+        ("update", "", json!({}), Action::ForgeSpecific("update".to_owned())),
         ("reopen", "", json!({}), Action::Reopened),
         ("close", "", json!({}), Action::Closed),
         ("merge", "", json!({}), Action::Closed),

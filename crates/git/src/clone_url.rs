@@ -193,7 +193,7 @@ impl CloneUrl {
 
     /// Resolves a relative URL (`./` or `../`) of a submodule as git does: each `../` removes the last part
     /// of the path. None if it leaves the server or is not a valid URL.
-    pub(super) fn relative(&self, text: &str) -> Option<Self> {
+    fn relative(&self, text: &str) -> Option<Self> {
         let mut parts: Vec<&str> = self.url.path().split('/').filter(|part| !part.is_empty()).collect();
         let mut rest = text;
         loop {

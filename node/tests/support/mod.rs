@@ -1,5 +1,7 @@
 //! Starts nodes in this process, each on its own addresses, for tests of the API.
 
+use std::time::Duration;
+
 use hmac::{Hmac, KeyInit, Mac};
 use node::config::Config;
 use node::server::Server;
@@ -144,9 +146,12 @@ impl Alone {
     /// Waits until the node's heartbeat has offered its slots. That leaves no trace in the state.
     pub async fn until_available(&self) {
         let job = serde_json::json!({ "script": "true" });
-        while self.post("/v1/queue/plan", job.clone()).await.1["code"] != "ready" {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
+        let available = async {
+            while self.post("/v1/queue/plan", job.clone()).await.1["code"] != "ready" {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), available).await.expect("the node takes no jobs");
     }
 
     pub async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {

@@ -19,7 +19,7 @@ const BANNED: &[(&str, &str)] = &[
 /// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
 const KNOW_FORKS: [&str; 4] = [
     "crates/forge/src/",
-    "crates/domain/src/event.rs",
+    "crates/domain/src/model/event.rs",
     "crates/domain/src/apply/triggers.rs",
     "crates/domain/src/trust.rs",
 ];

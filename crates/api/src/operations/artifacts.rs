@@ -154,7 +154,7 @@ operation! {
         200 => "The files with their modes, not compressed, in the order of their list." with [
             text(
                 "An attachment that is named after the artifact.",
-                "^attachment;",
+                "^attachment; ",
                 "attachment; filename=\"a.zip\"",
             ).named("Content-Disposition"),
             SANDBOX,
@@ -194,7 +194,7 @@ operation! {
             ETAG,
             text(
                 "First and last byte, and the size of the file.",
-                "^bytes",
+                "^bytes ",
                 "bytes 0-1023/4096",
             ).named("Content-Range"),
         ],

@@ -64,11 +64,9 @@ impl CommitFiles {
 
     /// Whether any file that was read contains this word, in any case.
     pub(super) fn any_file_contains(&self, word: &str) -> bool {
-        let has =
-            |bytes: &[u8]| bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()));
         let read = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner);
-        self.workflow_files.iter().any(|(_, bytes)| has(bytes))
-            || read.values().flatten().any(|bytes| has(bytes))
+        self.workflow_files.iter().any(|(_, bytes)| contains_word(bytes, word))
+            || read.values().flatten().any(|bytes| contains_word(bytes, word))
     }
 
     fn list_changed_paths(&self, event: &Event) -> Option<Vec<String>> {
@@ -134,4 +132,9 @@ impl workflow::model::Files for CommitFiles {
     fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
         self.pins.file(source, path)
     }
+}
+
+/// Ignores case, as expressions do.
+pub(super) fn contains_word(bytes: &[u8], word: &str) -> bool {
+    bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
 }

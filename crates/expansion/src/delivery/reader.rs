@@ -104,9 +104,11 @@ impl DeliveryReader<'_> {
             head,
         );
         let (settings, searched) = (repo.trust.clone(), Arc::clone(&task.files));
-        let unknown_ids = spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await;
-        let warnings =
-            warning.map(|text| (None, text)).into_iter().chain(unknown_ids.unwrap_or_default()).collect();
+        let unknown_ids =
+            spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await.unwrap_or_else(
+                |error| vec![(None, format!("could not search the files for the forge's ids: {error}"))],
+            );
+        let warnings = warning.map(|text| (None, text)).into_iter().chain(unknown_ids).collect();
         let (commit_files, isolation) = (Arc::new(commit_files), sources.isolation.clone());
         let files =
             WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };

@@ -5,6 +5,7 @@ use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
 
+use super::commit_files::contains_word;
 use super::payloads::commit_at;
 
 /// Where forges name the head of the pull request that an event is about.
@@ -47,9 +48,8 @@ pub(super) fn unknown_id_warnings(
     ];
     let mut warnings = Vec::new();
     for (path, bytes) in files {
-        let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
         for (_, name, value, option) in ids.iter().filter(|(id, ..)| id.is_none()) {
-            if text.contains(&format!("github.{name}")) || text.contains(&format!("github_{name}")) {
+            if ["github.", "github_"].iter().any(|prefix| contains_word(bytes, &format!("{prefix}{name}"))) {
                 let warning = format!(
                     "github.{name} {value}; set the forge's with troupe repo add NAME URL {option} ID"
                 );

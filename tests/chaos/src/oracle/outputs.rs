@@ -143,7 +143,11 @@ mod tests {
         let (first, again) = (sample.accepted("k", Kind::Broken), sample.run("k", Kind::Broken));
         sample.repeats(&again, &first);
         assert!(found(&sample).contains(&Invariant::OutputExact));
-        sample.count_on(&again);
+
+        let mut sample = Sample::new();
+        let (first, again) =
+            (sample.accepted("k", Kind::Broken), sample.second_run_attempt("k", Kind::Broken));
+        sample.repeats(&again, &first);
         assert_eq!(found(&sample), []);
     }
 

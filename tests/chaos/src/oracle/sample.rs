@@ -22,6 +22,8 @@ pub(super) struct Sample {
     kinds: BTreeMap<String, Kind>,
     /// The time of the next event.
     now: Nanos,
+    /// Added to the run attempt that new attempts print.
+    attempts_before: u64,
 }
 
 /// Returns the violated guarantees, sorted.
@@ -48,6 +50,7 @@ impl Sample {
             attempts: BTreeMap::new(),
             kinds: BTreeMap::new(),
             now: 1000 * SECOND,
+            attempts_before: 0,
         }
     }
 
@@ -139,13 +142,12 @@ impl Sample {
         self.operation(Action::Rerun { run: of.to_owned() }, Answer::Done(run.to_owned()));
     }
 
-    /// Lets the first attempts of a run print that they are the second run attempt.
-    pub fn count_on(&mut self, run: &str) {
-        for (_, output) in
-            self.history.outputs.iter_mut().filter(|(id, _)| id.starts_with(&format!("{run}.")))
-        {
-            output.log = output.log.take().map(|text| text.replace(" 1 ", " 2 "));
-        }
+    /// Adds a run whose first attempts print that they are the second run attempt.
+    pub fn second_run_attempt(&mut self, key: &str, kind: Kind) -> String {
+        self.attempts_before = 1;
+        let id = self.run(key, kind);
+        self.attempts_before = 0;
+        id
     }
 
     pub fn saw(&mut self, run: &str, there: bool) {
@@ -229,8 +231,9 @@ impl Sample {
         let (started, ended, fence) = (self.now, self.now + 2 * SECOND, self.now / SECOND);
         self.now += 3 * SECOND + 1;
 
+        let run_attempt = self.attempts_before + number;
         let time = |at: Nanos| at as f64 / 1e9;
-        let head = |word, at| format!("{word} {run} {} {number} {:.2}\n", planned.key, time(at));
+        let head = |word, at| format!("{word} {run} {} {run_attempt} {:.2}\n", planned.key, time(at));
         let lines: String = (1..=planned.lines).map(|line| format!("line {line}\n")).collect();
         let log = head("begin", started + SECOND / 5) + &lines + &head("end", ended - SECOND / 5);
         let mut attempt = Attempt {
@@ -245,7 +248,7 @@ impl Sample {
         };
         let mut output = Output { log: Some(log), ..Output::default() };
         if planned.keeps {
-            let (path, bytes) = (ARTIFACT.to_owned(), planned.artifact(run, number));
+            let (path, bytes) = (ARTIFACT.to_owned(), planned.artifact(run, run_attempt));
             let (size, sha256) = (bytes.len() as u64, format!("digest of {bytes}"));
             output.artifacts.insert(path.clone(), (sha256.clone(), bytes));
             attempt.artifacts.push(Artifact { path, size, sha256 });

@@ -150,11 +150,10 @@ mod tests {
     #[test]
     fn rerun_may_sort_before_the_run_it_repeats() {
         let mut sample = Sample::new();
-        let first = sample.run("k", Kind::Diamond);
-        let run = sample.accepted("k", Kind::Diamond);
+        let first = sample.second_run_attempt("k", Kind::Chain);
+        let run = sample.accepted("k", Kind::Chain);
         assert!(first < run);
         sample.repeats(&first, &run);
-        sample.count_on(&first);
         assert_eq!(found(&sample), []);
     }
 
