@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::members::hash;
 
-/// The secret of a token, as presented to a node. It travels over the cluster's links and is never stored.
+/// A token's secret, as a client presented it. It is forwarded over cluster links, but never stored.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bearer(Arc<str>);
 
@@ -48,11 +48,10 @@ impl From<Command> for PendingCommand {
     }
 }
 
-/// Consecutive commands with the same token, as they are sent.
+/// Consecutive commands that share one token. Commands are forwarded to the leader in this form.
 pub(crate) type CommandGroup = (Option<Bearer>, Vec<Arc<Command>>);
 
-/// Merges neighbouring commands of the same asker, so that the secret is sent and looked up only once for all
-/// of them.
+/// Groups consecutive commands with the same token, so that each group's secret is sent and looked up once.
 pub(crate) fn group(pending: Vec<PendingCommand>) -> Vec<CommandGroup> {
     let mut groups: Vec<CommandGroup> = Vec::new();
     for PendingCommand { command, bearer } in pending {
@@ -67,19 +66,19 @@ pub(crate) fn group(pending: Vec<PendingCommand>) -> Vec<CommandGroup> {
 /// Where the leader received the commands from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommandOrigin {
-    /// The leader's own process. Its own commands need no token: whoever controls the process already
-    /// controls all data of the node.
+    /// The leader's own process. Its internal commands need no token, because whoever controls the process
+    /// already controls all of the node's data.
     Here,
     Member(NodeId),
     /// A client that has a certificate of the cluster's CA but is not a member.
     Guest,
 }
 
-/// A command with the token that allows it, if it needs one; or the reason why it must not enter the log.
+/// A command and its authorisation result: the id of the token that allows it (if any), or a denial.
 pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<TokenId>, Denial>);
 
 impl CommandOrigin {
-    /// Checks each command and keeps their order.
+    /// Checks whether the sender may propose each command. Returns the results in the original order.
     pub(crate) fn authorize(self, state: &ClusterState, groups: Vec<CommandGroup>) -> Vec<CheckedCommand> {
         let mut checked = Vec::new();
         for (bearer, commands) in groups {
@@ -100,7 +99,7 @@ impl CommandOrigin {
                     {
                         Ok(None)
                     }
-                    // Older nodes cannot read an entry that names its token.
+                    // Omit the token id while older nodes remain: they cannot decode entries that have one.
                     checked => checked.map(|token| token.filter(|_| state.forwards_tokens())),
                 }
             };

@@ -27,10 +27,9 @@ use crate::store::{Store, WeakStore, upgrade};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{self, Probe, Request, Response};
 
-/// Pause between two rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The file with the admin token, in the data directory of the first leader.
+/// The name of the file in the first leader's data directory that receives the initial admin token.
 pub const TOKEN_FILE: &str = "admin-token";
 
 pub(crate) struct Bootstrap {
@@ -40,18 +39,18 @@ pub(crate) struct Bootstrap {
     pub me: Probe,
     pub clock: SharedClock,
     pub disk: SharedDisk,
-    /// The nodes that this one sees. The server reports them to the other nodes.
+    /// The ids of the new nodes that this node can reach. The server includes them in its probe replies.
     pub visible_nodes: watch::Sender<Vec<u64>>,
-    /// The last full set of nodes that this node has seen. It is stored before anyone is told, because those
-    /// nodes may form the cluster from then on.
+    /// The last complete set of founding nodes that this node has seen. It is saved to disk before it is
+    /// reported, because the other nodes may form the cluster as soon as they learn of it.
     pub founders: watch::Sender<Vec<u64>>,
     pub seeds: Vec<String>,
     pub data_dir: PathBuf,
 }
 
-/// Runs until the cluster has its id.
+/// Forms a cluster with the seeds if this node is new. Returns once the cluster has an id.
 pub(crate) async fn run(plan: Bootstrap) {
-    // A node that joined belongs to the cluster that admitted it, and waits for a call of its leader.
+    // A node that joined with a token must not form a cluster. It waits for the leader to contact it.
     let may_found = plan.caller.joined.0.is_none();
     let mut errors = ErrorLog::default();
     while !plan.raft.is_initialized().await.unwrap_or(true) {
@@ -59,7 +58,7 @@ pub(crate) async fn run(plan: Bootstrap) {
             tokio::time::sleep(PROBE_INTERVAL).await;
             continue;
         }
-        match plan.members(&mut errors).await {
+        match plan.find_founding_members(&mut errors).await {
             Some(members) => {
                 let first = members.keys().next() == Some(&plan.me.node);
                 if first && let Err(error) = plan.initialize(members).await {
@@ -77,15 +76,15 @@ pub(crate) async fn run(plan: Bootstrap) {
 }
 
 impl Bootstrap {
-    /// All members of the new cluster, if all of them answer, are new, and see the same set.
-    async fn members(&self, errors: &mut ErrorLog) -> Option<BTreeMap<u64, NodeAddress>> {
+    /// Probes the seeds. Returns the new cluster's members if exactly the expected number answer, all are
+    /// new, and all see the same set of nodes.
+    async fn find_founding_members(&self, errors: &mut ErrorLog) -> Option<BTreeMap<u64, NodeAddress>> {
         let mut found = BTreeMap::from([(self.me.node, address(&self.me))]);
         let mut views = Vec::new();
         for seed in self.seeds.iter().filter(|seed| **seed != self.me.cluster_addr) {
             let probe = match self.probe(seed).await {
                 Ok(probe) => probe,
-                // The seed answers but takes this node for another one. A person must look at this before a
-                // cluster begins.
+                // The seed refused this node's identity. Do not form a cluster until an operator fixes that.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                     errors.log_once(format!("cannot form a cluster: {error}"));
                     return None;
@@ -95,12 +94,12 @@ impl Bootstrap {
                     continue;
                 }
             };
-            // This node, under another of its addresses.
+            // The seed is this node itself, under a different address.
             if (probe.node, &probe.name) == (self.me.node, &self.me.name) {
                 continue;
             }
             if probe.initialized && self.founders.borrow().contains(&probe.node) {
-                // The seed has formed the cluster with this node, and will call it soon.
+                // The seed has already formed a cluster that includes this node, and will contact it soon.
                 return None;
             }
             if probe.initialized {
@@ -159,7 +158,7 @@ impl Bootstrap {
         agreed.then_some(found)
     }
 
-    /// From here on, other nodes rely on the votes and entries of this node.
+    /// Marks the data directory as a member's, because other nodes now rely on this node's votes and entries.
     async fn record_membership(&self) {
         let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
         let mark = move || markers::mark_as_member(&*disk, &data_dir);
@@ -193,8 +192,8 @@ impl Bootstrap {
         }
     }
 
-    /// The leader of a cluster without an id gives it one. The token is on disk before it is in the log, so
-    /// that a crash in between cannot lose a valid token.
+    /// Waits until the cluster has an id, and proposes one whenever this node leads. The admin token is saved
+    /// to disk before it is proposed, so that a crash cannot lose a valid token.
     async fn commit_cluster_id(&self) {
         loop {
             let Some(store) = upgrade(&self.store) else { return };
@@ -235,7 +234,7 @@ impl Bootstrap {
     }
 }
 
-/// The last message logged, so that it is not repeated in every round.
+/// Remembers the last logged error, so that every probe round does not repeat it.
 #[derive(Debug, Default)]
 struct ErrorLog(String);
 
@@ -260,8 +259,8 @@ fn new_secret() -> String {
     format!("troupe_{:032x}{:032x}", random(), random())
 }
 
-/// Returns the secret in the file, or creates one. A secret left by an earlier attempt is used again, because
-/// that attempt may have been committed.
+/// Returns the admin token's secret from the file, or creates the file. An existing secret is reused, because
+/// an earlier proposal with it may have been committed.
 fn load_or_create_secret(disk: &dyn Disk, path: &std::path::Path) -> io::Result<String> {
     match atomic_file::read(disk, path) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).trim().to_owned()),

@@ -1,41 +1,42 @@
-//! Keeps the latest changes of runs, jobs and nodes in this node's memory.
+//! Keeps the latest changes of runs, jobs and nodes in an in-memory ring buffer.
 //!
-//! A slow reader holds nothing up: it finds a gap.
+//! Slow readers never block the state machine. They miss changes and are told about the gap.
 
 use std::collections::VecDeque;
 
 use domain::{Change, ChangeId, LogIndex};
 
-/// The number of changes that a node keeps.
+/// The oldest changes are evicted when the ring holds this many.
 const CAPACITY: usize = 65_536;
 const _: () = assert!(CAPACITY * size_of::<Change>() <= 4 << 20);
 
 /// The result of [`crate::Store::changes_after`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Changes {
-    /// Set if changes may be missing: those after the id that was asked for, up to and including this one.
+    /// Set if the reader fell behind. Changes after the requested id, up to and including this id, may be
+    /// missing.
     pub gap: Option<ChangeId>,
     /// Oldest first.
     pub items: Vec<Change>,
-    /// The id to ask for next.
+    /// The id to pass to the next call.
     pub next: ChangeId,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct ChangeRing {
-    /// `changes` has all changes after this id.
+    /// The ring holds every change after this id. Earlier changes are no longer available.
     horizon: ChangeId,
     changes: VecDeque<Change>,
 }
 
 impl ChangeRing {
-    /// An empty ring for a state that comes from a snapshot of this index.
+    /// Creates an empty ring for a state that was restored from the snapshot at `index`.
     pub(crate) fn after_snapshot(index: LogIndex) -> Self {
         Self { horizon: ChangeId::end_of(index), changes: VecDeque::new() }
     }
 
     pub(crate) fn extend(&mut self, batch: &[Change]) {
-        // Allocate once. Pages take memory only when they are written.
+        // Allocate the full capacity once. The operating system commits the pages only when they are written.
         self.changes.reserve_exact(CAPACITY - self.changes.len());
         for part in batch.chunks(CAPACITY) {
             let excess = (self.changes.len() + part.len()).saturating_sub(CAPACITY);

@@ -1,12 +1,13 @@
-//! The hashes of the state at recent indexes, so that nodes can compare them while the log grows.
+//! Keeps state hashes at recent log indexes, so that nodes can compare their states while the log grows.
 //!
-//! Nodes apply entries in different batches, so only round indexes are certain to be common.
+//! Nodes apply entries in different batches, so hashes are taken at fixed multiples that all nodes share.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use domain::{ClusterState, LogIndex};
 
-/// The distances between kept indexes. Short ones find a difference soon; long ones reach nodes that are behind.
+/// Hashes are kept at multiples of these numbers. A small stride detects divergence quickly; a large stride
+/// allows comparing with nodes that lag behind.
 const STRIDES: [u64; 3] = [16, 256, 4096];
 const KEPT_PER_STRIDE: usize = 3;
 

@@ -24,14 +24,14 @@ use crate::status::Leadership;
 use crate::transport::Transport;
 use crate::wire::{RaftStatus, Request, Response};
 
-/// Pause between two requests to a node for its leader.
+/// How often the client asks each node who the leader is.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout of such a request.
+/// The timeout for connecting to a node and for asking who the leader is.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ClientOptions {
-    /// Opens connections as a client that is not a member.
+    /// Opens connections to the nodes, with a certificate from the cluster's CA.
     pub transport: Arc<dyn Transport>,
     /// Cluster ports of the nodes to ask for the leader, as `host:port`.
     pub nodes: Vec<String>,
@@ -41,12 +41,12 @@ pub struct ClientOptions {
     pub propose: Duration,
 }
 
-/// The state of one node, as it reports it.
+/// One node's Raft status, as that node last reported it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRaftStatus {
     /// The node's cluster port, as given in the options.
     pub addr: String,
-    /// Raft's term and leader, as this node knows them. None when it did not answer.
+    /// The current term and the leader's name. None if the node did not answer or knows no leader.
     pub leader: Option<(u64, String)>,
     pub applied: LogIndex,
 }
@@ -66,7 +66,7 @@ impl Client {
     /// Starts looking for the leader. [`Client::propose`] waits until it is found.
     #[must_use]
     pub fn open(options: ClientOptions) -> Self {
-        // Use a random id: a member's id with another certificate would be refused.
+        // Use a random id, because nodes refuse a caller that uses a member's id with another certificate.
         let from = rand::random();
         let caller = Connector {
             transport: options.transport,
@@ -96,7 +96,7 @@ impl Client {
         let (proposals, pending) = Proposals::channel(options.propose);
         let proposer = Proposer {
             raft: None,
-            // Never used: the leader's clock gives commands their time.
+            // Unused: the leader timestamps the commands.
             clock: Arc::new(SystemClock),
             caller,
             leadership: leadership.clone(),
@@ -108,7 +108,7 @@ impl Client {
         Self { bearer: options.bearer, proposals, leadership, standings, shutdown, tasks }
     }
 
-    /// Proposes a command, as [`crate::OnBehalf::propose`] does.
+    /// Proposes a command with the client's token, as [`crate::AuthorizedStore::propose`] does.
     ///
     /// # Errors
     /// After [`ProposeError::Unknown`], the command may have been committed. After any other error, it was
@@ -117,7 +117,7 @@ impl Client {
         self.proposals.propose(Some(self.bearer.clone()), command, domain::Release::FIRST).await
     }
 
-    /// The leader, as the nodes report it. When they disagree, the answer with the highest term counts.
+    /// Watches the leader that the nodes report. If they disagree, the report with the highest term wins.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
@@ -136,7 +136,7 @@ impl Client {
     }
 }
 
-/// Asks one node for the leader again and again.
+/// Polls one node for its Raft status, and publishes the status and the leader. Never returns.
 async fn poll_leader(
     caller: Connector,
     addr: String,

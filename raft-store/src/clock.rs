@@ -10,7 +10,7 @@ use domain::Timestamp;
 
 pub type SharedClock = Arc<dyn Clock>;
 
-/// A wall clock. It may be wrong and may go back.
+/// A wall clock. Its time may be wrong and may jump backwards.
 pub trait Clock: Debug + Send + Sync {
     fn now(&self) -> Timestamp;
 }

@@ -25,26 +25,25 @@ use crate::wire::{self, Frame, Hello, Request, Response, SNAPSHOT_CHUNK_BYTES, W
 /// A link that was idle for this long is not used again, because the other side will soon close it
 /// ([`crate::server::IDLE_TIMEOUT`]).
 const MAX_IDLE_REUSE: Duration = Duration::from_secs(30);
-/// The minimum speed at which a member is expected to check and install a snapshot, in bytes per second.
+/// The slowest expected rate for verifying and installing a snapshot. Used to scale the timeout.
 const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
-/// Entries are sent again only after the other node's disk had at least this much time.
+/// The minimum timeout for an append, which gives a follower with a slow disk time to sync.
 const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum speed expected of the network between nodes, in bytes per second.
+/// The slowest expected network speed. Used to scale an append's timeout with its size.
 const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
 
-/// Opens connections on behalf of this node.
+/// Opens Raft links and introduces this node to the peer with its node id and cluster id.
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
     pub transport: Arc<dyn Transport>,
     pub disk: SharedDisk,
     pub from: u64,
     pub view: View,
-    /// The addresses of the members.
     pub addresses: AddressBook,
-    /// The cluster that this node joined with a token. Used until the node has a state of its own.
+    /// The cluster that this node joined with a token. Supplies the cluster id until the state has one.
     pub joined: JoinedCluster,
     pub connect_timeout: Duration,
-    /// The caller is not a member and says so.
+    /// True for a client that is not a cluster member. It connects as a guest, with fewer rights.
     pub guest: bool,
 }
 
@@ -53,7 +52,7 @@ impl Connector {
         self.view.current().state.cluster.or(self.joined.0)
     }
 
-    /// Opens a connection and sends the greeting. With a target, connects only to that node.
+    /// Opens a link and exchanges the greeting. If `target` (id and name) is set, the peer must be that node.
     pub(crate) async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
         let name = target.map(|(_, name)| name);
         let found = target.and_then(|(id, _)| self.addresses.find(id));
@@ -91,7 +90,7 @@ async fn with_timeout<T>(limit: Duration, work: impl Future<Output = io::Result<
 #[derive(Debug)]
 pub(crate) struct Connection {
     caller: Connector,
-    /// Connect only to this node. None accepts any node at the address.
+    /// The id of the node to connect to. None accepts any node at the address.
     target: Option<u64>,
     address: NodeAddress,
     link: Option<IdleLink>,
@@ -102,9 +101,9 @@ pub(crate) struct Connection {
 /// An open link and the time of its last use.
 type IdleLink = (Channel, Instant);
 
-/// Opening a link, or waiting for an answer on it. This work must outlive the call that began it: a heartbeat is
-/// abandoned after one interval, but on a slow network or a busy machine the work takes several. If every call
-/// started again with a new link, none would ever get through.
+/// An in-progress connect or request that outlives the call that started it. Raft abandons a heartbeat after
+/// one interval, but on a slow network or a busy machine the exchange can take several. If each call started
+/// over with a new link, no heartbeat would ever succeed.
 #[derive(Default)]
 struct PendingExchange(Mutex<Option<BoxFuture<'static, io::Result<IdleLink>>>>);
 
@@ -119,7 +118,7 @@ impl PendingExchange {
         done
     }
 
-    /// Finishes the work of an abandoned call. Returns its link, unless the work failed.
+    /// Waits for the exchange that an abandoned call left behind. Returns its link if the exchange succeeded.
     async fn resume(&mut self) -> Option<IdleLink> {
         let done = self.slot().as_mut()?.await;
         *self.slot() = None;
@@ -139,7 +138,7 @@ impl fmt::Debug for PendingExchange {
 
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// Nothing was sent.
+    /// The request was not sent, so it is safe to retry.
     NotSent(io::Error),
     /// The request was sent and may have been carried out.
     NoAnswer(io::Error),
@@ -159,14 +158,15 @@ impl Connection {
         Self { caller, target: Some(target), address, link: None, pending, frame }
     }
 
-    /// Connects to any node at an address. For questions only.
+    /// Creates a guest connection to whichever node listens at the address. Used for status queries.
     pub(crate) fn to_any(caller: Connector, cluster_addr: String) -> Self {
         let address = NodeAddress { name: String::new(), cluster_addr };
         let (pending, frame) = Default::default();
         Self { caller, target: None, address, link: None, pending, frame }
     }
 
-    /// Takes the link out, so that an abandoned call leaves no half-read connection behind.
+    /// Returns the cached link or opens a new one. The caller owns the link, so a cancelled call drops it
+    /// instead of leaving a half-read response in the cache.
     async fn take_link(&mut self) -> io::Result<Channel> {
         let cached = self.pending.resume().await.or_else(|| self.link.take());
         if let Some(link) = cached.and_then(if_reusable) {
@@ -186,8 +186,8 @@ impl Connection {
         self.exchange(limit).await
     }
 
-    /// Like [`Self::call`], but a late response does not cost the link. The next call waits for that response, at
-    /// most as long as for a new link, and discards it.
+    /// Like [`Self::call`], but keeps the link open after a timeout. The next call first waits for the late
+    /// response and discards it. That wait is limited by the connect timeout or `limit`, whichever is longer.
     pub(crate) async fn call_and_keep_link(
         &mut self,
         request: &Request,
@@ -199,7 +199,7 @@ impl Connection {
         let (respond, response) = oneshot::channel();
         let exchange = async move {
             frame.send(&mut link.stream).await?;
-            // Nobody listens if the call was abandoned.
+            // The receiver is gone if the call was abandoned.
             let _ = respond.send(frame.receive(&mut link.stream).await?);
             Ok(link)
         };
@@ -208,8 +208,8 @@ impl Connection {
         response.await.map_err(io::Error::other)
     }
 
-    /// Sends a request with log entries. Openraft would allow one heartbeat `interval`. That is too short on a
-    /// slow network or disk: every attempt would be cut off.
+    /// Sends log entries with a timeout that grows with their size. Openraft's own timeout is one heartbeat
+    /// `interval`, which a slow network or disk would exceed on every retry.
     pub(crate) async fn send_entries(
         &mut self,
         request: &Request,
@@ -221,7 +221,7 @@ impl Connection {
         self.exchange(limit).await.map_err(CallError::into_io)
     }
 
-    /// Sends the request in `self.frame`.
+    /// Sends the request that is already encoded in `self.frame`, and waits for the response.
     async fn exchange(&mut self, limit: Duration) -> Result<Response, CallError> {
         let mut link = self.take_link().await.map_err(CallError::NotSent)?;
         let exchange = async {
@@ -252,18 +252,18 @@ impl Connection {
             let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES.min((bytes - at) as usize)];
             let read = move || file.read_exact_at(&mut chunk, at).map(|()| chunk);
             let chunk = blocking(&*self.caller.disk, read).await?;
-            // The limit applies to each chunk, not to the whole transfer.
+            // The timeout applies to each chunk, not to the whole transfer.
             with_timeout(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
             at += chunk.len() as u64;
         }
-        // The member answers after it has read the snapshot again, checked it and installed it.
+        // Allow extra time, because the member verifies and installs the snapshot before it answers.
         let limit = limit + Duration::from_secs(bytes / MIN_INSTALL_BYTES_PER_SECOND);
         with_timeout(limit, wire::receive(&mut link.stream)).await
     }
 }
 
-/// Returns the link if it is still usable. No answer is outstanding, so anything that can be read means that
-/// the link has ended.
+/// Returns the link unless it has been idle too long or is closed. No response is pending, so a readable link
+/// means that the peer has closed it.
 fn if_reusable((mut link, used): IdleLink) -> Option<Channel> {
     if used.elapsed() >= MAX_IDLE_REUSE {
         return None;

@@ -14,21 +14,20 @@ use tokio::sync::watch;
 use crate::LogStore;
 use crate::disk::{SharedDisk, blocking};
 
-/// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Space {
     #[default]
     Enough,
-    /// Less than the configured minimum. No new work is accepted.
+    /// Free space is below the configured minimum. Commands that add work are refused.
     Low,
-    /// Less than a quarter of the minimum. No entries are accepted.
+    /// Free space is below a quarter of the minimum. All new log entries are refused.
     Full,
 }
 
 impl Space {
-    /// `min_free` is the configured minimum of free bytes.
+    /// Classifies the free space. `min_free` is the configured minimum, in bytes.
     #[must_use]
     pub fn from_free_bytes(free: u64, min_free: u64) -> Self {
         match free {
@@ -38,7 +37,7 @@ impl Space {
         }
     }
 
-    /// Whether the command may enter the log.
+    /// Whether there is enough free space to accept the command.
     #[must_use]
     pub fn allows(self, command: &Command) -> bool {
         match self {
@@ -49,7 +48,7 @@ impl Space {
     }
 }
 
-/// Runs until every receiver is dropped.
+/// Checks the free space periodically and publishes changes, until every receiver is dropped.
 pub(crate) async fn watch(
     disk: SharedDisk,
     dir: PathBuf,
@@ -61,9 +60,9 @@ pub(crate) async fn watch(
         let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
         match blocking(&*disk, move || task_disk.free_bytes(&at)).await {
             Ok(free) => {
-                metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::number(free));
+                metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::to_f64(free));
                 publish(&sender, Space::from_free_bytes(free, min_free), free, min_free, &dir);
-                log.reserve();
+                log.retry_preallocation();
             }
             Err(error) => {
                 tracing::warn!(%error, dir = %dir.display(), "failed to read the free space of the disk")

@@ -1,9 +1,9 @@
-//! Raft's records as they are stored and sent. The formats are our own, so that a new version of openraft
-//! changes neither the disk nor the wire.
+//! The disk and wire formats of Raft's records. Troupe defines them itself, so that upgrading openraft
+//! changes neither.
 //!
-//! [`Encodable`] defines how each type of openraft is written and read; `#[serde(with = "crate::encoding")]` uses it
-//! for a field. These formats belong to format version 1 and must never change: `tests/golden/raft.txt` has
-//! their bytes.
+//! [`Encodable`] converts each openraft type to and from its format. Use it on a field with
+//! `#[serde(with = "crate::encoding")]`. These formats belong to format version 1 and must never change:
+//! `tests/golden/raft.txt` pins their bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,21 +18,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::types::{NodeAddress, Proposal, TypeConfig};
 
-/// A type of openraft that is stored or sent.
+/// Converts an openraft type to and from Troupe's stable format.
 pub(crate) trait Encodable: Sized {
-    /// The type that is written. It borrows commands, because an append writes thousands of them.
+    /// The form that is serialised. It borrows commands, because one append may write thousands of them.
     type Encoded<'a>: Serialize
     where
         Self: 'a;
-    /// The type that is read.
+    /// The owned form that is deserialised.
     type Read: DeserializeOwned;
 
     fn to_encoded(&self) -> Self::Encoded<'_>;
 
-    /// Converts from the type that is read.
+    /// Converts the deserialised form back to the openraft type.
     ///
     /// # Errors
-    /// A message, when the values are invalid.
+    /// Returns a message if the decoded values are invalid.
     fn from_encoded(encoded: Self::Read) -> Result<Self, String>;
 }
 
@@ -82,7 +82,7 @@ impl Encodable for LogIdOf<TypeConfig> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Vote {
     term: u64,
-    /// Always set. The format has an option here.
+    /// Always `Some`. The `Option` is part of the stored format.
     voted_for: Option<u64>,
     committed: bool,
 }
@@ -146,7 +146,7 @@ impl Encodable for StoredMembershipOf<TypeConfig> {
 pub(crate) struct SnapshotMeta {
     last_log_id: Option<LogId>,
     last_membership: StoredMembership,
-    /// Always empty. Kept for the format.
+    /// Always empty. The field is part of the stored format.
     snapshot_id: String,
 }
 
@@ -168,7 +168,7 @@ impl Encodable for SnapshotMetaOf<TypeConfig> {
     }
 }
 
-/// A log entry. `P` is its command, or the place where the command is stored.
+/// A log entry. `P` is its command: borrowed for writing, owned for reading.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Entry<P> {
     log_id: LogId,

@@ -21,10 +21,11 @@ pub enum Error {
     Missing { path: PathBuf },
 }
 
-/// Reads the node's id, or creates one for a new data directory: 63 random bits, synced before use.
+/// Reads the node's id. For a new data directory, generates 63 random bits and syncs them to disk first.
 ///
 /// # Errors
-/// A damaged id is an error and is never replaced. So is a missing one beside a log: that log belongs to another id.
+/// Fails if the id file is damaged, or is missing although a log exists. A new id is never generated in these
+/// cases, because the existing log belongs to the old id.
 pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error> {
     let path = data_dir.join("node-id");
     let failed = |action: &'static str| {
@@ -43,7 +44,7 @@ pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error>
             let random = NodeId(Random.next_u64() >> 1);
             let id = if planted::is(Bug::ReuseId) { id_from_path(data_dir) } else { random };
             atomic_file::make_dir(disk, data_dir).map_err(failed("create"))?;
-            // After a crash there is either no id or a complete one.
+            // Write atomically, so that a crash cannot leave a partial id.
             atomic_file::write(disk, &path, format!("{id}\n").as_bytes()).map_err(failed("write"))?;
             Ok(id)
         }

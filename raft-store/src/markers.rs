@@ -1,9 +1,9 @@
-//! Marks in the data directory that tell a new node from a member that lost its log and vote. Such a member
-//! must not start again as a new node under its old id: it could vote twice in one term.
+//! Marker files that distinguish a new node from a member that lost its log and vote. Such a member must not
+//! restart as a new node under its old id, because it could vote twice in one term.
 //!
-//! `founders` holds the ids of the nodes with which this one may form a new cluster. It is written before the
-//! other nodes hear of them, and it stays: a node that has voted but was not sent a log yet knows from it who
-//! may call. `member` exists once the node has a vote or a log.
+//! The founders file lists the nodes with which this node may form a new cluster. It is written before the
+//! list is shown to other nodes, and is never deleted: a node that has voted but has no log yet uses it to
+//! decide whose links to accept. The `member` file exists once the node has a vote or a log.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,8 @@ use crate::quarantine::REPAIR_HINT;
 const FOUNDERS_FILE: &str = "begins";
 const MEMBER_FILE: &str = "member";
 
-/// The nodes with which this one may form a new cluster. Empty when it has not seen a full set yet. Blocking.
+/// Reads the ids of the nodes with which this node may form a cluster. Returns an empty list if the node has
+/// not seen a complete set yet. Blocking.
 pub(crate) fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
     let Some(bytes) = read(disk, &data_dir.join(FOUNDERS_FILE))? else { return Ok(Vec::new()) };
     let bad = |_| {
@@ -26,7 +27,7 @@ pub(crate) fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<
     String::from_utf8_lossy(&bytes).lines().map(|line| u64::from_str_radix(line, 16).map_err(bad)).collect()
 }
 
-/// Stores the nodes durably. Blocking.
+/// Writes the founding nodes' ids to disk atomically. Blocking.
 pub(crate) fn save_founders(disk: &dyn Disk, data_dir: &Path, nodes: &[u64]) -> io::Result<()> {
     let text: String = nodes.iter().map(|id| format!("{id:016x}\n")).collect();
     atomic_file::write(disk, &data_dir.join(FOUNDERS_FILE), text.as_bytes())

@@ -17,7 +17,7 @@ pub(crate) const WRITE_SECONDS: &str = "troupe_raft_write_seconds";
 pub(crate) const REPLICATE_SECONDS: &str = "troupe_raft_replicate_seconds";
 /// Histogram, on the leader: seconds until a member has answered a heartbeat.
 pub(crate) const HEARTBEAT_SECONDS: &str = "troupe_raft_heartbeat_seconds";
-/// Counter: commands that were refused because a node proposed them in the name of another node.
+/// Counter: commands from other nodes or clients that the leader denied as unauthorised.
 pub(crate) const REFUSED_PROPOSALS: &str = "troupe_raft_refused_proposals_total";
 /// Gauge: bytes that can still be written to the disk of the data directory.
 pub(crate) const DISK_FREE: &str = "troupe_disk_free_bytes";
@@ -74,18 +74,18 @@ pub fn describe() {
 }
 
 pub(crate) fn record(status: &Status, me: domain::NodeId) {
-    gauge!(TERM).set(number(status.leadership.term));
-    gauge!(VOTERS).set(number(status.voters.len() as u64));
+    gauge!(TERM).set(to_f64(status.leadership.term));
+    gauge!(VOTERS).set(to_f64(status.voters.len() as u64));
     gauge!(VOTER).set(f64::from(u8::from(status.voters.contains(&me))));
-    gauge!(LAST_LOG).set(number(status.last_log));
-    gauge!(APPLIED).set(number(status.applied));
+    gauge!(LAST_LOG).set(to_f64(status.last_log));
+    gauge!(APPLIED).set(to_f64(status.applied));
     for (node, lag) in &status.lag {
-        gauge!(LAG, "node" => node.to_string()).set(number(*lag));
+        gauge!(LAG, "node" => node.to_string()).set(to_f64(*lag));
     }
 }
 
-/// Exact up to 2^53, which no term, index or size reaches.
+/// Converts to a gauge value. The result is exact up to 2^53, which no term, index or size reaches.
 #[allow(clippy::cast_precision_loss)]
-pub(crate) fn number(n: u64) -> f64 {
+pub(crate) fn to_f64(n: u64) -> f64 {
     n as f64
 }

@@ -1,5 +1,5 @@
-//! Raft's network over links. Each client has its own connection, so that neither a snapshot nor a batch of
-//! entries delays a heartbeat.
+//! Implements openraft's network over cluster links. Each openraft client has its own connection, so that
+//! snapshots and large appends do not delay heartbeats.
 
 mod acknowledged;
 
@@ -35,12 +35,12 @@ pub(crate) struct Network {
     peers: BTreeMap<u64, Arc<Peer>>,
 }
 
-/// What all clients for one node share.
+/// The state that all openraft clients for one target node share.
 #[derive(Debug)]
 struct Peer {
     address: NodeAddress,
-    /// Openraft makes a new client for each vote and allows it two fifths of the election time. That may be too
-    /// short to open a link, so all votes for one node use one connection.
+    /// The connection for all vote requests to this node. Openraft creates a new client for each vote, and
+    /// its timeout (two fifths of the election timeout) may be too short to open a new link.
     votes: Mutex<Connection>,
     acknowledged: AcknowledgedEntry,
 }
@@ -50,7 +50,7 @@ impl Network {
         Self { caller, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
     }
 
-    /// Counts how often a member turned out to lack entries that it had acknowledged to this node.
+    /// Returns the shared counter of times that a member had lost entries after acknowledging them.
     pub(crate) fn losses(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.losses)
     }
@@ -85,10 +85,10 @@ fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
-/// Accepts only the kind of response that belongs to the request.
+/// Unwraps the expected response variant. Any other response or error is reported as an unreachable node.
 macro_rules! expect {
-    ($on_response:expr, $answer:path) => {
-        match $on_response {
+    ($result:expr, $answer:path) => {
+        match $result {
             Ok($answer(response)) => Ok(response),
             Ok(other) => Err(unreachable(&unexpected(other))),
             Err(error) => Err(unreachable(&error)),
@@ -122,15 +122,14 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let (since, is_heartbeat) = (Instant::now(), rpc.entries.is_empty());
         let sent = self.peer.acknowledged.on_send(&rpc);
         let (request, interval) = (Request::Append(rpc), option.hard_ttl());
-        let on_response = if is_heartbeat {
+        let result = if is_heartbeat {
             self.replication.call_and_keep_link(&request, interval).await
         } else {
             self.replication.send_entries(&request, interval).await
         };
-        let answer = expect!(on_response, Response::Append)?;
+        let answer = expect!(result, Response::Append)?;
         self.peer.acknowledged.on_response(&sent, &answer);
-        // Heartbeats carry no entries. They measure the network and the load of both nodes, but not the
-        // disks.
+        // Record heartbeats separately: they carry no entries, so their latency excludes the disk.
         let name = if is_heartbeat { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
         metrics::histogram!(name).record(since.elapsed());
         Ok(answer)
@@ -157,8 +156,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let on_response = self.replication.call(&Request::TransferLeader(request), option.hard_ttl()).await;
-        expect!(on_response.map_err(CallError::into_io), Response::TransferLeader)
+        let result = self.replication.call(&Request::TransferLeader(request), option.hard_ttl()).await;
+        expect!(result.map_err(CallError::into_io), Response::TransferLeader)
     }
 
     async fn full_snapshot(

@@ -1,4 +1,4 @@
-//! The store on behalf of the holder of a token. The leader checks the token again.
+//! Changes the store on behalf of a user with a token. The leader verifies the token again.
 
 use domain::{Command, NodeId};
 
@@ -7,7 +7,7 @@ use crate::members::{MembersError, MembersReply, MembersRequest};
 use crate::outcome::{Committed, ProposeError};
 use crate::store::Store;
 
-/// Makes the changes that the holder of a token may make.
+/// A store handle that sends a user's token with every change.
 #[derive(Clone, Copy)]
 pub struct AuthorizedStore<'a> {
     store: &'a Store,
@@ -28,7 +28,7 @@ impl AuthorizedStore<'_> {
         self.store.propose_as(Some(self.bearer.clone()), command).await
     }
 
-    /// Like [`Store::remove_member`].
+    /// Like [`Store::remove_member`], but the token must have the admin right.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
         self.store
             .membership()
@@ -37,7 +37,7 @@ impl AuthorizedStore<'_> {
             .map(drop)
     }
 
-    /// Like [`Store::transfer_leader`].
+    /// Like [`Store::transfer_leader`], but the token must have the admin right.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         match self
             .store

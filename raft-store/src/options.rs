@@ -17,11 +17,11 @@ use crate::{LogDoubt, LogSizes};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
-    /// The interval between two heartbeats of the leader.
+    /// How often the leader sends heartbeats.
     pub heartbeat: Duration,
-    /// A follower that hears nothing for this long asks for an election. It may wait up to a fifth longer.
+    /// A follower starts an election after this long without hearing from a leader, plus up to 20% jitter.
     pub election: Duration,
-    /// How long a proposal may wait for a leader.
+    /// The timeout for a proposal, including any wait for a leader.
     pub propose: Duration,
 }
 
@@ -35,14 +35,14 @@ impl Default for Timings {
     }
 }
 
-/// When the log is compacted.
+/// Controls how often snapshots are written and how much of the log is kept.
 #[derive(Debug, Clone, Copy)]
 pub struct Compaction {
-    /// Write a snapshot after this many entries. A state with more jobs than that waits for as many entries
-    /// as it has jobs.
+    /// The minimum number of entries between snapshots. If the state holds more jobs than this, the job count
+    /// is used instead.
     pub snapshot_every: u64,
-    /// Keep this many entries before the snapshot in the log. A member that is less far behind receives
-    /// entries instead of the snapshot.
+    /// How many entries to keep in the log although the snapshot covers them. A member that lags by fewer
+    /// entries catches up without a snapshot transfer.
     pub keep: u64,
 }
 
@@ -55,28 +55,27 @@ impl Default for Compaction {
 #[derive(Debug)]
 pub struct Options {
     pub data_dir: PathBuf,
-    /// From [`crate::identity`].
+    /// This node's id, as loaded by [`crate::identity`].
     pub node: NodeId,
     /// Must match the node's certificate.
     pub name: NodeName,
     /// The address at which other nodes reach this node's cluster port.
     pub cluster_addr: String,
-    /// The cluster ports of the nodes that form a new cluster. May include this node's.
+    /// The cluster addresses of the nodes that form a new cluster. May include this node's own address.
     pub seeds: Vec<String>,
     /// A new cluster is formed when exactly this many new nodes see each other.
     pub bootstrap_expect: usize,
-    /// Opens connections to other nodes.
     pub transport: Arc<dyn Transport>,
-    /// Connections opened by other nodes.
+    /// Accepts the links that other nodes open.
     pub incoming: Box<dyn Listener>,
-    /// Holds the log and the state.
+    /// The file system for the log and the snapshots.
     pub disk: SharedDisk,
-    /// Gives commands their time.
+    /// Timestamps commands while this node leads.
     pub clock: SharedClock,
     pub timings: Timings,
     pub voting: Voting,
     pub log_sizes: LogSizes,
-    /// Bytes that should stay free on the disk, see [`crate::Space`].
+    /// The free disk space, in bytes, below which new work is refused. See [`crate::Space`].
     pub min_free: u64,
     pub compaction: Compaction,
 }
@@ -85,19 +84,19 @@ pub struct Options {
 pub enum OpenError {
     #[error("cannot open {what} in {}: {source}", path.display())]
     Storage {
-        /// The log or the state.
+        /// What could not be opened, such as "the log" or "the state".
         what: &'static str,
         path: PathBuf,
         source: std::io::Error,
     },
-    /// The node had a log and a vote, but they are missing now.
+    /// The data directory is marked as a member's, but its log and vote are gone.
     #[error(
         "{} belongs to a member of a cluster, but its log is missing: the node may not vote again under its \
          old id. {REPAIR_HINT}",
         path.display()
     )]
     Wiped { path: PathBuf },
-    /// The log has lost entries, and the node knows no other that could have them.
+    /// The log has lost entries, and the node knows no other member to fetch them from.
     #[error(
         "cannot start with {}: {doubt}, and this node knows no other member. If there are others, run `troupe \
          cluster reseed --config FILE`. Otherwise run `troupe cluster recover --config FILE` to go on with what is \
@@ -105,7 +104,7 @@ pub enum OpenError {
         path.display()
     )]
     Shortened { path: PathBuf, doubt: LogDoubt },
-    /// The log does not go back as far as the snapshot.
+    /// Entries were purged from the log, but the snapshot that covered them is missing or too old.
     #[error(
         "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR_HINT}",
         path.display()
@@ -117,30 +116,30 @@ pub enum OpenError {
     Raft { why: String },
 }
 
-/// docs/adr/0001 explains the settings that differ from openraft's defaults.
+/// Builds openraft's configuration. docs/adr/0001 explains the settings that differ from the defaults.
 pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenError> {
     let millis = |time: Duration| time.as_millis() as u64;
     let config = Config {
         cluster_name: "troupe".to_owned(),
         heartbeat_interval: millis(timings.heartbeat),
-        // Openraft first waits for the leader's lease, which is the upper bound, and then for a random time
-        // between both bounds. The sum is the configured time, plus up to a fifth, so that two nodes rarely
-        // ask at once.
+        // Openraft waits for the leader lease (the maximum below), plus a random time between the minimum and
+        // the maximum. The total is 1 to 1.2 times the configured timeout, so that two nodes rarely start an
+        // election at once.
         election_timeout_min: millis(timings.election) * 2 / 5,
         election_timeout_max: millis(timings.election) * 3 / 5,
         install_snapshot_timeout: 10_000,
-        // A full batch needs only one request to each member.
+        // Let a full batch of proposals fit into one append request.
         max_payload_entries: crate::proposer::MAX_BATCH as u64,
-        // See `snapshot_due`.
+        // The `snapshot_trigger` module requests snapshots instead.
         snapshot_policy: SnapshotPolicy::Never,
         replication_lag_threshold: 1_000_000,
         max_in_snapshot_log_to_keep: compaction.keep,
         enable_pre_vote: Some(true),
-        // A restarted leader may lack entries that it sent out before syncing them here, and the other nodes
-        // may have committed them. It must not continue in the same term. `tests/simulation` found this.
+        // A restarted leader must not resume its old term. It may have lost entries that it replicated before
+        // syncing them locally, and the other nodes may have committed those entries.
         enable_leader_restore: Some(planted::is(Bug::RestoreLeader)),
-        // Otherwise a member that has lost entries never gets them again from this leader. `quarantine` keeps it
-        // from voting without them.
+        // Let the leader resend entries to a member that lost them. The `quarantine` module keeps that member
+        // from voting unsafely in the meantime.
         allow_log_reversion: Some(true),
         ..Config::default()
     };

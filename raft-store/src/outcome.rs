@@ -1,4 +1,4 @@
-//! The outcome of a proposal: committed, or why it may not be.
+//! The result types of a proposal. Each error says whether the command may still have been committed.
 
 use domain::{LogIndex, Release, Reply};
 
@@ -11,7 +11,7 @@ pub enum ProposeError {
     /// May or may not be committed: the connection to the leader was lost.
     #[error("lost the leader during the change; it may or may not have been made")]
     Unknown,
-    /// Certainly not committed.
+    /// Certainly not committed: the encoded command exceeds the size limit.
     #[error("command too large: {size} bytes, the limit is {limit}")]
     TooLarge { size: usize, limit: usize },
     /// Certainly not committed: the leader's disk is nearly full.
@@ -22,28 +22,28 @@ pub enum ProposeError {
         "this needs release {needed} on every node, and the cluster is at {release}; upgrade all nodes, then try again"
     )]
     NotYet {
-        /// The first release that knows the command.
+        /// The first release that supports the command.
         needed: Release,
         /// The release that the cluster has agreed on.
         release: Release,
     },
     #[error("this node is shutting down")]
     Stopped,
-    /// Certainly not committed: the asker is not allowed to.
+    /// Certainly not committed: the sender is not authorised to propose the command.
     #[error("the leader refused this: {why}")]
     Denied { why: String },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
-    /// The reply of the state machine.
+    /// The state machine's reply. It may be a refusal, although the entry is committed.
     pub reply: Reply,
-    /// The index of the log entry.
+    /// The log index at which the command was committed.
     pub index: LogIndex,
 }
 
 impl Committed {
-    /// Returns the reply, or the refusal of the state machine as an error.
+    /// Returns the reply, or an error if the state machine refused the command.
     pub fn accepted(self) -> Result<Reply, domain::Refusal> {
         match self.reply {
             Reply::Refused(refusal) => Err(refusal),

@@ -5,15 +5,15 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Bug {
-    /// The log reports a sync that it did not make.
+    /// The log skips `fsync` but reports success.
     SkipFsync = 1,
     /// The log reports entries as synced before they are.
     AnswerBeforeSync,
-    /// A vote is not stored.
+    /// Raft's vote is not saved to disk.
     LoseVote,
     /// A leader answers a command before a quorum has it.
     AnswerBeforeQuorum,
-    /// A read does not check whether this node still leads.
+    /// A linearizable read skips the check that this node still leads.
     StaleRead,
     /// A command with an unknown outcome is proposed again.
     RetryUnknown,
@@ -23,11 +23,11 @@ pub enum Bug {
     ForgetKeys,
     /// An emptied data directory gets its old node id again.
     ReuseId,
-    /// The name of a new snapshot is not synced.
+    /// The directory is not synced after a new snapshot is renamed into place.
     SkipNameSync,
     /// A new snapshot is renamed before it is synced.
     SkipSnapshotSync,
-    /// Replicated time goes back with the clock of the proposing node.
+    /// Replicated time moves backwards when the leader's clock does.
     TrustClock,
     /// A cluster is formed with whichever nodes answer.
     BeginWithFewer,

@@ -1,8 +1,8 @@
-//! Brings commands into the log in batches. The leader writes them itself; all other nodes forward them to
-//! it.
+//! Writes commands to the log in batches. The leader appends them itself; other nodes forward them to the
+//! leader.
 //!
-//! A command that may be in the log is reported as unknown and never retried here. A command that is
-//! certainly not in the log is retried until its deadline.
+//! A command that may have reached the log is reported as `Unknown` and is never retried here. A command that
+//! certainly did not reach the log is retried until its deadline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,32 +29,30 @@ use crate::status::Leadership;
 use crate::types::{NodeAddress, Proposal};
 use crate::wire::{ProposalResult, Request, Response};
 
-/// Limits the commands in a batch.
+/// The maximum number of commands in a batch.
 pub(crate) const MAX_BATCH: usize = 1024;
-/// The approximate size of a batch, in bytes. Far below the limit of a frame, so that an inexact estimate
-/// does no harm.
+/// The approximate size limit of a batch. It is far below the frame limit, so the estimate need not be exact.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
 /// Limits the batches in flight. Further commands wait and form larger batches.
 const MAX_IN_FLIGHT: usize = 8;
-/// The minimum time between two batches while one is in flight, unless a batch is large. Near the leader, a
-/// few large batches are cheaper than many small ones. Far from the leader, no batch waits for the answer to
-/// another one.
+/// While a batch is in flight, the next small batch waits at least this long. With a nearby leader, this
+/// merges many small batches into a few cheaper large ones. With a distant leader, batches still overlap.
 const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
-/// A batch with this many commands gains little by waiting for more.
+/// A batch with this many commands is sent without waiting for more.
 const LARGE_BATCH: usize = 256;
-/// How often a batch lets other tasks run before it is sent, if they keep adding commands.
+/// How many times the proposer yields to other tasks to collect more commands before it sends a batch.
 const GATHER_ROUNDS: usize = 8;
 
-/// Limits the commands that wait for a batch. Callers beyond that limit wait.
+/// The capacity of the proposal queue. Callers wait while it is full.
 const MAX_PENDING: usize = 8192;
-/// A proposal that is certainly not in the log is abandoned this long before its caller times out, so that
-/// the caller still gets the answer.
+/// Retries stop this long before the caller's timeout, so that the caller gets `Unavailable` instead of
+/// `Unknown`.
 const REPLY_MARGIN: Duration = Duration::from_millis(500);
 
 /// A command in flight and the channel for its answer.
 pub(crate) struct PendingProposal {
     request: PendingCommand,
-    /// The encoded size of the command in bytes, measured once.
+    /// The command's encoded size in bytes, cached for splitting batches.
     size: u64,
     deadline: Instant,
     answer: oneshot::Sender<Result<Committed, ProposeError>>,
@@ -68,14 +66,14 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    /// Every proposal is answered within `timeout`.
+    /// Creates the proposal queue. Every proposal gets a result within `timeout`.
     pub(crate) fn channel(timeout: Duration) -> (Self, mpsc::Receiver<PendingProposal>) {
         let (pending, receiver) = mpsc::channel(MAX_PENDING);
         (Self { pending, timeout }, receiver)
     }
 
-    /// `bearer` is the token secret of the asker. None for commands that the node proposes itself. `release` is one
-    /// that all nodes have.
+    /// Queues a command and waits for its result. `bearer` is the user's token, or None for the node's own
+    /// commands. `release` is the cluster's agreed release, which determines the size limit.
     pub(crate) async fn propose(
         &self,
         bearer: Option<Bearer>,
@@ -109,8 +107,8 @@ impl Proposals {
     }
 }
 
-/// Writes commands if this node leads, its disk has room, and the asker is allowed to. Returns one answer for
-/// each command, in order.
+/// Appends the commands that pass the authorisation, release and disk space checks, if this node leads.
+/// Returns one result per command, in order.
 pub(crate) async fn write(
     raft: &RaftHandle,
     view: &View,
@@ -130,8 +128,8 @@ pub(crate) async fn write(
                     admitted.push(allowed);
                     rejections.push(None);
                 }
-                // This node may lack recent state. Report it as not leading, so that the command is sent to
-                // the leader again.
+                // This node's state may be stale, so the refusal may be wrong. `NotLeader` makes the sender
+                // retry.
                 Err(ProposalResult::Denied(_) | ProposalResult::NotYet { .. }) if !is_current => {
                     rejections.push(Some(ProposalResult::NotLeader));
                 }
@@ -155,12 +153,12 @@ fn is_current_leader(raft: &RaftHandle) -> bool {
     now.state == ServerState::Leader && applied == Some(now.current_term)
 }
 
-/// A command that may enter the log, and the token that allows it.
+/// A command that passed all checks, and the id of the token that authorised it.
 type AuthorizedCommand = (Arc<Command>, Option<TokenId>);
 
-/// Refuses a command that must not enter the log: the asker is not allowed to, the disk has no room, or the
-/// cluster has not agreed on a release that knows the command. The proposing node has checked this too, but
-/// its state may be older.
+/// Rejects a command if the sender is not authorised, the disk is too full, or the cluster's agreed release
+/// does not support the command. The proposing node's own checks are not enough, because its state may be
+/// stale.
 fn check_admission(
     state: &ClusterState,
     space: Space,
@@ -184,7 +182,7 @@ async fn append(
     if count == 0 {
         return Vec::new();
     }
-    // The clock may go back. The state machine makes sure that replicated time does not.
+    // The wall clock may jump backwards. The state machine keeps replicated time monotonic.
     let at = clock.now();
     let proposals =
         commands.into_iter().map(|(command, by)| Proposal::new(Entry { at, command, by: by.into() }));
@@ -197,13 +195,14 @@ async fn append(
             let done = |n| ProposalResult::Committed { index: last + n, reply: Reply::Done };
             return (1..=count as u64).map(done).collect();
         }
-        // A leader without a quorum never answers. What is not answered in time is unknown.
+        // A leader without a quorum never answers, so commands still pending at the deadline get `Unknown`.
         while let Ok(Some(result)) = tokio::time::timeout_at(deadline, results.next()).await {
             answers.push(match result {
                 Ok(Ok(written)) => {
                     ProposalResult::Committed { index: written.log_id.index, reply: written.response }
                 }
-                // Refused before it was appended. An entry that was truncated later has an unknown outcome.
+                // This error means the entry was never appended. After any other error, the outcome is
+                // unknown.
                 Ok(Err(ClientWriteError::ForwardToLeader(_))) => ProposalResult::NotLeader,
                 Ok(Err(_)) | Err(_) => ProposalResult::Unknown,
             });
@@ -214,7 +213,7 @@ async fn append(
     answers
 }
 
-/// The index that a linearizable read must wait for. Only the leader knows it.
+/// Returns the index that a linearizable read must wait for. Fails unless this node leads.
 pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
     if planted::is(Bug::StaleRead) {
         return Ok(0);
@@ -223,14 +222,14 @@ pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
     Ok(read.log_id().index)
 }
 
-/// Takes pending commands and answers each of them exactly once.
+/// The task that batches queued commands and sends each caller exactly one result.
 pub(crate) struct Proposer {
-    /// This node's Raft. None for a client that is not a member; it forwards everything.
+    /// None in a client outside the cluster, which forwards every command to the leader.
     pub raft: Option<RaftHandle>,
     pub clock: SharedClock,
     pub caller: Connector,
     pub leadership: watch::Receiver<Leadership>,
-    /// The free space on this node's disk.
+    /// Whether this node's disk has room for new commands. Checked only while this node leads.
     pub space: watch::Receiver<Space>,
     /// Timeout for the leader's answer to a batch.
     pub forward_timeout: Duration,
@@ -283,8 +282,9 @@ impl Proposer {
     }
 }
 
-/// Adds the commands of tasks that are ready to run. The answers to one batch wake many callers at once. Without
-/// this, the first of them would get a batch of its own, and all others would wait for that.
+/// Yields briefly to collect commands from tasks that are ready to run. A finished batch wakes many callers
+/// at once. Without the yield, the first caller would get a batch of its own and the rest would wait behind
+/// it.
 async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
     for _ in 0..GATHER_ROUNDS {
         tokio::task::yield_now().await;
@@ -306,15 +306,15 @@ struct BatchSender {
 }
 
 impl BatchSender {
-    /// Carries a batch until every command is answered. Returns the connection to the leader if it still
-    /// works.
+    /// Submits a batch and retries until every command has a result. Returns the connection to the leader for
+    /// reuse, if it still works.
     async fn deliver(
         mut self,
         raft: Option<RaftHandle>,
         mut batch: Vec<PendingProposal>,
     ) -> Option<(u64, Connection)> {
         loop {
-            // Drop commands whose callers have timed out. None of them is in the log.
+            // Fail the commands that are past their deadline. None of them has reached the log.
             batch = expire(batch);
             if batch.is_empty() {
                 return self.connection;
@@ -379,11 +379,11 @@ impl BatchSender {
     }
 }
 
-/// Waits before a request to the leader is repeated, until `deadline` at most. Waits for another leader, but
-/// only for a moment: the same leader may become reachable again.
+/// Pauses before a retry until the leader changes, but for at most 100 ms and never past `deadline`. The
+/// pause is short because the same leader may become reachable again.
 pub(crate) async fn wait_for_leader(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) {
     let until = deadline.min(Instant::now() + Duration::from_millis(100));
-    // An error means that the store is shutting down. The deadline ends the request then.
+    // The channel closes when the store shuts down. Sleep anyway, so that the caller does not spin.
     if let Ok(Err(_)) = tokio::time::timeout_at(until, leadership.changed()).await {
         tokio::time::sleep_until(until).await;
     }
@@ -410,7 +410,7 @@ fn last_deadline(batch: &[PendingProposal]) -> Instant {
     batch.iter().map(|pending| pending.deadline).max().unwrap_or_else(Instant::now)
 }
 
-/// Sends the final answers. Returns the commands that must be retried.
+/// Sends each final result to its caller. Returns the commands that got `NotLeader` and must be retried.
 fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Vec<PendingProposal> {
     let mut retries = Vec::new();
     for (pending, answer) in batch.into_iter().zip(answers) {
@@ -425,7 +425,7 @@ fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Ve
                 continue;
             }
         };
-        // The caller may have gone. Then nobody needs the answer.
+        // Ignore a send error: it only means that the caller stopped waiting.
         drop(pending.answer.send(result));
     }
     retries

@@ -12,13 +12,13 @@ thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// Makes everything on this thread draw from one generator with this seed. For simulations only: ids and
-/// secrets made on the thread become predictable.
+/// Makes this crate's randomness deterministic on the current thread. For simulations only, because ids and
+/// secrets generated on the thread become predictable.
 pub fn seed_thread(seed: u64) {
     SEEDED.with_borrow_mut(|seeded| *seeded = Some(SmallRng::seed_from_u64(seed)));
 }
 
-/// The randomness of the current thread.
+/// A random generator that uses the thread's seed if one was set, and system randomness otherwise.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Random;
 

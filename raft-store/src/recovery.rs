@@ -1,11 +1,11 @@
-//! Offline recovery: makes a new cluster from the data of one node after a majority of the old cluster was
-//! lost for good.
+//! Offline recovery: creates a new cluster from one node's data after a majority of the old cluster is
+//! permanently lost.
 //!
-//! The node must be stopped. Its log is applied to the end, so every acknowledged entry that reached this
-//! node is kept, even if no majority is left to confirm it. The result is a snapshot under a new cluster id.
-//! This node is the only member; all others are removed.
+//! The node must be stopped. Its whole log is applied, so every acknowledged entry that reached this node is
+//! kept, even if no quorum is left to confirm it. The result is a snapshot with a new cluster id and this
+//! node as the only member.
 //!
-//! Must never happen automatically: if two halves of a cluster both did this, there would be two clusters.
+//! Recovery must never run automatically: if both sides of a partition ran it, there would be two clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,22 +27,19 @@ use crate::random::Random;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::{LogDoubt, LogSizes, LogStore, StateMachine, identity};
 
-/// The number of entries that are read and applied at once.
-const BATCH: u64 = 1000;
+const REPLAY_BATCH_ENTRIES: u64 = 1000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The directory does not hold the data of a member.
     #[error(
         "no cluster data in {}: {why}; recover the node with the most complete data (see docs/operations/recovery.md)",
         path.display()
     )]
     NoClusterData { path: PathBuf, why: &'static str },
-    /// The directory already holds the data of a node.
     #[error("{} is not empty: {found} is there; use --replace to set that node aside, or choose another node.data_dir", path.display())]
     NotEmpty {
         path: PathBuf,
-        /// The first such file.
+        /// The first file found that shows the directory belongs to a node.
         found: &'static str,
     },
     #[error(transparent)]
@@ -51,19 +48,18 @@ pub enum RecoverError {
     Storage { action: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// What a stopped node has on its disk.
+/// A summary of the cluster data on a stopped node's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredCluster {
     pub cluster: ClusterId,
     /// The Raft term of the last log entry.
     pub term: u64,
-    /// The index of the last log entry.
     pub last_log: LogIndex,
-    /// The last entry that the node knew to be committed. The stored value may be older than what it knew.
+    /// The stored commit index. It may lag behind what the node knew, because it is not synced on every
+    /// change.
     pub committed: LogIndex,
     /// Each member's id and address, and whether it votes.
     pub members: Vec<(NodeId, NodeAddress, bool)>,
-    /// The number of runs in the state.
     pub runs: usize,
     /// The replicated time of the last entry.
     pub at: Timestamp,
@@ -71,7 +67,7 @@ pub struct StoredCluster {
     pub doubt: Option<LogDoubt>,
 }
 
-/// The opened data of a stopped node.
+/// A stopped node's log and state, opened for inspection and recovery.
 #[derive(Debug)]
 pub struct Recovery {
     data_dir: PathBuf,
@@ -83,8 +79,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Opens the data of a stopped node and applies its log to the end, in memory. Changes nothing. The
-    /// caller must hold the lock of the data directory.
+    /// Opens a stopped node's data and applies its whole log in memory, without changing the stored state.
+    /// The caller must hold the data directory's lock.
     pub async fn open(data_dir: &Path) -> Result<Self, RecoverError> {
         let failed = |action| failed(data_dir, action);
         let nothing = |why| RecoverError::NoClusterData { path: data_dir.to_owned(), why };
@@ -109,7 +105,7 @@ impl Recovery {
                 break;
             }
             let entries = log
-                .try_get_log_entries(from..end.min(from + BATCH))
+                .try_get_log_entries(from..end.min(from + REPLAY_BATCH_ENTRIES))
                 .await
                 .map_err(failed("cannot read the log"))?;
             if entries.is_empty() {
@@ -149,15 +145,14 @@ impl Recovery {
         &self.found
     }
 
-    /// The state after the last entry.
+    /// Returns the state after applying the whole log, including uncommitted entries.
     #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.machine.view().current().state)
     }
 
-    /// Makes this node, under this name and address, the only member of a new cluster, and returns the
-    /// cluster's id. An interruption leaves either the old cluster or the new one. Running it again makes
-    /// another new cluster.
+    /// Creates a new cluster with this node as its only member, and returns the new cluster id. An
+    /// interruption leaves either the old or the new cluster intact. Each call creates a different cluster.
     pub async fn recover(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
         let cluster = new_cluster_id(at);
         let others: Vec<(NodeId, NodeName)> = self
@@ -166,7 +161,7 @@ impl Recovery {
             .iter()
             .filter_map(|(id, address, _)| Some((*id, address.name.parse().ok()?)))
             .collect();
-        // Continue after one more entry, which no other log has.
+        // The recovery takes the next log index, so the new snapshot supersedes the whole old log.
         let last = LogId { index: self.last.index + 1, ..self.last };
         let mut state = (*self.machine.view().current().state).clone();
         state.recover(last.index, at, cluster, self.node, &others);
@@ -179,7 +174,6 @@ impl Recovery {
     }
 }
 
-/// Creates the id of a new cluster.
 pub(crate) fn new_cluster_id(at: Timestamp) -> ClusterId {
     let mut random = Random;
     ClusterId::from_parts(at, u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()))
@@ -193,8 +187,7 @@ pub(crate) fn failed(
     move |source| RecoverError::Storage { action, path, source }
 }
 
-/// Makes a node the only member of a cluster. The cluster has this state as of the entry `last`, and an empty
-/// log.
+/// Writes `state` as a snapshot at the entry `last`, with `node` as the only member, and purges the log.
 pub(crate) async fn become_sole_member(
     data_dir: &Path,
     mut log: LogStore,
@@ -210,15 +203,15 @@ pub(crate) async fn become_sole_member(
         last_log_id: Some(last),
         last_membership: StoredMembershipOf::<TypeConfig>::new(Some(last), alone),
     };
-    // The recovery takes effect here. If the next steps are interrupted, the node purges the old log when it
-    // starts.
+    // Writing the snapshot commits the recovery. If the next steps are interrupted, the node purges the old
+    // log when it starts.
     let written = machine.snapshots().write(&meta, state);
     written.map_err(|e| failed(data_dir, "cannot write the snapshot")(e.into()))?;
     log.purge(last).await.map_err(failed(data_dir, "cannot purge the log"))?;
     log.clear_doubt().await.map_err(failed(data_dir, "cannot write the mark of the log"))?;
     let mut open = log.watch_open();
     drop((log, machine));
-    // The log is closed when all senders are dropped. Only then may the node be started.
+    // Wait until background work has released the log, so that the node can be started safely.
     while open.changed().await.is_ok() {}
     Ok(())
 }

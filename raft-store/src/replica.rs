@@ -11,18 +11,18 @@ use crate::Store;
 pub use crate::{Leadership, NodeAddress, ProposeError};
 
 pub trait Replica: Send + Sync + 'static {
-    /// Proposes a command and waits until the leader has applied it, or it is known to have failed. This node
-    /// may apply it later.
+    /// Proposes a command and waits until the leader has applied it or the proposal has failed. This node's
+    /// own state may not include the command yet.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Reply, ProposeError>>;
-    /// This node's copy of the state. Cheap.
+    /// Returns this node's current state, without copying it.
     fn state(&self) -> Arc<ClusterState>;
-    /// Index of the last entry that this node applied.
+    /// Watches the index of the last entry that this node has applied.
     fn applied(&self) -> watch::Receiver<LogIndex>;
-    /// Effects of the entries applied while this node leads. They are hints and may be lost.
+    /// Subscribes to the effects of applied entries. Only the leader acts on them, and they may be lost.
     fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)>;
-    /// Succeeds when a quorum confirms, after the call started, that this node leads.
+    /// Succeeds if a quorum confirms this node's leadership after the call starts.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
-    /// Asks the leader what was committed when the call started, and waits until this node has applied it.
+    /// Waits until this node has applied everything that was committed before the call.
     fn current(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
     fn leadership(&self) -> watch::Receiver<Leadership>;
 }
@@ -46,8 +46,8 @@ impl Replica for Store {
         Store::effects(self)
     }
 
-    /// The leader answers a read-index request whichever node it is. The answer confirms this node only if
-    /// this node led in the same term before and after.
+    /// A linearizable read succeeds under any leader. It confirms this node's leadership only if the node led
+    /// in the same term before and after the read.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             let term = || {

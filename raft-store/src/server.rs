@@ -28,40 +28,37 @@ use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
 use crate::wire::{self, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
 
-/// Timeout for the greeting of the other side, and for each chunk of a snapshot.
+/// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A link without a request for this long is closed. The calling side stops using it earlier
-/// ([`crate::connection::MAX_IDLE_REUSE`]), so that no request meets a closing link.
+/// A link is closed after this long without a request. Callers stop reusing a link sooner
+/// ([`crate::connection::MAX_IDLE_REUSE`]), so that no request races with the close.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Server {
     pub raft: RaftHandle,
     pub view: View,
     pub me: Probe,
-    /// The nodes of a new cluster that this node sees.
+    /// The new nodes that this node can reach while forming a cluster. Reported in probe replies.
     pub visible_nodes: watch::Receiver<Vec<u64>>,
-    /// The nodes with which this one may form a cluster.
+    /// The nodes with which this node may form a cluster. Their links are accepted before it has a log.
     pub founders: watch::Receiver<Vec<u64>>,
-    /// Holds the node's own snapshots.
     pub snapshots: Arc<SnapshotDir>,
-    /// Receives snapshots of other nodes.
-    pub receiver: Receiver,
-    /// Gives forwarded commands their time.
+    pub receiver: SnapshotReceiver,
+    /// Timestamps the commands that other nodes forward to this node.
     pub clock: SharedClock,
-    /// The free space on this node's disk.
+    /// Whether this node's disk has room for more entries.
     pub space: watch::Receiver<Space>,
     /// Timeout for forwarded commands.
     pub propose_timeout: Duration,
-    /// Answers requests about members.
     pub members: Arc<Members>,
-    /// Updated whenever a leader is heard.
+    /// The time of the last append or heartbeat from a leader.
     pub leader_contact: watch::Sender<Instant>,
     pub quarantine: Quarantine,
 }
 
 impl Server {
-    /// Serves until `shutdown`. Every link has its own task in `tasks`.
+    /// Accepts links until `shutdown` is cancelled, and serves each in its own task.
     pub(crate) async fn run(
         self: Arc<Self>,
         mut incoming: Box<dyn Listener>,
@@ -104,8 +101,8 @@ impl Server {
         }
         let mut frame = Frame::default();
         loop {
-            // Close the link of a peer that is silent or stops in the middle of a frame, so that it cannot
-            // hold its place forever.
+            // Close the link if the peer is idle or stalls in the middle of a frame, so that it does not
+            // count against the link limit forever.
             let next = tokio::time::timeout(IDLE_TIMEOUT, frame.receive(&mut link.stream)).await;
             let request = match next {
                 Err(_) => return Ok(()),
@@ -187,7 +184,7 @@ impl Server {
                     hello.target.map_or(CommandOrigin::Guest, |_| CommandOrigin::Member(NodeId(from)));
                 Response::ProposalResult(self.propose(source, groups, link).await)
             }
-            Request::Standing => Response::Standing(self.standing()),
+            Request::Standing => Response::Standing(self.raft_status()),
             Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
             Request::Members(ask) => Response::Members(self.members.answer(ask, from, None).await),
             Request::MembersFor(bearer, ask) => {
@@ -201,9 +198,10 @@ impl Server {
         })
     }
 
-    /// Answers with this node's vote and last entry, and changes neither.
+    /// Replies with this node's current vote and last log id, without granting the vote.
     async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
-        // Look first: a log that is read before the quarantine ends must not count as complete.
+        // Check the quarantine before reading the log id. If the quarantine ended in between, an incomplete
+        // log would be reported as complete.
         let is_quarantined = self.quarantine.is_on() && quarantine::is_status_query(request);
         match self.raft.pre_vote(quarantine::status_query()).await {
             Ok(own) if is_quarantined => Response::InQuarantine(own),
@@ -212,7 +210,7 @@ impl Server {
         }
     }
 
-    fn standing(&self) -> RaftStatus {
+    fn raft_status(&self) -> RaftStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -232,7 +230,7 @@ fn peer_timeout(what: &str) -> io::Error {
 mod admission;
 mod receive;
 use admission::is_allowed_for_guests;
-pub(crate) use receive::Receiver;
+pub(crate) use receive::SnapshotReceiver;
 
 #[cfg(test)]
 mod access;

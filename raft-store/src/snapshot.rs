@@ -18,23 +18,21 @@ use serde::{Deserialize, Serialize};
 
 const MAGIC: &[u8; 8] = b"TROUPES1";
 const MAX_RECORD: usize = codec::MAX_BYTES;
-/// Files are read and written in pieces of about this size.
 const BUFFER_BYTES: usize = 1024 * 1024;
-/// An upper limit for the magic and the header record together.
+/// How much of the file is read to get the metadata. The magic and the header record must fit.
 const HEAD_BYTES: u64 = 1024 * 1024;
 
-/// A snapshot on this node's disk. The file stays open, so a newer snapshot that replaces it does not change
-/// it.
+/// An open snapshot file. It stays readable even after a newer snapshot replaces it on disk.
 #[derive(Clone)]
 pub struct SnapshotFile {
-    /// The path at the time of opening.
+    /// The path at which the file was opened. It may have been renamed or replaced since.
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
-    /// The content, after the whole file was read once.
+    /// Caches the decoded content after the first full read.
     content: Option<Arc<Content>>,
 }
 
-/// The content of a snapshot after every byte was checked.
+/// A snapshot's decoded metadata and state, with all checksums verified.
 pub(crate) struct Content {
     pub meta: SnapshotMetaOf<TypeConfig>,
     pub state: ClusterState,
@@ -60,8 +58,8 @@ impl SnapshotFile {
         Ok(Self { path: path.to_owned(), file, content: None })
     }
 
-    /// The content. The first call reads the whole file and checks every byte, which blocks. The result is
-    /// kept for later calls and for clones.
+    /// Returns the decoded content. The first call reads and verifies the whole file, which blocks. Later
+    /// calls, and clones made afterwards, reuse the result.
     pub(crate) fn content(&mut self) -> Result<Arc<Content>, SnapshotError> {
         if let Some(content) = &self.content {
             return Ok(Arc::clone(content));
@@ -71,7 +69,7 @@ impl SnapshotFile {
         Ok(content)
     }
 
-    /// The metadata. Reads only the beginning of the file. Blocking.
+    /// Reads the metadata from the file's header, without verifying the rest. Blocking.
     pub(crate) fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, SnapshotError> {
         let mut head = Vec::new();
         let mut input = Cursor::new(Arc::clone(&self.file)).take(HEAD_BYTES);
@@ -103,13 +101,13 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-/// Declares the records of a snapshot. Each table has its own variant, so that the file is written and read
-/// record by record.
+/// Declares the snapshot's record types, with one variant per state table. Each row is a separate record, so
+/// the file can be streamed.
 macro_rules! records {
     ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
         #[derive(Serialize, Deserialize)]
         enum Record {
-            /// The fields that are not tables.
+            /// The state's fields that are not tables.
             Scalars(Scalars),
             $($variant($key, $value),)*
         }
@@ -122,7 +120,7 @@ macro_rules! records {
         }
 
         impl RecordRef<'_> {
-            /// Passes on every record of a state. The order does not depend on the history of the state.
+            /// Calls `take` for every record of the state. Equal states yield the same order.
             fn for_each_record(state: &ClusterState, mut take: impl FnMut(&RecordRef<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
                 take(&RecordRef::Scalars(Scalars::from_state(state)))?;
                 $(for (key, value) in state.$table.iter() {
@@ -136,7 +134,7 @@ macro_rules! records {
             fn store_in(self, state: &mut ClusterState) {
                 match self {
                     Record::Scalars(scalars) => scalars.store_in(state),
-                    // These tables store common parts of their values only once.
+                    // These tables have their own setters, which deduplicate data shared between rows.
                     Record::Node(key, value) => state.put_node(key, value),
                     Record::Run(key, value) => state.put_run(key, value),
                     Record::Job(key, value) => state.put_job(key, value),
@@ -176,8 +174,8 @@ impl Scalars {
 struct Header {
     #[serde(with = "crate::encoding")]
     meta: SnapshotMetaOf<TypeConfig>,
-    /// Written for nodes of the first release, which compare it. This build relies on the checksums instead,
-    /// because Rust may change its hashes between versions.
+    /// Written only because nodes of release 0.1 verify it. This build relies on the checksums instead,
+    /// because Rust's hash values may change between compiler versions.
     state_hash: u64,
 }
 
@@ -187,7 +185,7 @@ struct End {
     crc: u32,
 }
 
-/// Writes a snapshot into a new file. `path` is its later name, for error messages. Blocking; syncs nothing.
+/// Writes a snapshot into a new file, without syncing it. `path` is used only in error messages. Blocking.
 pub(crate) fn write(
     into: &Arc<dyn DiskFile>,
     path: &Path,
@@ -209,7 +207,7 @@ pub(crate) fn write(
     writer.flush()
 }
 
-/// Reads a whole snapshot and checks every byte. Blocking.
+/// Reads a whole snapshot and verifies all checksums. Blocking.
 pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, SnapshotError> {
     let input = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(Arc::clone(file)));
     let mut reader = Reader::new(input, path);
@@ -238,7 +236,7 @@ pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, Sna
 
 struct Writer<'a, W> {
     out: W,
-    /// Records that are not written yet, and not in `crc`. Checksums are much faster on large pieces.
+    /// Encoded records that are not yet written or added to `crc`. Checksumming large blocks is much faster.
     buffer: Vec<u8>,
     crc: crc32fast::Hasher,
     records: u64,
@@ -340,7 +338,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    /// For a record that cannot be decoded. Its checksum is right, so a later release wrote it.
+    /// Builds the error for a record with a valid checksum that cannot be decoded: a later release wrote it.
     fn newer_format_error(&self) -> SnapshotError {
         SnapshotError::NewerFormat { path: self.path.to_owned() }
     }

@@ -1,4 +1,4 @@
-//! The directory of the snapshots. A new snapshot replaces the old one.
+//! Manages the directory that holds the node's current snapshot. Each new snapshot replaces the previous one.
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and then the directory is synced. So a
 //! visible snapshot is always complete.
@@ -16,18 +16,19 @@ use crate::planted::{self, Bug};
 use crate::snapshot::{self, SnapshotError, SnapshotFile};
 use crate::types::TypeConfig;
 
-/// The directory, shared by the state machine, its snapshot builders and the receiver of snapshots.
+/// The snapshot directory, shared by the state machine, the snapshot builders and the snapshot receiver.
 #[derive(Debug)]
 pub(crate) struct SnapshotDir {
     disk: SharedDisk,
     dir: PathBuf,
-    /// The number of the next temporary file. Files of an earlier process were removed at the start.
+    /// The number for the next temporary file's name. It can start at 0, because `open` removes leftover
+    /// files.
     next: AtomicU64,
     /// Held while the current snapshot is replaced, so that an older one never replaces a newer one.
     replace_lock: Mutex<()>,
 }
 
-/// A file that is not a snapshot yet. It is removed on drop unless it was renamed to become one.
+/// A snapshot file that is still being written or received. It is deleted on drop unless it was renamed.
 #[derive(Debug)]
 pub(crate) struct TemporarySnapshot {
     disk: SharedDisk,
@@ -59,8 +60,8 @@ impl SnapshotDir {
         let current = opened.path();
         for file in opened.disk.list(dir)? {
             if file == current {
-                // A killed process may have left the snapshot unsynced in the system's cache. Sync it,
-                // because the log before it is purged.
+                // A killed process may have left the snapshot unsynced. Sync it now, because the log entries
+                // that it covers will be purged.
                 opened.disk.open(&file)?.sync()?;
             } else {
                 opened.disk.remove(&file)?;
@@ -85,7 +86,7 @@ impl SnapshotDir {
         Ok(TemporarySnapshot { disk: Arc::clone(&self.disk), path, file })
     }
 
-    /// The newest snapshot, if there is one. Blocking.
+    /// Opens the current snapshot, if there is one. Blocking.
     pub(crate) fn current(&self) -> Result<Option<SnapshotFile>, SnapshotError> {
         match SnapshotFile::open(&*self.disk, &self.path()) {
             Ok(file) => Ok(Some(file)),
@@ -94,8 +95,9 @@ impl SnapshotDir {
         }
     }
 
-    /// Writes a snapshot and makes it the current one. If a newer one was installed in the meantime, that one
-    /// stays, because the log before it may already be purged. Returns the current snapshot. Blocking.
+    /// Writes a snapshot and makes it current, unless a newer snapshot was installed meanwhile. The newer
+    /// snapshot must stay, because the entries it covers may already be purged. Returns the current snapshot.
+    /// Blocking.
     pub(crate) fn write(
         &self,
         meta: &SnapshotMetaOf<TypeConfig>,

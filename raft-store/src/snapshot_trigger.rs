@@ -1,20 +1,20 @@
-//! Decides when to write a snapshot: when the log since the last one is as long as the state is large.
+//! Decides when to write a snapshot: once there are as many new log entries as the state has jobs.
 //!
-//! A snapshot writes the whole state. At a fixed interval, a large state would be written again and again
-//! although little of it changed. With 100,000 jobs and a snapshot every 20,000 entries, nodes spent half of
-//! their processor time and most of their disk writes on snapshots. With this rule, snapshots cost about as
-//! much per entry as the entry itself, whatever the size of the state, and a starting node applies about as
-//! much as it reads.
+//! A snapshot writes the whole state, so a fixed interval is wasteful for a large state. With 100,000 jobs
+//! and a snapshot every 20,000 entries, nodes spend half of their CPU time and most of their disk writes on
+//! snapshots. Scaling the interval keeps the snapshot cost per entry constant, at about the cost of the entry
+//! itself. At startup, replaying the log then takes about as much work as loading the snapshot.
 
 use domain::{ClusterState, LogIndex};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::state_machine::{RaftHandle, View};
 
-/// Requests snapshots until Raft ends. They are at least `min_entries` entries apart.
+/// Triggers snapshots, at least `min_entries` entries apart, until Raft stops.
 pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     let mut metrics = raft.metrics();
-    // The index of the last snapshot when a new one was requested, so that each one is requested only once.
+    // The current snapshot's index at the last request. Prevents another request until that snapshot is
+    // replaced.
     let mut requested_after = None;
     loop {
         let (applied, snapshot) = {
@@ -36,7 +36,7 @@ pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     }
 }
 
-/// The number of jobs stands for the size of the state, because almost everything in it belongs to a job.
+/// Uses the job count as the measure of the state's size, because almost all of the state belongs to jobs.
 fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &ClusterState) -> bool {
     applied.saturating_sub(snapshot) >= min_entries.max(state.jobs.len() as u64)
 }

@@ -1,4 +1,4 @@
-//! Checks, before Raft starts, that a node can go on with the log and the state on its disk.
+//! Checks that the log and the snapshot on disk are usable before Raft starts.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ pub(crate) async fn check(
     if known.effective().nodes().any(|(id, _)| *id != me.0) {
         return Ok(());
     }
-    // Nobody can be asked, so a quarantine would never end.
+    // There is no other member to catch up from, so a quarantine would never end.
     if matches!(doubt, LogDoubt::Shortened { .. }) {
         return Err(OpenError::Shortened { path: path(), doubt });
     }

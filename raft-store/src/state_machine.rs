@@ -1,7 +1,7 @@
-//! Connects openraft to the state in `domain`: applies entries in batches, publishes views, and writes and
-//! installs snapshots.
+//! Connects openraft to the state in `domain`: applies entries in batches, publishes the result, and writes
+//! and installs snapshots.
 //!
-//! A view is a clone in O(1). Readers and the snapshot writer use views while new entries are applied.
+//! Cloning the state is O(1), so readers and the snapshot writer use clones while new entries are applied.
 
 use std::io;
 use std::path::Path;
@@ -25,13 +25,13 @@ use crate::snapshot::{Content, SnapshotFile};
 use crate::snapshot_dir::SnapshotDir;
 use crate::types::TypeConfig;
 
-/// Pause before writing a snapshot again when the disk was full.
+/// How long to wait before retrying a snapshot that failed on a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// The number of effects kept for a slow receiver. A receiver that lags loses effects. That only costs time,
-/// because effects are hints.
+/// How many effects are buffered for a slow receiver before it misses some. Missing an effect only delays
+/// work, because effects are hints.
 const EFFECTS_CAPACITY: usize = 4096;
-/// The buffer for the changes of a batch keeps room for this many.
-const BATCH_CHANGES: usize = 4096;
+/// After each batch, the change buffer shrinks to this capacity.
+const MAX_RETAINED_CHANGES: usize = 4096;
 
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -39,11 +39,11 @@ pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 pub struct AppliedState {
     /// The index of the last applied entry. 0 before the first one.
     pub index: LogIndex,
-    /// Shared by all readers of this index.
+    /// An immutable copy of the state, shared by all readers.
     pub state: Arc<ClusterState>,
 }
 
-/// The read side of the state machine. Clones share it.
+/// A read-only handle to the state machine's latest state, effects and changes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct View {
     current: Arc<ArcSwap<AppliedState>>,
@@ -54,7 +54,7 @@ pub struct View {
 }
 
 impl View {
-    /// A view without any state, for clients that belong to no cluster.
+    /// Creates a view of an empty state. Clients outside the cluster keep such a view permanently.
     pub(crate) fn empty() -> Self {
         Self {
             current: Arc::default(),
@@ -65,25 +65,25 @@ impl View {
         }
     }
 
-    /// The last published state. Cheap.
+    /// Returns the last published state, without copying it.
     #[must_use]
     pub fn current(&self) -> Arc<AppliedState> {
         self.current.load_full()
     }
 
-    /// Follows the index of the last applied entry.
+    /// Watches the index of the last applied entry.
     #[must_use]
     pub fn index(&self) -> watch::Receiver<LogIndex> {
         self.index.subscribe()
     }
 
-    /// All effects from now on, each with the index of its entry.
+    /// Subscribes to future effects, each paired with the index of the entry that caused it.
     #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.effects.subscribe()
     }
 
-    /// The hashes of the last published state and of a few earlier ones.
+    /// Returns the hashes of the current state and of a few earlier states, by log index.
     #[must_use]
     pub fn hashes(&self) -> StateHashes {
         let (current, mut hashes) = (self.current(), self.checkpoints().all());
@@ -99,8 +99,8 @@ impl View {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes the state, then the changes, then the index, so that a reader never sees one without the earlier
-    /// ones.
+    /// Publishes the state, then the changes, then the index. A reader that wakes on the index therefore sees
+    /// the matching state and changes.
     fn publish(&self, applied: AppliedState, record: impl FnOnce(&mut ChangeRing)) {
         let index = applied.index;
         self.current.store(Arc::new(applied));
@@ -117,13 +117,12 @@ pub struct StateMachine {
     /// Boxed, because it is large, and the futures that open a store hold several state machines.
     state: Box<ClusterState>,
     view: View,
-    /// The changes of the current batch.
+    /// The changes from the batch being applied. They are published when the batch ends.
     changes: Vec<Change>,
 }
 
 impl StateMachine {
-    /// Opens the state machine with the last snapshot in `dir`. Replaying the log then brings it up to date.
-    /// Blocking.
+    /// Loads the current snapshot from `dir`, if there is one. Raft then replays the log on top. Blocking.
     pub fn open(disk: SharedDisk, dir: &Path) -> io::Result<Self> {
         let snapshots = Arc::new(SnapshotDir::open(disk, dir)?);
         let current = snapshots.current()?;
@@ -168,8 +167,8 @@ impl StateMachine {
         self.publish(|ring| *ring = ChangeRing::after_snapshot(self.index()));
     }
 
-    /// Refuses to continue on a build older than the agreed release: it would apply entries differently from
-    /// the other nodes.
+    /// Fails if this build is older than the cluster's agreed release, because it would apply entries
+    /// differently from the other nodes.
     fn check_release(&self) -> io::Result<()> {
         let (agreed, present) = (self.state.release, Release::current());
         if agreed <= present {
@@ -194,7 +193,8 @@ impl StateMachine {
     }
 }
 
-/// Checks the invariants of docs/internals/invariants.md. Runs in every debug build, for example in `tests/chaos`.
+/// Checks the invariants of docs/internals/invariants.md. Runs in every debug build, for example in
+/// `tests/chaos`.
 fn check_invariants(
     before: &ClusterState,
     after: &ClusterState,
@@ -205,7 +205,7 @@ fn check_invariants(
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(
         &mut self,
@@ -255,19 +255,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // Publish before answering, so that a caller who has the answer also sees the change.
         self.publish(|ring| ring.extend(&self.changes));
         self.changes.clear();
-        self.changes.shrink_to(BATCH_CHANGES);
+        self.changes.shrink_to(MAX_RETAINED_CHANGES);
         for (responder, reply) in answers {
             responder.send(reply);
         }
         for effect in effects {
-            // Effects are dropped when nobody listens. Only the leader does.
+            // Sending fails if nobody is subscribed, which is normal on followers.
             let _ = self.view.effects.send(effect);
         }
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder {
             snapshots: Arc::clone(&self.snapshots),
             meta: SnapshotMetaOf::<TypeConfig> {
                 last_log_id: self.last_applied,
@@ -284,7 +284,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<()> {
         let (snapshots, announced) = (Arc::clone(&self.snapshots), meta.clone());
         let install = move || -> io::Result<_> {
-            // Check that the snapshot is intact and the announced one before it replaces anything.
+            // Verify the checksums and the metadata before replacing the current snapshot.
             let content = received.content()?;
             if content.meta != announced {
                 let found = &content.meta;
@@ -304,22 +304,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>> {
-        // Read the snapshot from the disk, because a builder may have replaced it. The receiver checks every
-        // byte.
+        // Reopen the file each time, because a builder may have replaced it. Only the header is read here;
+        // the receiving node verifies the rest.
         let Some(snapshot) = self.snapshots.current()? else { return Ok(None) };
         Ok(Some(Snapshot { meta: snapshot.meta()?, snapshot }))
     }
 }
 
-/// Writes one snapshot in the background, of the state at the time the builder was created.
+/// Writes one snapshot in the background, from the state as it was when the builder was created.
 #[derive(Debug)]
-pub struct Builder {
+pub struct SnapshotBuilder {
     snapshots: Arc<SnapshotDir>,
     meta: SnapshotMetaOf<TypeConfig>,
     state: Box<ClusterState>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotFile>> {

@@ -11,27 +11,27 @@ pub struct Leadership {
     pub term: u64,
     /// The leader's id and address. None during an election.
     pub leader: Option<(u64, NodeAddress)>,
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub is_me: bool,
 }
 
-/// The status of a store, for people.
+/// This node's Raft status, for status reports and metrics.
 #[derive(Debug, Clone)]
 pub struct Status {
     pub leadership: Leadership,
     /// The index of the last log entry. 0 before the first one.
     pub last_log: LogIndex,
-    /// The index of the last applied entry.
     pub applied: LogIndex,
     /// The index of the last entry in the newest snapshot. 0 without a snapshot.
     pub snapshot: LogIndex,
     pub voters: Vec<NodeId>,
-    /// A change of the voters is in progress. Until it ends, a majority of the old voters is needed as well.
+    /// Whether a voter change (joint consensus) is in progress. Commits then need a quorum of the old voters
+    /// too.
     pub changing: bool,
     pub learners: Vec<NodeId>,
     /// How many entries each member is behind. Only set on the leader.
     pub lag: Vec<(NodeId, u64)>,
-    /// Set when Raft has stopped for good. The process must end then.
+    /// The error that stopped Raft permanently, if any. The process must then exit.
     pub fatal: Option<String>,
 }
 

@@ -24,7 +24,7 @@ use crate::options::{OpenError, Options, Timings, config};
 use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer, read_index};
 use crate::quarantine::{self, Quarantine};
-use crate::server::{Receiver, Server};
+use crate::server::{Server, SnapshotReceiver};
 use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, Status};
 use crate::types::NodeAddress;
@@ -33,13 +33,13 @@ use crate::{
     LogStore, Space, StateMachine, View, bootstrap, disk_space, metrics, snapshot_trigger, startup_check,
 };
 
-/// Pause between two requests for the index of a linearizable read while there is no leader.
+/// How long a linearizable read waits before retrying while no leader answers.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Timeout for the last users of the log to stop after Raft has ended.
+/// How long shutdown waits for background tasks to release the log after Raft has stopped.
 const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The replicated state of the cluster as this node has it. Clones share the store.
+/// This node's handle to the replicated state and to Raft. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -63,11 +63,11 @@ pub(crate) struct Inner {
 }
 
 impl Store {
-    /// Opens the log and the state, starts Raft, and serves links of other nodes. Forms a new cluster if the
-    /// options say so.
+    /// Opens the log and the state, starts Raft, and serves links from other nodes. A new node also starts
+    /// forming a cluster with its seeds.
     ///
     /// # Errors
-    /// Damaged storage is refused. The error says what to do.
+    /// Fails if the stored data is damaged. The message says how to repair the node.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
         let state_dir = options.data_dir.join("state");
         let disk = options.disk;
@@ -76,8 +76,8 @@ impl Store {
         let log = open_blocking(&disk, "the log", options.data_dir.join("log"), open_log).await?;
         let mut machine = open_blocking(&disk, "the state", state_dir, StateMachine::open).await?;
         startup_check::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
-        // Make the new names in the directory survive a power failure. Without them, a node could vote twice
-        // in one term.
+        // Sync the data directory, so that new subdirectories survive a power failure. A node that lost its
+        // log directory could vote twice in one term.
         let sync = |disk: SharedDisk, dir: &Path| disk.sync_dir(dir);
         open_blocking(&disk, "the data directory", options.data_dir.clone(), sync).await?;
         let read = |disk: SharedDisk, dir: &Path| JoinedCluster::read(&*disk, dir);
@@ -176,7 +176,7 @@ impl Store {
             me: probe.clone(),
             visible_nodes: seen,
             founders: founders_receiver,
-            receiver: Receiver::new(Arc::clone(&snapshots)),
+            receiver: SnapshotReceiver::new(Arc::clone(&snapshots)),
             snapshots,
             clock: options.clock.clone(),
             space: space.clone(),
@@ -247,8 +247,8 @@ impl Store {
         Arc::downgrade(&self.inner)
     }
 
-    /// Proposes a command of this node itself. Waits until the leader has committed and applied it. Use
-    /// [`Store::on_behalf_of`] for commands of a person.
+    /// Proposes a command on this node's own behalf, and waits until the leader has committed and applied it.
+    /// Use [`Store::on_behalf_of`] for a user's commands.
     ///
     /// # Errors
     /// After [`ProposeError::Unknown`], the command may have been committed. After any other error, it was
@@ -257,7 +257,7 @@ impl Store {
         self.propose_as(None, command).await
     }
 
-    /// `bearer` is the token secret of the asker. None for commands that this node proposes itself.
+    /// Proposes a command with a user's token, or on this node's own behalf if `bearer` is None.
     pub(crate) async fn propose_as(
         &self,
         bearer: Option<Bearer>,
@@ -271,38 +271,38 @@ impl Store {
         self.inner.proposals.propose(bearer, command, release).await
     }
 
-    /// The state as this node has applied it. It may be slightly behind the leader. Cheap.
+    /// Returns this node's current state, without copying it. It may lag slightly behind the leader's.
     #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.inner.view.current().state)
     }
 
-    /// The state together with its index.
+    /// Returns a handle for reading the state together with its log index.
     #[must_use]
     pub fn view(&self) -> &View {
         &self.inner.view
     }
 
-    /// Follows the index of the last applied entry.
+    /// Watches the index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.inner.view.index()
     }
 
-    /// The effects of entries applied from now on. They are hints for the leader only.
+    /// Subscribes to the effects of future entries. Effects are hints, and only the leader acts on them.
     #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.inner.view.effects()
     }
 
-    /// At most `limit` changes after this id. Wait on [`Self::applied`] for more. An id that this node has not
-    /// reached yet gives no changes and no gap.
+    /// Returns up to `limit` changes after `id`. Wait on [`Self::applied`] for more. If this node has not
+    /// reached `id` yet, the result is empty and reports no gap.
     #[must_use]
     pub fn changes_after(&self, id: ChangeId, limit: usize) -> Changes {
         self.inner.view.changes().after(id, limit)
     }
 
-    /// The id after which this node's future changes come.
+    /// Returns the id to pass to `changes_after` to get only future changes.
     #[must_use]
     pub fn last_change(&self) -> ChangeId {
         self.inner.view.changes().last()
@@ -360,19 +360,19 @@ impl Store {
         })
     }
 
-    /// Set while this node's log may lack entries that it has acknowledged. Says why, and what to do.
+    /// Returns a message for operators while this node's log may lack acknowledged entries, otherwise None.
     #[must_use]
     pub fn quarantine(&self) -> Option<String> {
         self.inner.quarantine.explain()
     }
 
-    /// How often this node, as the leader, has found that a member had lost acknowledged entries.
+    /// Returns how often this node, as leader, found that a member had lost acknowledged entries.
     #[must_use]
     pub fn shortened_logs(&self) -> u64 {
         self.inner.losses.load(Ordering::Relaxed)
     }
 
-    /// The free space on this node's disk.
+    /// Returns whether this node's disk has enough free space, is low on space, or is full.
     #[must_use]
     pub fn space(&self) -> Space {
         *self.inner.space.borrow()
@@ -383,8 +383,8 @@ impl Store {
         Status::from_metrics(&self.inner.raft.metrics().borrow_watched(), self.inner.caller.from)
     }
 
-    /// Resolves with the reason when Raft has stopped for good, for example after a disk error. The process
-    /// must end then, so that nobody takes it for a working member.
+    /// Waits until Raft stops permanently, for example after a disk error, and returns the reason. The
+    /// process must then exit, so that it is not mistaken for a working member.
     pub async fn failed(&self) -> String {
         let mut failed = self.inner.failed.clone();
         let why = failed.wait_for(Option::is_some).await.map(|why| why.clone().unwrap_or_default());
@@ -446,7 +446,7 @@ async fn open_blocking<T: Send + 'static>(
     opened.map_err(|source| OpenError::Storage { what, path, source })
 }
 
-/// Whenever Raft's metrics change, publishes the leader, the gauges and a failure of Raft.
+/// Publishes the leader, the gauges and any fatal error whenever Raft's metrics change.
 async fn watch_raft(
     raft: RaftHandle,
     me: u64,

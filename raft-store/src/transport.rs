@@ -1,6 +1,6 @@
-//! How stores reach each other. It is a trait, so that a simulated network can carry the messages.
+//! The network interface between stores. It is a trait, so that tests can substitute a simulated network.
 //!
-//! A transport must authenticate the other side and report its name.
+//! A transport must authenticate the peer and report its name.
 
 use std::fmt::Debug;
 use std::io;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use transport::{Dialer, Link, PeerName, Protocol};
 
-/// A stream in both directions.
+/// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin> Stream for T {}
@@ -22,12 +22,12 @@ pub struct Channel {
     pub stream: Box<dyn Stream>,
     /// The name of the other node, verified by the transport.
     pub peer: String,
-    /// The address of the other node, for messages to people.
+    /// The peer's address, for log and error messages only.
     pub remote: String,
 }
 
 pub trait Transport: Debug + Send + Sync {
-    /// Opens a channel to `addr` within `timeout`. With `expect`, connects only to the node of that name.
+    /// Opens a channel to `addr` within `timeout`. If `expect` is set, the peer must have that name.
     fn dial<'a>(
         &'a self,
         addr: &'a str,
@@ -38,7 +38,7 @@ pub trait Transport: Debug + Send + Sync {
 
 /// Accepts channels that other nodes open.
 pub trait Listener: Debug + Send {
-    /// The next channel. None when there will be no more.
+    /// Waits for the next incoming channel. Returns None once the listener is closed.
     fn accept(&mut self) -> BoxFuture<'_, Option<Channel>>;
 }
 

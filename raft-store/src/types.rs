@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 pub struct Proposal(Arc<Entry>);
 
 impl Proposal {
-    /// The entry is shared between the log's cache, replication and apply.
+    /// Wraps the entry in an `Arc`, so that the log cache, replication and the state machine share one copy.
     #[must_use]
     pub fn new(entry: Entry) -> Self {
         Self(Arc::new(entry))
     }
 
-    /// The command with the time of the proposing node.
+    /// Returns the command with the timestamp that the leader gave it.
     #[must_use]
     pub fn entry(&self) -> &Entry {
         &self.0
@@ -41,7 +41,7 @@ impl fmt::Debug for Proposal {
 pub struct NodeAddress {
     /// The name in the member's certificate.
     pub name: String,
-    /// The address of its cluster port, as `host:port`.
+    /// The address of the member's cluster port, as `host:port`.
     pub cluster_addr: String,
 }
 

@@ -18,13 +18,12 @@ use crate::authorization::{Bearer, CommandGroup};
 use crate::members::{MembersReply, MembersRequest};
 use crate::types::{NodeAddress, TypeConfig};
 
-/// Limits the size of a frame, in bytes.
+/// The maximum size of a frame, in bytes.
 pub(crate) const MAX_FRAME: usize = codec::MAX_BYTES;
-/// The size of a frame's length field.
 const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
-/// A frame keeps its buffer for the next one up to this size, in bytes.
+/// A frame buffer shrinks to this capacity before reuse, so that one large frame does not pin memory.
 const MAX_RETAINED_FRAME_BYTES: usize = 256 * 1024;
-/// The size of the raw frames that carry a snapshot, in bytes.
+/// Snapshots are sent as raw frames of this size.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The first message of the dialling side.
@@ -34,8 +33,8 @@ pub(crate) struct Hello {
     pub cluster: Option<ClusterId>,
     /// The sender's node id.
     pub from: u64,
-    /// The id of the node that a member wants to reach. None marks a guest, who may ask for the status of the
-    /// cluster and do what its token allows.
+    /// The id of the node that a member wants to reach. None means the caller is a guest, which may only
+    /// query the cluster's status and propose commands with a token.
     pub target: Option<u64>,
 }
 
@@ -51,8 +50,8 @@ pub(crate) enum Request {
     Vote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
     PreVote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
     TransferLeader(#[serde(with = "crate::encoding")] TransferLeaderRequest<TypeConfig>),
-    /// The receiver answers with [`Response::SnapshotFrom`]. The rest of the `bytes` bytes then follows in
-    /// raw frames.
+    /// Announces a snapshot of `bytes` bytes. The receiver replies with the offset to start from
+    /// ([`Response::SnapshotFrom`]), and the data then follows in raw frames.
     Snapshot {
         #[serde(with = "crate::encoding")]
         vote: VoteOf<TypeConfig>,
@@ -60,20 +59,19 @@ pub(crate) enum Request {
         meta: SnapshotMetaOf<TypeConfig>,
         bytes: u64,
     },
-    /// Commands for the leader, in order, without the tokens of their askers. Nodes of release 0.1 forward
-    /// commands this way.
+    /// Forwards commands to the leader without user tokens. Used while the cluster is at release 0.1.
     Propose(Vec<Arc<Command>>),
     /// Asks for the index that a linearizable read must wait for.
     ReadIndex,
-    /// Asks for the node's name, address and view of a new cluster.
+    /// Asks for the node's identity and the new nodes it can reach. Used while forming a cluster.
     Probe,
-    /// A request about members.
+    /// A membership request without a user's token.
     Members(MembersRequest),
     /// Asks for the leader and for the index that this node has applied.
     Standing,
-    /// Commands for the leader, in order, with the tokens of their askers.
+    /// Forwards commands to the leader, grouped by the user token that authorises them.
     ProposeFor(Vec<CommandGroup>),
-    /// A request about members on behalf of a person.
+    /// A membership request with the token of the user who made it.
     MembersFor(Bearer, MembersRequest),
 }
 
@@ -93,7 +91,8 @@ pub(crate) enum Response {
     /// The number of bytes of the announced snapshot that the receiver already has. The sender continues from
     /// there.
     SnapshotFrom(u64),
-    /// The answer of a node in quarantine to the question of another one. Earlier releases never ask.
+    /// A quarantined node's reply to another quarantined node's status query. Earlier releases never send
+    /// that query, so they never receive this variant.
     InQuarantine(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
 }
 
@@ -104,20 +103,20 @@ pub(crate) enum ProposalResult {
         index: LogIndex,
         reply: Reply,
     },
-    /// Certainly not in the log.
+    /// Certainly not in the log: the receiver is not the leader, so the sender may retry.
     NotLeader,
     /// May or may not be committed.
     Unknown,
     /// Certainly not in the log: the leader's disk has too little space.
     NoSpace,
-    /// Certainly not in the log: a node of the cluster does not know this command.
+    /// Certainly not in the log: the cluster's agreed release does not support the command.
     NotYet {
-        /// The first release that knows it.
+        /// The first release that supports the command.
         needed: Release,
-        /// The lowest release among the nodes of the cluster.
+        /// The release that the cluster has agreed on.
         release: Release,
     },
-    /// Certainly not in the log: the asker is not allowed to. Holds the reason. Only sent in answer to
+    /// Certainly not in the log: the sender is not authorised. Holds the reason. Only sent in reply to
     /// [`Request::ProposeFor`].
     Denied(String),
 }
@@ -127,12 +126,12 @@ pub(crate) struct Probe {
     pub node: u64,
     pub name: String,
     pub cluster_addr: String,
-    /// The node belongs to a cluster, or is about to.
+    /// Whether the node's Raft is initialised, which means it belongs to a cluster or is forming one.
     pub initialized: bool,
-    /// The number of nodes it waits for. Must be the same on all nodes.
+    /// The node's `bootstrap_expect` setting, which must be the same on all nodes.
     pub expect: u64,
-    /// The nodes of the new cluster that it sees, sorted. The cluster is formed when all nodes see the same
-    /// set.
+    /// The sorted ids of the new nodes that this node can reach. The cluster forms when all nodes report the
+    /// same list.
     pub visible_nodes: Vec<u64>,
 }
 
@@ -143,16 +142,16 @@ pub(crate) struct RaftStatus {
     pub applied: LogIndex,
 }
 
-/// A reusable buffer for the frames of a link. Busy links keep it: large blocks that are allocated and freed
-/// between the small ones of the state would be requested from the system and cleared again and again.
+/// A reusable buffer for a link's frames. Without reuse, a busy link would repeatedly allocate large blocks,
+/// which the allocator must fetch from the operating system and zero each time.
 #[derive(Debug, Default)]
 pub(crate) struct Frame(Vec<u8>);
 
 impl Frame {
-    /// Encodes a value with its length into one buffer. Two writes would make two TLS records and two
-    /// packets. Returns the size of the frame in bytes.
+    /// Encodes a value and its length prefix into one buffer, because two writes would produce two TLS
+    /// records and two packets. Returns the frame's size in bytes.
     pub(crate) fn put<T: Serialize>(&mut self, value: &T) -> io::Result<usize> {
-        let bytes = self.empty();
+        let bytes = self.cleared_buffer();
         bytes.extend_from_slice(&[0; LENGTH_PREFIX_BYTES]);
         codec::encode_into(value, bytes)?;
         let length = (bytes.len() - LENGTH_PREFIX_BYTES) as u32;
@@ -160,7 +159,7 @@ impl Frame {
         Ok(bytes.len())
     }
 
-    /// Sends the encoded frame.
+    /// Writes and flushes the frame that `put` encoded.
     pub(crate) async fn send(&self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         stream.write_all(&self.0).await?;
         stream.flush().await
@@ -171,11 +170,11 @@ impl Frame {
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> io::Result<T> {
-        read(stream, self.empty()).await?;
+        read(stream, self.cleared_buffer()).await?;
         Ok(codec::decode(&self.0, MAX_FRAME)?)
     }
 
-    fn empty(&mut self) -> &mut Vec<u8> {
+    fn cleared_buffer(&mut self) -> &mut Vec<u8> {
         self.0.clear();
         self.0.shrink_to(MAX_RETAINED_FRAME_BYTES);
         &mut self.0

@@ -1,17 +1,16 @@
-//! The encoding of everything that is stored or sent between nodes: bincode behind a byte with the version of
-//! the format.
+//! Encodes everything that is stored or sent between nodes: one byte with the format version, then bincode.
 //!
-//! No other module may use bincode, so that it can be replaced here. Decoding has a memory limit and must use
-//! every byte; wire types are not recursive. The records themselves know which fields each version has
-//! (`domain::Added`).
+//! No other crate may use bincode, so that it can be replaced in one place. Decoding has a memory limit and
+//! must consume every byte. Wire types are not recursive. Each record declares which format version added a
+//! field (`domain::SinceFormat`).
 
-/// The newest version of the format that this build reads and writes.
+/// The newest format version that this build reads and writes.
 pub use domain::FORMAT as VERSION;
 use domain::{ClusterState, FIRST_FORMAT, JobId, in_version, limits, write_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Limits an encoded value, in bytes. Larger data travels as a blob.
+/// The maximum size of an encoded value. Larger data is transferred as a blob.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -30,13 +29,13 @@ pub enum Error {
     #[error("cannot decode {what}: {why}")]
     Malformed {
         what: &'static str,
-        /// The message of bincode.
+        /// The error message from bincode.
         why: String,
     },
     #[error("cannot encode {what}: {why}")]
     Encode {
         what: &'static str,
-        /// The message of bincode.
+        /// The error message from bincode.
         why: String,
     },
 }
@@ -51,20 +50,20 @@ fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<MAX_BYTES>()
 }
 
-/// Room for most values, in bytes. Without it, a buffer grows several times for each value.
-const USUAL: usize = 1024;
+/// Large enough for most values, so that the buffer rarely has to grow while encoding.
+const INITIAL_BUFFER_BYTES: usize = 1024;
 
-/// Encodes a value behind the version byte.
+/// Encodes a value, prefixed with the format version byte.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::with_capacity(USUAL);
+    let mut bytes = Vec::with_capacity(INITIAL_BUFFER_BYTES);
     encode_into(value, &mut bytes)?;
     Ok(bytes)
 }
 
-/// Appends the encoding of a value to `bytes`.
+/// Appends the encoded value to `bytes`.
 ///
 /// # Errors
-/// After an error, `bytes` may end with a part of the value.
+/// Fails if the value cannot be serialised. `bytes` may then end with a partly encoded value.
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), Error> {
     let before = bytes.len();
     write_format(|version| {
@@ -72,20 +71,20 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), E
         bytes.push(version);
         bincode::serde::encode_into_std_write(value, &mut *bytes, config())
     })
-    .map_err(unencoded::<T>)?;
+    .map_err(encode_error::<T>)?;
     Ok(())
 }
 
-/// The number of bytes that [`encode`] produces for a value.
+/// Returns the number of bytes that [`encode`] produces for a value.
 pub fn encoded_len<T: Serialize>(value: &T) -> Result<u64, Error> {
     write_format(|_| {
         let mut counter = Counter(1);
         bincode::serde::encode_into_std_write(value, &mut counter, config()).map(|_| counter.0)
     })
-    .map_err(unencoded::<T>)
+    .map_err(encode_error::<T>)
 }
 
-fn unencoded<T>(error: bincode::error::EncodeError) -> Error {
+fn encode_error<T>(error: bincode::error::EncodeError) -> Error {
     Error::Encode { what: std::any::type_name::<T>(), why: error.to_string() }
 }
 
@@ -94,7 +93,7 @@ pub fn size_of<T: Serialize>(value: &T) -> u64 {
     encoded_len(value).unwrap_or(u64::MAX)
 }
 
-/// Counts the bytes written to it.
+/// A writer that counts bytes and discards them.
 struct Counter(u64);
 
 impl std::io::Write for Counter {
@@ -108,9 +107,9 @@ impl std::io::Write for Counter {
     }
 }
 
-/// Decodes a value of at most `limit` bytes, and never more than [`MAX_BYTES`].
+/// Decodes a value. Rejects input larger than `limit` or [`MAX_BYTES`].
 ///
-/// Never panics, and needs no more memory than the limit allows.
+/// Malformed input cannot cause a panic or unbounded memory use.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Error> {
     let what = std::any::type_name::<T>();
     let limit = limit.min(MAX_BYTES);
@@ -129,8 +128,8 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Erro
     }
 }
 
-/// Decodes the specification of a job, whose [`domain::JobForm`] says which type it has. None if the state has no
-/// such job.
+/// Decodes a job's specification. `T` must match the job's [`domain::JobForm`]. Returns None if the state has
+/// no specification for the job.
 pub fn job_spec<T: DeserializeOwned>(state: &ClusterState, job: JobId) -> Result<Option<T>, Error> {
     state.specs.get(&job).map(|spec| decode(&spec.0, limits::MAX_SPEC_BYTES)).transpose()
 }

@@ -9,20 +9,23 @@ use anstyle_parse::{Parser, Perform};
 
 const ESCAPE: u8 = 0x1b;
 const BELL: u8 = 0x07;
-/// Aborts the current sequence.
+/// The ASCII control character CAN, which aborts the current escape sequence.
 const CANCEL: u8 = 0x18;
-/// The rest of a longer sequence is skipped, because the parser keeps titles and links in memory.
+/// Characters of an escape sequence beyond this limit are skipped, because the parser buffers window titles
+/// and hyperlinks in memory.
 const MAX_SEQUENCE_CHARS: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Token<'a> {
     /// A printable character, or a control character such as a tab.
     Char(char),
-    /// `ESC [ PARAMS ACTION`, such as a colour (action `m`). `raw_params` is as written, cut to 4096 bytes.
+    /// A control sequence `ESC [ PARAMS ACTION`, such as a colour change (action `m`). `raw_params` is the
+    /// unparsed parameter text, truncated to 4096 bytes.
     Csi { action: u8, params: &'a Params, raw_params: &'a str },
 }
 
-/// Drops all sequences that are not a [`Token::Csi`]: titles, links, images and private modes.
+/// Splits terminal output into tokens. Drops every escape sequence except [`Token::Csi`], such as window
+/// titles, hyperlinks, images and private modes.
 #[derive(Debug, Default)]
 pub struct Scanner {
     parser: Parser,
@@ -33,8 +36,9 @@ pub struct Scanner {
 }
 
 impl Scanner {
-    /// Also recognises the one-character forms of `ESC [`, `ESC ]` and the like, which terminals obey. Elsewhere
-    /// they are text, because UTF-8 that was encoded twice contains them.
+    /// Creates a scanner that also recognises C1 controls, as terminals do. These are the single-character
+    /// forms of `ESC [`, `ESC ]` and so on. The default scanner treats them as text, because they occur in
+    /// double-encoded UTF-8.
     #[must_use]
     pub fn for_terminal() -> Self {
         Self { reads_c1_controls: true, ..Self::default() }
@@ -49,7 +53,7 @@ impl Scanner {
                 character as u8 - 0x40
             }
             '\0'..='~' => character as u8,
-            // The parser would take some bytes of UTF-8 for controls, so it gets a placeholder.
+            // Pass a placeholder, because the parser would mistake some UTF-8 bytes for control codes.
             _ => b'~',
         };
         self.feed(byte, character, &mut emit);

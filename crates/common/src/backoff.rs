@@ -1,4 +1,5 @@
-//! Computes the delays between retries. The state machine uses it too, so it reads no clock and draws no numbers.
+//! Computes the delays between retries. The replicated state machine uses this code, so it must not read a
+//! clock or use randomness.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ impl Backoff {
         Self { first, limit }
     }
 
-    /// The delay before a retry. The first retry has the number 0.
+    /// Returns the delay before a retry. Retries are numbered from 0.
     #[must_use]
     pub fn delay(self, retry: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(retry)).min(self.limit)
     }
 
-    /// The delay that follows `previous`, or the first one.
+    /// Returns twice the previous delay, or `first` if there was none. Never exceeds `limit`.
     #[must_use]
     pub fn next(self, previous: Option<Duration>) -> Duration {
         previous.map_or(self.first, |previous| previous.saturating_mul(2)).min(self.limit)

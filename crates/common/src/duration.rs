@@ -18,7 +18,7 @@ pub fn parse(text: &str) -> Result<Duration, Error> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().map(Duration::from_secs).map_err(|_| Error::TooLong);
     }
-    // The library would read `5M` as months, and `1 30m` as 130 minutes.
+    // Reject input that `humantime` would misread: `5M` as months, and `1 30m` as 130 minutes.
     let words: Vec<_> = text.split_whitespace().collect();
     let is_digit = |c: char| c.is_ascii_digit();
     if text.contains('M')
@@ -26,7 +26,7 @@ pub fn parse(text: &str) -> Result<Duration, Error> {
     {
         return Err(Error::Syntax);
     }
-    // The library panics at 2^64 seconds. Within these limits, not even a sum of years gets there.
+    // `humantime` panics at 2^64 seconds. These length limits keep even a sum of years below that.
     if text.len() > 64 || text.split(|c| !is_digit(c)).any(|digits| digits.len() > 10) {
         return Err(Error::TooLong);
     }
@@ -45,7 +45,8 @@ pub fn parse_seconds<T: TryFrom<u64>>(text: &str) -> Result<T, Error> {
     duration.as_secs().try_into().map_err(|_| Error::TooLong)
 }
 
-/// Prints milliseconds in at most two units and without spaces, so that a table's columns can be split at them.
+/// Formats milliseconds using at most two units, such as `1h05m`. The result has no spaces, so that table
+/// rows can be split at white space.
 #[must_use]
 pub fn format(millis: u64) -> String {
     let seconds = millis / 1000;

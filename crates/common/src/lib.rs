@@ -1,4 +1,4 @@
-//! Small helpers without side effects, for every crate.
+//! Small, side-effect-free helpers that any crate may use.
 
 pub mod ansi;
 mod backoff;

@@ -1,16 +1,16 @@
 //! Matches names of refs, files and repositories against patterns.
 //!
-//! Matching takes O(pattern × name) and never backtracks. The state machine uses it, so the meaning of a pattern
-//! must never change.
+//! Matching takes O(pattern × name) and never backtracks. The state machine uses it, so the meaning of a
+//! pattern must never change.
 
-/// Which characters of a pattern are special. A character that is plain text in one dialect stays so, because
-/// stored patterns may contain it.
+/// Selects which characters are special in a pattern. Never add a special character to an existing dialect:
+/// stored patterns may use it as plain text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// GitHub's filters: all of [`Self::Ref`], and `?` (the previous character is optional), `+` (it may repeat),
-    /// `[a-z]` and `\`.
+    /// GitHub's filter syntax: everything in [`Self::Ref`], plus `?` (the previous character is optional),
+    /// `+` (the previous character may repeat), `[a-z]` and `\` escapes.
     Workflow,
-    /// `*` matches any characters except `/`, and `**` any at all. `**/` also matches nothing.
+    /// `*` matches any text without a `/`, and `**` matches any text. `**/` also matches the empty string.
     Ref,
     /// A `*` at the end matches any characters, including `/`.
     Prefix,
@@ -70,7 +70,7 @@ impl Dialect {
         }
     }
 
-    /// Removes the first element from a pattern.
+    /// Parses the pattern's first element and advances `pattern` past it.
     fn next_element(self, pattern: &mut &str) -> Result<Option<Element>, Error> {
         let Some(first) = take_char(pattern) else { return Ok(None) };
         let class = match first {
@@ -133,12 +133,13 @@ enum Element {
     Optional(Class),
     OneOrMore(Class),
     ZeroOrMore(Class),
-    /// `**/`: nothing, or any text that ends with a slash.
+    /// `**/`: matches the empty string, or any text that ends with a slash.
     Directories,
 }
 
 impl Element {
-    /// Replaces the offsets at which this element can start by those at which it can end.
+    /// Matches this element at each offset in `ends`, and replaces `ends` with the offsets where a match
+    /// ends.
     fn advance(self, ends: &mut Vec<usize>, name: &str) {
         match self {
             Self::One(class) => ends.retain_mut(|at| class.skip(name, *at).map(|next| *at = next).is_some()),
@@ -165,7 +166,7 @@ impl Element {
     }
 }
 
-/// Both lists are sorted, so the stable sort takes linear time.
+/// Merges `more` into `ends` without duplicates. Both are sorted, so the stable sort takes linear time.
 fn merge(ends: &mut Vec<usize>, more: Vec<usize>) {
     ends.extend(more);
     ends.sort();
@@ -182,7 +183,7 @@ enum Class {
 }
 
 impl Class {
-    /// The offset after the character at `at`, if that character is in this class.
+    /// Returns the offset after the character at `at`, if that character is in this class.
     fn skip(self, name: &str, at: usize) -> Option<usize> {
         let next = name[at..].chars().next()?;
         let is_member = match self {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-/// How long to wait, from a number of seconds or a date. `now` is the time since 1970.
+/// Returns how long to wait. `value` is a number of seconds or an HTTP date, and `now` is the time since
+/// 1970.
 #[must_use]
 pub fn parse(value: &str, now: Duration) -> Option<Duration> {
     let value = value.trim();

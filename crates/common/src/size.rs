@@ -12,7 +12,8 @@ pub enum Error {
     TooLarge,
 }
 
-/// Parses a size such as `512Mi`, `2g` or `1.5 GiB` into bytes. A number without a unit counts `default_unit` bytes.
+/// Parses a size such as `512Mi`, `2g` or `1.5 GiB` into bytes. A number without a unit counts `default_unit`
+/// bytes.
 pub fn parse(text: &str, default_unit: u64) -> Result<u64, Error> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match text[number.len()..].to_ascii_uppercase().as_str() {

@@ -1,8 +1,8 @@
-//! Writes times and counts for people. Times are milliseconds since 1970.
+//! Formats times, counts and short texts for display. Times are milliseconds since 1970.
 
 use chrono::{DateTime, SecondsFormat};
 
-/// "1 job", "2 jobs".
+/// Formats a number with a singular or plural noun: "1 job", "2 jobs".
 #[must_use]
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
@@ -19,7 +19,7 @@ pub fn rfc3339(at: u64) -> String {
 pub fn relative(at: u64, now: u64) -> String {
     let seconds = at.abs_diff(now) / 1000;
     let (size, unit) = match seconds {
-        // Clocks differ a little.
+        // Ignore small differences, which may be clock skew.
         0..5 => return "just now".to_owned(),
         5..60 => (1, "second"),
         60..3600 => (60, "minute"),
@@ -30,7 +30,7 @@ pub fn relative(at: u64, now: u64) -> String {
     if at > now { format!("in {span}") } else { format!("{span} ago") }
 }
 
-/// At most `max_chars` characters. The last is an ellipsis if some are left out.
+/// Truncates the text to `max_chars` characters. A truncated text ends with an ellipsis.
 #[must_use]
 pub fn shorten(text: &str, max_chars: usize) -> String {
     match text.chars().nth(max_chars) {
@@ -46,7 +46,8 @@ pub fn one_line(text: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Removes what editors add to a file with a secret: a byte order mark and line ends. Spaces belong to the secret.
+/// Strips the byte order mark and trailing line breaks that editors add to a secret file. Spaces are kept,
+/// because they are part of the secret.
 #[must_use]
 pub fn trim_secret(text: &str) -> &str {
     text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])

@@ -1,14 +1,14 @@
-//! Fault injection for tests/chaos. It exists only with the feature `test-faults`, which the tests of `node`
-//! turn on. No released binary has it. Without the feature, nothing of it remains in the compiled code.
+//! Fault injection for tests/chaos. It is compiled only with the `test-faults` feature, which the tests of
+//! `node` enable. Released binaries contain none of it.
 //!
-//! With the feature, a process reads the variable `TROUPE_TEST_FAULT`: faults separated by commas, or `@` and
-//! the name of a file with such a list. The file is read again at each point, so a test can change the faults
-//! while the process runs.
+//! With the feature, a process reads the environment variable `TROUPE_TEST_FAULT`. Its value is a
+//! comma-separated list of faults, or `@FILE` to read the list from a file. The file is read again at each
+//! injection point, so a test can change the faults while the process runs.
 //!
-//! - `panic:POINT[:TIMES]`: panic at that point, this many times or always.
-//! - `abort:POINT`: end the process there, as `kill -9` does.
-//! - `stall:POINT:MILLIS`: block there for that time.
-//! - `bug:NAME`: a bug that the chaos suite must find, or that a cluster must survive.
+//! - `panic:POINT[:TIMES]`: panic at the point, `TIMES` times or always.
+//! - `abort:POINT`: end the process at the point, as `kill -9` does.
+//! - `stall:POINT:MILLIS`: block at the point for `MILLIS` milliseconds.
+//! - `bug:NAME`: enable a bug that the chaos suite must find, or that a cluster must survive.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use std::time::Duration;
 #[cfg_attr(not(feature = "test-faults"), allow(dead_code))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Point {
-    /// The loops of actors.
+    /// The variants from here to `Reaper` are the main loops of actors.
     Sessions,
     Bulk,
     Queue,
@@ -34,29 +34,29 @@ pub enum Point {
     Reaper,
     /// The start of an attempt's runner.
     Life,
-    /// Stages of an attempt. Its directories exist.
+    /// The attempt's directories exist. This and the following variants are the stages of an attempt.
     Prepared,
-    /// Its image is present.
+    /// The attempt's image is present on the node.
     Pulled,
-    /// Its start is in the state.
+    /// The attempt's start is recorded in the replicated state.
     Accepted,
-    /// Its container is created but not started.
+    /// The attempt's container is created but not started.
     Created,
     Started,
     Exited,
-    /// Its result is on disk.
+    /// The attempt's result is saved on the node's disk.
     Kept,
-    /// Its result is in the state.
+    /// The attempt's result is recorded in the replicated state.
     Reported,
-    /// Only its result and its log are left.
+    /// The attempt is cleaned up. Only its result and its log remain.
     Cleaned,
 }
 
-/// A bug that can be switched on.
+/// A deliberate bug that a test can enable with `bug:NAME`.
 #[cfg_attr(not(feature = "test-faults"), allow(dead_code))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// The state accepts every report about the job's current attempt, whichever attempt sent it.
+    /// The state machine applies every report to the job's current attempt, even if an older attempt sent it.
     NoFenceCheck,
     /// The node assumes that its lease lasts longer than it does.
     LeaseTooLong,
@@ -65,17 +65,18 @@ pub enum Bug {
     AdoptByName,
     /// The end of an attempt is reported twice, and the state accepts both reports.
     DoubleReport,
-    /// The reaper also removes what is in use, and does not wait before it does.
+    /// The reaper runs sooner than usual, and also removes resources that are still in use.
     ReapTheLiving,
-    /// The expansion of a delivery allocates without end.
+    /// Expanding a delivery allocates memory until the process hits its limit.
     ExhaustMemory,
-    /// The decision of a job recurses without end.
+    /// Deciding a job recurses until the stack overflows.
     OverflowStack,
-    /// The state stores variables without their values, so it differs from that of nodes without this bug.
+    /// The state machine drops the values of variables, so this node's state diverges from that of other
+    /// nodes.
     DivergingState,
 }
 
-/// Switches on the bugs in the state machine. Call this before it applies anything.
+/// Enables the requested state machine bugs. Call this before the first log entry is applied.
 pub fn plant() {
     #[cfg(feature = "test-faults")]
     domain::plant_bugs(is(Bug::NoFenceCheck), is(Bug::DoubleReport));
@@ -83,7 +84,7 @@ pub fn plant() {
     domain::plant_divergence(is(Bug::DivergingState));
 }
 
-/// The lease as the node counts it.
+/// Returns the remaining lease time unchanged, or 20 times as much with [`Bug::LeaseTooLong`].
 pub fn lease(left: Duration) -> Duration {
     if is(Bug::LeaseTooLong) { left * 20 } else { left }
 }
@@ -91,7 +92,7 @@ pub fn lease(left: Duration) -> Duration {
 /// With [`Bug::ExhaustMemory`], allocates until the process ends.
 pub fn exhaust_memory() {
     if is(Bug::ExhaustMemory) {
-        // If no limit ends the process, a test must fail without harm to its machine.
+        // Stop at 2 GiB, so that the test fails without harming the machine if no memory limit applies.
         let blocks: Vec<_> = (0..128).map(|_| vec![1_u8; 16 << 20]).collect();
         black_box(blocks);
     }
@@ -147,7 +148,7 @@ mod planted {
     use super::{Bug, Point};
 
     const VARIABLE: &str = "TROUPE_TEST_FAULT";
-    /// Interval at which a waiting actor checks for faults.
+    /// How often an idle actor checks for injected faults.
     const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
     const POINTS: [(&str, Point); 24] = [
@@ -196,7 +197,8 @@ mod planted {
         Bug(Bug),
     }
 
-    /// Parses faults. An invalid one is an error, because a test that injects nothing proves nothing.
+    /// Parses a comma-separated list of faults. Rejects unknown faults, so that a typo cannot make a test
+    /// pass without injecting anything.
     pub fn parse(text: &str) -> Result<Vec<(&str, Fault)>, String> {
         let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
         words
@@ -222,7 +224,7 @@ mod planted {
         TEXT.get_or_init(|| std::env::var(VARIABLE).unwrap_or_default())
     }
 
-    /// The present list of faults.
+    /// Returns the fault list from the environment variable, or from the file that the variable names.
     fn text() -> String {
         let Some(path) = variable().strip_prefix('@') else { return variable().to_owned() };
         match std::fs::read_to_string(path) {
@@ -246,7 +248,7 @@ mod planted {
         find_fault(|_, fault| (fault == Fault::Bug(bug)).then_some(())).is_some()
     }
 
-    /// Carries out the fault at this point. Returns how long to block.
+    /// Panics or aborts if such a fault is set for this point. For a stall, returns how long to block.
     fn inject(here: Point) -> Option<Duration> {
         find_fault(|word, fault| match fault {
             Fault::Panic(point, times) if point == here && count(word) <= times => {
@@ -261,7 +263,7 @@ mod planted {
         })
     }
 
-    /// Counts an injected fault. Returns the count including this one.
+    /// Increments and returns the number of times that this fault was triggered.
     fn count(word: &str) -> u32 {
         static COUNTS: OnceLock<Mutex<HashMap<String, u32>>> = OnceLock::new();
         let mut counts = COUNTS.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner);
@@ -270,21 +272,21 @@ mod planted {
         *count
     }
 
-    /// The caller reaches this point.
+    /// Injects the fault that is set for `point`, if any.
     pub async fn at(point: Point) {
         if let Some(time) = inject(point) {
             tokio::time::sleep(time).await;
         }
     }
 
-    /// The caller waits at this point, next to its other events.
+    /// Polls for faults at `point` and never returns. Meant as one branch of an actor's `select!`.
     pub async fn near(point: Point) -> Infallible {
         if std::env::var_os(VARIABLE).is_none() {
             return std::future::pending().await;
         }
         loop {
             if let Some(time) = inject(point) {
-                // Block the whole task, so that everything it waits for stops, too.
+                // Block the whole task, so that the actor's other `select!` branches stall too.
                 let still = || Handle::current().block_on(tokio::time::sleep(time));
                 tokio::task::block_in_place(still);
             }

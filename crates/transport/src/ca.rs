@@ -1,5 +1,5 @@
-//! The cluster's own certificate authority: a key and a certificate in a directory, and the certificates it
-//! signs.
+//! The cluster's own certificate authority (CA). Creates the CA's key and certificate, and issues node
+//! certificates.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -24,7 +24,7 @@ fn issue_error(error: rcgen::Error) -> Error {
     Error::Issue { why: error.to_string() }
 }
 
-/// The SHA-256 of a certificate's DER. A joining node recognises the cluster's CA by it.
+/// Returns the SHA-256 of a DER-encoded certificate. A joining node uses it to recognise the cluster's CA.
 #[must_use]
 pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
     Sha256::digest(certificate).into()
@@ -68,13 +68,12 @@ pub fn issue(ca_dir: &Path, out: &Path, name: &PeerName, days: i64) -> Result<Fi
     install(out, name, &request.key_pem, &certificate, signer.bundle())
 }
 
-/// The key and the certificate request of a joining node. The key never leaves the node; the request goes to
-/// the CA.
+/// A joining node's private key and certificate request. Only the request is sent to the CA; the key never
+/// leaves the node.
 #[derive(Clone)]
 pub struct Request {
     /// The private key (PKCS #8).
     pub key_pem: String,
-    /// The certificate signing request for the key.
     pub csr_pem: String,
 }
 
@@ -94,11 +93,11 @@ pub fn request(name: &PeerName) -> Result<Request, Error> {
     Ok(Request { key_pem: key.serialize_pem(), csr_pem: csr })
 }
 
-/// Writes a node's key (mode 0600) and its certificate to `out`, under the names that [`issue`] uses. Adds
-/// the CA's certificate if there is none.
+/// Writes a node's key (mode 0600) and certificate to `out`, with the same file names as [`issue`]. Also
+/// writes the CA's certificate if it is missing.
 ///
 /// # Errors
-/// [`Error::Exists`] when `out` already has a certificate or a key of the node. Nothing is written then.
+/// Fails with [`Error::Exists`], and writes nothing, if `out` already has a certificate or key for the node.
 pub fn install(
     out: &Path,
     name: &PeerName,
@@ -129,15 +128,15 @@ fn files(out: &Path, name: &PeerName) -> Files {
     }
 }
 
-/// Valid from one hour ago, for clocks that are behind, until `days` from now.
+/// Makes the certificate valid for `days` from now. Backdates the start by one hour to allow for clock skew.
 fn set_validity(params: &mut CertificateParams, days: i64) {
     let now = OffsetDateTime::now_utc();
     params.not_after = now + Duration::days(days);
     params.not_before = (now - Duration::hours(1)).min(params.not_after - Duration::hours(1));
 }
 
-/// Checks before anything is written, so that no half of a pair is left behind. A dangling symbolic link
-/// counts as existing.
+/// Fails if either file exists, even as a dangling symbolic link. Call this before writing, so that a
+/// conflict cannot leave a key without its certificate.
 fn check_absent(paths: [&Path; 2]) -> Result<(), Error> {
     for path in paths {
         match fs::symlink_metadata(path) {

@@ -9,7 +9,7 @@ use tokio_rustls::TlsConnector;
 use crate::protocol::parse;
 use crate::{Error, Identity, Link, LinkStream, PeerName, Protocol, ca, keepalive, refusal};
 
-/// Opens links on behalf of a node.
+/// Opens mutual TLS links to other nodes, using this node's certificate.
 #[derive(Debug, Clone)]
 pub struct Dialer {
     identity: Identity,
@@ -21,11 +21,10 @@ impl Dialer {
         Self { identity }
     }
 
-    /// Opens a link to `addr` (`host:port`). With `expect`, connects only to the node of that name; otherwise
-    /// to any member.
+    /// Opens a link to `addr` (`host:port`). If `expect` is set, the peer's certificate must have that name.
     ///
-    /// With TLS 1.3, this side finishes the handshake before the other side has checked its certificate. A
-    /// refusal shows up as the end of the stream at the first read.
+    /// In TLS 1.3 the client finishes its handshake before the server checks the client's certificate. So if
+    /// the peer rejects this node, the dial succeeds and the first read finds the stream closed.
     pub async fn dial(
         &self,
         addr: &str,

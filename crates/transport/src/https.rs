@@ -13,7 +13,7 @@ use crate::Error;
 use crate::pem::{bad_file, certificates, private_key};
 use crate::rotation::{self, FileStamp, Renewable};
 
-/// A certificate with its key. Clones share the loaded files.
+/// A reloadable HTTPS certificate and its key. A reload affects all clones.
 #[derive(Debug, Clone)]
 pub struct HttpsCertificate {
     cert: PathBuf,
@@ -30,17 +30,17 @@ struct LoadedCertificate {
 }
 
 impl HttpsCertificate {
-    /// Reads and checks the files, which may be one and the same. An expired certificate is accepted, because
-    /// the node is still needed for its vote and its jobs.
+    /// Reads and validates the certificate and key, which may be in the same file. Accepts an expired
+    /// certificate, because the node must still be able to vote and run jobs.
     ///
     /// # Errors
-    /// Every error names the file.
+    /// Fails if a file is unreadable or invalid. The error names the file.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, Error> {
         let loaded = Arc::new(RwLock::new(load(cert, key)?));
         Ok(Self { cert: cert.to_owned(), key: key.to_owned(), loaded })
     }
 
-    /// The TLS settings for a new connection.
+    /// Returns the TLS settings for a new connection.
     #[must_use]
     pub fn server(&self) -> Arc<ServerConfig> {
         self.loaded().server
@@ -51,7 +51,7 @@ impl HttpsCertificate {
         self.loaded().expires
     }
 
-    /// Loads renewed files until `stop`, as [`crate::Identity::watch`] does.
+    /// Reloads the files when they change, until `stop` is cancelled. See [`crate::Identity::watch`].
     pub async fn watch(&self, every: Duration, now: &Notify, stop: &CancellationToken) {
         rotation::watch(self, every, now, stop).await;
     }

@@ -22,7 +22,6 @@ use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION, SUPPORTED_VERSIONS,
 use crate::rotation::{self, FileStamp, Renewable};
 use crate::{Error, PeerName, Protocol, Versions, ca};
 
-/// The files with a node's certificate, its key and the CA's certificate.
 #[derive(Debug, Clone)]
 pub struct Files {
     pub ca: PathBuf,
@@ -36,7 +35,7 @@ impl Files {
     }
 }
 
-/// A node's identity on the cluster port. Clones share the loaded files.
+/// A node's name, certificate and TLS settings for the cluster port. A reload affects all clones.
 #[derive(Debug, Clone)]
 pub struct Identity {
     files: Files,
@@ -45,11 +44,11 @@ pub struct Identity {
     loaded: Arc<RwLock<LoadedCertificate>>,
 }
 
-/// When the certificates of a node expire.
+/// When a node's own certificate and the CA's certificates expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
     pub own: SystemTime,
-    /// The earliest end in the CA's file. A node does not start with an expired certificate there.
+    /// The earliest expiry among the certificates in the CA file. A node refuses to start if any has expired.
     pub ca: SystemTime,
 }
 
@@ -63,10 +62,10 @@ impl Expiry {
 #[derive(Debug, Clone)]
 struct LoadedCertificate {
     server: Arc<ServerConfig>,
-    /// TLS settings for clients without a certificate.
+    /// TLS settings for joining machines, which have no client certificate yet.
     strangers: Arc<ServerConfig>,
     expiry: Expiry,
-    /// The state of the files just before they were read.
+    /// The files' metadata just before they were read, used to detect later changes.
     stamp: FileStamp,
     /// The fingerprint of the CA certificate that issued this node's certificate.
     ca_fingerprint: [u8; 32],
@@ -74,15 +73,15 @@ struct LoadedCertificate {
 }
 
 impl Identity {
-    /// Reads and checks the files.
+    /// Reads and validates the node's certificate, its key and the CA's certificates.
     ///
     /// # Errors
-    /// Refuses a certificate that other members would refuse. Every error names the file.
+    /// Fails if other members would reject the certificate. The error names the file at fault.
     pub fn load(files: Files) -> Result<Self, Error> {
         Self::load_with_versions(files, SUPPORTED_VERSIONS)
     }
 
-    /// Like [`Identity::load`], for a build that speaks these versions.
+    /// Like [`Identity::load`], with the given protocol versions in place of this build's.
     pub(crate) fn load_with_versions(
         files: Files,
         supported_versions: SupportedVersions,
@@ -111,8 +110,8 @@ impl Identity {
         Ok(())
     }
 
-    /// The fingerprint ([`ca::fingerprint`]) of the CA certificate that issued this node's certificate. A
-    /// joining node needs it to connect to this node ([`crate::join::dial`]).
+    /// Returns the fingerprint ([`ca::fingerprint`]) of the CA certificate that issued this node's
+    /// certificate. A joining node needs it to verify this node ([`crate::join::dial`]).
     #[must_use]
     pub fn ca_fingerprint(&self) -> [u8; 32] {
         self.loaded().ca_fingerprint
@@ -123,12 +122,12 @@ impl Identity {
         self.loaded().expiry
     }
 
-    /// Checks the files at intervals of `every` until `stop`. Changed files are loaded once they look the
-    /// same in two checks, because replacing them takes more than one moment. Each `now` loads them at once,
-    /// changed or not.
+    /// Polls the files at the interval `every` until `stop` is cancelled. Reloads changed files once two
+    /// polls in a row find them the same, so that a half-finished replacement is not loaded. Notifying `now`
+    /// forces an immediate reload.
     ///
-    /// Invalid files are logged, and the old certificate stays in use. Also warns when the certificate is
-    /// about to expire.
+    /// If the new files are invalid, logs an error and keeps the old certificate. Also warns when the
+    /// certificate is about to expire.
     pub async fn watch(&self, every: Duration, now: &Notify, stop: &CancellationToken) {
         rotation::watch(self, every, now, stop).await;
     }
@@ -141,7 +140,7 @@ impl Identity {
         Arc::clone(&self.loaded().server)
     }
 
-    pub(crate) fn strangers(&self) -> Arc<ServerConfig> {
+    pub(crate) fn join_server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded().strangers)
     }
 
@@ -208,7 +207,7 @@ fn load(
         [builder.client(Protocol::Raft)?, builder.client(Protocol::Actors)?, builder.client(Protocol::Bulk)?];
     let loaded = LoadedCertificate {
         server: builder.server(verifier)?,
-        strangers: builder.strangers(&authority)?,
+        strangers: builder.join_server(&authority)?,
         expiry: Expiry { own, ca },
         stamp,
         ca_fingerprint: ca::fingerprint(&authority),
@@ -239,15 +238,15 @@ impl TlsConfigBuilder<'_> {
         };
         config.alpn_protocols = Protocol::ALL.into_iter().flat_map(names).collect();
         config.alpn_protocols.push(NO_VERSION.to_vec());
-        // Verify the certificate on every connection: a removed certificate must not be accepted again
-        // through a session ticket.
+        // Disable session resumption, so that every connection verifies the certificate. Otherwise a session
+        // ticket could outlive the trust in its certificate.
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
     }
 
-    /// Asks for no client certificate. Sends the CA's certificate along, because a joining node knows only
-    /// its fingerprint.
-    fn strangers(&self, authority: &CertificateDer<'static>) -> Result<Arc<ServerConfig>, Error> {
+    /// Builds the TLS settings for joining machines. They require no client certificate, and include the CA's
+    /// certificate in the chain, because a joining machine knows only the CA's fingerprint.
+    fn join_server(&self, authority: &CertificateDer<'static>) -> Result<Arc<ServerConfig>, Error> {
         let mut chain = self.chain.clone();
         chain.push(authority.clone());
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
@@ -273,7 +272,7 @@ impl TlsConfigBuilder<'_> {
     }
 }
 
-/// The CA certificate that issued the node's certificate.
+/// Finds the CA certificate that issued the node's certificate.
 fn issuing_ca(
     files: &Files,
     chain: &[CertificateDer<'static>],
@@ -292,7 +291,7 @@ fn issuing_ca(
     found
 }
 
-/// Makes the checks that the other side will make, both for a client and for a server.
+/// Verifies the node's own certificate as a peer would, both as a client and as a server certificate.
 fn check_chain(
     files: &Files,
     chain: &[CertificateDer<'static>],
@@ -331,13 +330,13 @@ fn check_key(
     provider: &CryptoProvider,
 ) -> Result<(), Error> {
     let key = provider.key_provider.load_private_key(key.clone_key()).map_err(|e| bad_file(&files.key, e))?;
-    // Unlike the TLS settings, this also refuses a key that does not contain its public half.
+    // This check is stricter than building the TLS settings: it also fails if the public key is unknown.
     CertifiedKey::new(chain.to_vec(), key)
         .keys_match()
         .map_err(|_| Error::WrongKey { key: files.key.clone(), cert: files.cert.clone() })
 }
 
-/// Returns the end of the validity.
+/// Returns the certificate's expiry time. Fails if the certificate has expired or is not valid yet.
 fn check_validity(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad_file(path, e))?;
     let validity = certificate.validity();

@@ -1,10 +1,9 @@
-//! The connection between a member and a machine that has no certificate yet and asks for one. They exchange
-//! a few small frames.
+//! The connection over which a joining machine asks a member for its first certificate.
 //!
-//! The machine verifies the member by the fingerprint of the cluster's CA, which it received with its token.
-//! The member must not trust the machine until the layers above have checked what it sends. This module only
-//! limits the size, the duration and the number of such connections. Their limits are separate from those of
-//! members. A frame is `[length u32 little endian][bytes]`.
+//! The machine verifies the member by the CA fingerprint in its join token. The machine itself is not
+//! authenticated here, so callers must check everything it sends. This module only limits the frame size and
+//! the duration of a connection. Join connections do not count against the limits for members' links. A frame
+//! is `[length u32 little endian][bytes]`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,16 +26,16 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use crate::protocol::{JOIN, JOIN_VERSIONS, offer, parse};
 use crate::{Error, ca, keepalive, refusal};
 
-/// Limits the size of a frame, in bytes.
+/// The maximum size of a frame, in bytes.
 pub const MAX_FRAME: usize = 64 * 1024;
 
-/// A connection between a member and a machine that is not a member yet. It must end before its deadline.
+/// A connection between a member and a joining machine. Sending and receiving fail after its deadline.
 #[derive(Debug)]
 pub struct JoinConnection {
     stream: TlsStream<TcpStream>,
     remote: SocketAddr,
     deadline: Instant,
-    /// On the member's side, one of the places reserved for machines without a certificate.
+    /// Counts this connection against the member's limit of join connections. None on the joining side.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -57,7 +56,7 @@ impl JoinConnection {
 
     /// Sends a frame of at most [`MAX_FRAME`] bytes.
     pub async fn send(&mut self, frame: &[u8]) -> Result<(), Error> {
-        self.check(frame.len()).map_err(|source| self.connection_error(source))?;
+        self.check_frame_size(frame.len()).map_err(|source| self.connection_error(source))?;
         let stream = &mut self.stream;
         let send = async {
             stream.write_all(&(frame.len() as u32).to_le_bytes()).await?;
@@ -76,7 +75,7 @@ impl JoinConnection {
 
     async fn read(&mut self) -> io::Result<Vec<u8>> {
         let length = self.stream.read_u32_le().await? as usize;
-        self.check(length)?;
+        self.check_frame_size(length)?;
         let mut frame = vec![0; length];
         self.stream.read_exact(&mut frame).await?;
         Ok(frame)
@@ -88,7 +87,7 @@ impl JoinConnection {
         let _ = tokio::time::timeout_at(self.deadline, self.stream.shutdown()).await;
     }
 
-    fn check(&self, length: usize) -> io::Result<()> {
+    fn check_frame_size(&self, length: usize) -> io::Result<()> {
         if length <= MAX_FRAME {
             return Ok(());
         }
@@ -105,8 +104,8 @@ fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "timed out")
 }
 
-/// Connects to the member at `addr` (`host:port`). `timeout` covers the connection and all frames. The CA of
-/// the member's certificate must have the fingerprint `ca_fingerprint` ([`ca::fingerprint`]).
+/// Connects to the member at `addr` (`host:port`). `timeout` covers connecting and all later frames. The
+/// member's certificate must be issued by the CA with `ca_fingerprint` ([`ca::fingerprint`]).
 ///
 /// # Errors
 /// [`Error::WrongCa`] when the member's certificate belongs to another CA.
@@ -146,8 +145,8 @@ async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result
     }
 }
 
-/// Accepts a server certificate only if it was issued by the CA with this fingerprint. The server sends the
-/// CA's certificate along.
+/// Accepts a server certificate only if it was issued by the CA with the expected fingerprint. The server
+/// must include the CA's certificate in its chain.
 #[derive(Debug)]
 struct FingerprintVerifier {
     ca: [u8; 32],

@@ -32,12 +32,12 @@ pub use stream::{LinkGuard, LinkStream};
 
 #[derive(Debug)]
 pub struct Link {
-    /// Holds the link's place on the port until it is dropped.
+    /// On the accepting side, counts against the port's link limit until it is dropped.
     pub stream: LinkStream,
-    /// The name in the certificate of the other node.
+    /// The node name in the peer's certificate.
     pub peer: PeerName,
     pub remote: SocketAddr,
-    /// The protocol version that both sides use.
+    /// The protocol version negotiated in the TLS handshake.
     pub version: u16,
 }
 
@@ -80,19 +80,18 @@ pub enum Error {
     Handshake { addr: String, source: std::io::Error },
     #[error("timed out connecting to {addr} after {}", common::duration::format(*millis as u64))]
     TimedOut { addr: String, millis: u128 },
-    /// The two builds have no protocol version in common.
     #[error(
         "{addr} speaks version {theirs} of {protocol}, this node {ours}: the two builds are too far apart; upgrade one \
          release after the other"
     )]
     NoCommonVersion { addr: String, protocol: &'static str, theirs: Versions, ours: Versions },
-    /// The certificate belongs to another member than the expected one.
+    /// The peer's certificate is valid, but names a different node than the caller expected.
     #[error("{addr} has the certificate of {found:?}, expected {expected:?}")]
     WrongPeer { addr: String, expected: String, found: String },
     /// The certificate was issued by the cluster's CA but contains no node name.
     #[error("the certificate of {addr} contains no node name")]
     Nameless { addr: String },
-    /// The answering node does not belong to the cluster in the join token.
+    /// The peer's certificate was not issued by the CA that the join token names.
     #[error(
         "{addr} has no certificate of the CA in the token: it belongs to another cluster, or the CA was \
          replaced since; create a new token"

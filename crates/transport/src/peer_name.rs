@@ -15,7 +15,7 @@ pub struct PeerName(String);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("node name {found:?} is not acceptable: 1 to 63 characters of a-z, 0-9 and -, no - at either end")]
 pub struct InvalidPeerName {
-    /// Cut to 80 characters.
+    /// The rejected name, truncated to 80 characters.
     pub found: String,
 }
 
@@ -25,12 +25,12 @@ impl PeerName {
         &self.0
     }
 
-    /// The DNS name in the certificate.
+    /// Returns the DNS name used in the node's certificate: `NAME.node.troupe`.
     pub(crate) fn dns(&self) -> String {
         format!("{}{SUFFIX}", self.0)
     }
 
-    /// The node name in a certificate. None unless there is exactly one.
+    /// Extracts the node name from a certificate. Returns None unless the certificate has exactly one.
     pub(crate) fn from_certificate(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let names = certificate.subject_alternative_name().ok()??;

@@ -28,7 +28,7 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> 
     })
 }
 
-/// The library's own messages print bytes of the file, which may be those of a key.
+/// Builds an error without the PEM library's message, which could quote bytes of a private key.
 fn damaged(path: &Path, error: &pem::Error) -> Error {
     match error {
         pem::Error::MissingSectionEnd { .. } => bad_file(path, "is incomplete: a line -----END is missing"),
@@ -36,8 +36,8 @@ fn damaged(path: &Path, error: &pem::Error) -> Error {
     }
 }
 
-/// Undoes what editors and pasting add: byte order marks and spaces around lines. Also separates files that were
-/// joined without a line break, whose second certificate would be lost silently.
+/// Reads a PEM file and removes byte order marks and spaces around lines. Also splits PEM blocks that were
+/// concatenated without a line break, because the parser would silently skip the second block.
 fn read(path: &Path) -> Result<String, Error> {
     let bytes = std::fs::read(path).map_err(|source| Error::File {
         action: "read",

@@ -1,9 +1,9 @@
 //! The cluster port. It has its own accept loop, because in a library's loop one silent client could block
 //! all others.
 //!
-//! Every connection takes a place among `handshakes` until its certificate is checked, and then one among
-//! `links` until its stream is dropped. A machine without a certificate that wants to join takes a place
-//! among `strangers` instead, from its first message on. Nothing is decoded before a connection is handed to
+//! A connection counts against the `handshakes` limit until its certificate is verified, and then against the
+//! `links` limit until its stream is dropped. A joining machine has no certificate, and counts against the
+//! `strangers` limit from its first TLS message on. No payload is decoded before a connection is handed to
 //! its protocol.
 
 use std::net::SocketAddr;
@@ -24,18 +24,17 @@ mod handshake;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Concurrent handshakes. A connection beyond this limit is closed at once.
+    /// The maximum number of concurrent TLS handshakes. Further connections are closed at once.
     pub handshakes: usize,
-    /// Open links that other nodes opened, over all protocols. A link beyond this limit is closed after its
+    /// The maximum number of open incoming links, across all protocols. Further links are closed after their
     /// handshake.
     pub links: usize,
-    /// Links of each protocol that wait for their receiver. A link beyond this limit is closed.
+    /// How many accepted links may be queued for each protocol's receiver. Further links are closed.
     pub waiting: usize,
     pub handshake_timeout: Duration,
-    /// Machines without a certificate that are connected at the same time. A connection beyond this limit is
-    /// closed.
+    /// The maximum number of concurrent connections from joining machines. Further connections are closed.
     pub strangers: usize,
-    /// How long such a machine may stay connected.
+    /// How long a joining machine may stay connected.
     pub conversation: Duration,
 }
 
@@ -54,21 +53,21 @@ impl Default for Limits {
     }
 }
 
-/// The numbers of connections since the port was bound, by outcome.
+/// Connection counts by outcome, since the port was bound.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Links handed to their protocol.
     pub accepted: u64,
-    /// Handshakes that failed: without a certificate, with a wrong one, or not TLS at all.
+    /// Failed handshakes: the client had no certificate or an invalid one, or did not speak TLS.
     pub refused: u64,
     pub timed_out: u64,
-    /// Connections closed because too many handshakes were in progress, or because nobody received the link.
+    /// Connections closed because of the handshake limit, or because the protocol's queue was full or closed.
     pub over_limit: u64,
-    /// Links closed because too many were open.
     pub too_many_links: u64,
-    /// Connections of machines that want to join.
+    /// Accepted connections from joining machines.
     pub strangers: u64,
-    /// Connections of such machines that were closed: too many at the same time, or nobody receives them.
+    /// Connections from joining machines that were closed, because of the limit or because joins are
+    /// disabled.
     pub strangers_over_limit: u64,
 }
 
@@ -83,7 +82,7 @@ struct Counts {
     strangers_over_limit: AtomicU64,
 }
 
-/// The bound port. [`Port::incoming`] delivers links while [`Port::run`] is polled.
+/// The cluster port's listener. [`Port::incoming`] delivers links only while [`Port::run`] is running.
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
@@ -131,14 +130,13 @@ impl Port {
         Ok(Self { listener, shared: Arc::new(shared), receivers: Mutex::new(receivers) })
     }
 
-    /// The address on which the port listens.
     pub fn local_addr(&self) -> Result<SocketAddr, Error> {
         self.listener
             .local_addr()
             .map_err(|source| Error::Bind { addr: "the cluster port".to_owned(), source })
     }
 
-    /// The links of a protocol.
+    /// Takes the receiver for a protocol's incoming links.
     ///
     /// # Errors
     /// [`Error::Taken`] on the second call for the same protocol.
@@ -147,7 +145,7 @@ impl Port {
         receivers.links[protocol.index()].take().ok_or(Error::Taken { protocol: protocol.as_str() })
     }
 
-    /// The connections of machines that want to join. If nobody calls this, such machines are disconnected.
+    /// Takes the receiver for connections from joining machines. If it is never taken, they are disconnected.
     ///
     /// # Errors
     /// [`Error::Taken`] on the second call.
@@ -176,7 +174,7 @@ impl Port {
 
     /// Accepts connections until `shutdown`, then aborts unfinished handshakes.
     pub async fn run(self, shutdown: CancellationToken) {
-        // Receivers that nobody has taken are dropped, so that links of their protocols are closed at once.
+        // Drop the receivers that nobody took, so that links for those protocols are closed at once.
         drop(self.receivers);
         let mut handshakes = JoinSet::new();
         loop {
@@ -201,8 +199,7 @@ impl Port {
                         );
                     }
                 },
-                // Probably out of file descriptors. Wait a moment, because accepting again at once would only
-                // spin.
+                // The process is probably out of file descriptors. Pause to avoid a busy loop.
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection on the cluster port");
                     tokio::time::sleep(Duration::from_millis(50)).await;

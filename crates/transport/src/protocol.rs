@@ -10,15 +10,15 @@ use std::fmt;
 /// The protocol for machines that have no certificate yet, see [`crate::join`]. Never used for links.
 pub(crate) const JOIN: &str = "troupe-join";
 pub(crate) const JOIN_VERSIONS: Versions = Versions { min: 1, max: 1 };
-/// Selected when both sides have no version in common.
+/// The ALPN name that is negotiated when the two sides have no protocol version in common.
 pub(crate) const NO_VERSION: &[u8] = b"troupe-no-version";
 
 /// The protocol of a link. Only members with a certificate open links.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// Raft's remote calls.
+    /// Raft RPCs, forwarded proposals and membership requests.
     Raft,
-    /// Sessions of `ractor_cluster`.
+    /// Messages between actors, carried by `ractor_cluster` sessions.
     Actors,
     /// HTTP/2 for log tails and blobs.
     Bulk,
@@ -27,9 +27,8 @@ pub enum Protocol {
 impl Protocol {
     pub const ALL: [Protocol; 3] = [Self::Raft, Self::Actors, Self::Bulk];
 
-    /// The versions that this build speaks. Each release also speaks the version of the release before it, so
-    /// that both work in one cluster during an upgrade. Any change of the encoding, even of one byte, needs a
-    /// new version.
+    /// Returns the versions that this build speaks. Each release must also speak the previous release's
+    /// version, so that rolling upgrades work. Any change to the encoding needs a new version.
     #[must_use]
     pub const fn versions(self) -> Versions {
         match self {
@@ -77,19 +76,18 @@ impl fmt::Display for Versions {
     }
 }
 
-/// The versions of each link protocol.
+/// The version range of each link protocol, indexed by `Protocol::index`.
 pub(crate) type SupportedVersions = [Versions; 3];
 
-/// The versions that this build speaks.
 pub(crate) const SUPPORTED_VERSIONS: SupportedVersions =
     [Protocol::Raft.versions(), Protocol::Actors.versions(), Protocol::Bulk.versions()];
 
-/// The ALPN names of a protocol, the newest version first.
+/// Returns a protocol's ALPN names, newest version first.
 pub(crate) fn names(protocol: &str, versions: Versions) -> Vec<Vec<u8>> {
     (versions.min..=versions.max).rev().map(|version| format!("{protocol}/{version}").into_bytes()).collect()
 }
 
-/// Like [`names`], followed by [`NO_VERSION`].
+/// Returns the ALPN list that a client offers: [`names`], followed by [`NO_VERSION`].
 pub(crate) fn offer(protocol: &str, versions: Versions) -> Vec<Vec<u8>> {
     let mut offered = names(protocol, versions);
     offered.push(NO_VERSION.to_vec());
@@ -102,7 +100,8 @@ pub(crate) fn parse(name: &[u8]) -> Option<(&str, u16)> {
     Some((protocol, version.parse().ok()?))
 }
 
-/// The protocol and versions that a client offered. None if it offered several protocols, or none.
+/// Extracts the protocol and version range from a client's ALPN list. Returns None unless the list names
+/// exactly one protocol.
 pub(crate) fn offered<'a>(names: impl Iterator<Item = &'a [u8]>) -> Option<(String, Versions)> {
     let mut found: Option<(String, Versions)> = None;
     for name in names.filter(|name| *name != NO_VERSION) {
@@ -118,7 +117,7 @@ pub(crate) fn offered<'a>(names: impl Iterator<Item = &'a [u8]>) -> Option<(Stri
     found
 }
 
-/// The message of the accepting side when no version matches: the range that it speaks.
+/// Formats the version range that the accepting side sends after a version mismatch.
 pub(crate) fn encode(versions: Versions) -> String {
     format!("{} {}\n", versions.min, versions.max)
 }

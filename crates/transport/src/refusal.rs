@@ -1,5 +1,4 @@
-//! The exchange when no protocol version matches: the accepting side sends its range of versions and closes
-//! the connection.
+//! Reports a protocol version mismatch: the accepting side sends its version range and closes the connection.
 
 use std::io;
 
@@ -10,16 +9,16 @@ use tokio_rustls::TlsStream;
 use crate::protocol::{decode, encode};
 use crate::{Error, Versions};
 
-/// Limits the length of the message. Two numbers always fit.
+/// The most that is read from the peer. The message is only two version numbers.
 const MAX_MESSAGE_BYTES: u64 = 32;
 
-/// Sends the range and closes the connection.
+/// Sends this node's version range and closes the connection.
 pub(crate) async fn write(mut stream: TlsStream<TcpStream>, ours: Versions) -> io::Result<()> {
     stream.write_all(encode(ours).as_bytes()).await?;
     stream.shutdown().await
 }
 
-/// Reads the range of the other side. Returns an error with both ranges.
+/// Reads the peer's version range, and builds an error that shows both sides' ranges.
 pub(crate) async fn read(
     addr: &str,
     stream: TlsStream<TcpStream>,

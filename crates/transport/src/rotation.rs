@@ -13,19 +13,19 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Error;
 
-/// The log warns when the certificate expires within this time.
+/// A warning is logged when the certificate expires within this time.
 const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(14 * 24 * 3600);
-/// The interval between two warnings.
+/// How often the expiry warning is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Detects changes of files: device, inode, size and modification time of each.
+/// The device, inode, size and modification time of each file, used to detect changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileStamp(Vec<Option<[i128; 4]>>);
 
 impl FileStamp {
     pub(crate) fn read(paths: &[&Path]) -> Self {
         let look = |path: &Path| {
-            // Follow symbolic links, because the link may point to another file now.
+            // Follow symbolic links, so that pointing a link at another file counts as a change.
             let meta = fs::metadata(path).ok()?;
             let modified = i128::from(meta.mtime()) * 1_000_000_000 + i128::from(meta.mtime_nsec());
             Some([meta.dev().into(), meta.ino().into(), meta.size().into(), modified])
@@ -34,27 +34,27 @@ impl FileStamp {
     }
 }
 
-/// A certificate that can be loaded again. Clones share what is loaded.
+/// A certificate that can be reloaded while the node runs. A reload affects all clones.
 pub(crate) trait Renewable: Clone + Send + Sync + 'static {
-    /// What the log calls it.
+    /// How log messages refer to the certificate.
     const NAME: &str;
 
-    /// Its files, the certificate first.
+    /// Returns the files to watch, with the certificate file first.
     fn paths(&self) -> Vec<&Path>;
 
-    /// The state of the files when they were loaded, and when the certificate expires.
+    /// Returns the file stamp and the expiry time of the certificate that is currently loaded.
     fn in_use(&self) -> (FileStamp, SystemTime);
 
-    /// What the log calls the certificate that expires first, and its file.
+    /// Returns the display name and path of the certificate that expires first.
     fn expiring(&self) -> (&'static str, &Path) {
         (Self::NAME, self.paths()[0])
     }
 
-    /// Loads the files. After an error, the old certificate stays in use.
+    /// Reloads the files. On failure, the old certificate stays in use.
     fn renew(&self) -> Result<(), Error>;
 }
 
-/// See [`crate::Identity::watch`].
+/// Reloads the certificate when its files change. See [`crate::Identity::watch`] for details.
 pub(crate) async fn watch<C: Renewable>(
     certificate: &C,
     every: Duration,
@@ -88,7 +88,8 @@ pub(crate) async fn watch<C: Renewable>(
                 warned = None;
                 tracing::info!(days = days_left(certificate), "reloaded {}; new connections use it", C::NAME);
             }
-            // Refused files are logged once but tried again: their permissions or the clock may change.
+            // Log rejected files only once, but keep retrying: a change of permissions or of the clock may
+            // make them valid.
             Some(Err(error)) if at_once || refused.as_ref() != Some(&seen) => {
                 refused = Some(seen.clone());
                 tracing::error!(%error, "failed to reload {}; the old one stays in use", C::NAME);
@@ -98,7 +99,7 @@ pub(crate) async fn watch<C: Renewable>(
     }
 }
 
-/// Reads files on another thread. None if the runtime is shutting down.
+/// Runs `work` on a blocking thread. Returns None if the runtime is shutting down.
 async fn blocking<C: Renewable, T: Send + 'static>(certificate: &C, work: fn(&C) -> T) -> Option<T> {
     let certificate = certificate.clone();
     spawn_blocking(move || work(&certificate)).await.ok()

@@ -1,4 +1,4 @@
-//! The stream of a link: TLS over TCP, with the link's place on the port that accepted it.
+//! A link's TLS stream, and a guard that can disconnect the link from outside.
 
 use std::io;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio_rustls::TlsStream;
 
-/// The stream of a link. Dropping it closes the link and frees its place on the accepting side.
+/// A link's TLS stream. Dropping it closes the link and releases its share of the port's link limit.
 #[derive(Debug)]
 pub struct LinkStream {
     tls: TlsStream<TcpStream>,
@@ -18,7 +18,7 @@ pub struct LinkStream {
     hold_state: HoldState,
 }
 
-/// Whether a [`LinkGuard`] can end the stream.
+/// Tracks whether the stream has a [`LinkGuard`], and whether that guard was dropped.
 #[derive(Debug, Default)]
 enum HoldState {
     #[default]
@@ -27,12 +27,12 @@ enum HoldState {
     Ended,
 }
 
-/// Ends the stream of a link when it is dropped, no matter who owns the stream by then.
+/// Dropping this guard makes reads from the link's stream fail, even after the stream has changed owners.
 #[derive(Debug)]
 pub struct LinkGuard(oneshot::Sender<()>);
 
 impl LinkGuard {
-    /// Whether the stream is already gone.
+    /// Whether the guarded stream has been dropped.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
@@ -48,14 +48,14 @@ impl LinkStream {
         Self { tls, _permit: Some(permit), hold_state: HoldState::None }
     }
 
-    /// Returns a [`LinkGuard`]. When it is dropped, reading from this stream fails.
+    /// Returns a [`LinkGuard`]. Once the guard is dropped, reads from this stream fail.
     pub fn hold(&mut self) -> LinkGuard {
         let (sender, receiver) = oneshot::channel();
         self.hold_state = HoldState::Held(receiver);
         LinkGuard(sender)
     }
 
-    /// The TCP connection and its TLS session.
+    /// Returns the TCP connection and its TLS session.
     #[must_use]
     pub fn get_ref(&self) -> (&TcpStream, &CommonState) {
         self.tls.get_ref()

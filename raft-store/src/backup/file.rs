@@ -13,22 +13,22 @@ use super::BackupError;
 use crate::disk::DiskFile;
 
 const MAGIC: &[u8; 8] = b"TROUPEBK";
-/// The format that this build writes, and the newest one that it reads.
+/// The format version that this build writes, and the newest that it can read.
 const FORMAT: u32 = 1;
 const HEAD_BYTES: u64 = 12;
 const FRAME_HEAD: usize = 5;
-/// Limits the body of a frame, in bytes.
+/// The maximum size of a frame's body, in bytes.
 const MAX_FRAME: usize = 1024 * 1024;
-/// Parts with this ending are short texts. They are kept in memory.
+/// Parts whose names have this suffix are short texts, which the reader keeps in memory.
 const TEXT_SUFFIX: &str = ".json";
-/// Limits such a text, in bytes.
+/// The maximum size of a text part, in bytes.
 const MAX_TEXT: usize = 16 * 1024 * 1024;
 
 const PART_FRAME: u8 = 1;
 const DATA_FRAME: u8 = 2;
 const END_FRAME: u8 = 3;
 
-/// Writes a backup. Written bytes go to the part that was begun last.
+/// Writes a backup file. Bytes go to the most recently started part.
 #[derive(Debug)]
 pub struct Writer<W> {
     out: W,
@@ -43,12 +43,12 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Begins a new part.
+    /// Starts a new part, which receives all bytes written until the next part starts.
     pub fn part(&mut self, name: &str) -> io::Result<()> {
         self.frame(PART_FRAME, name.as_bytes())
     }
 
-    /// Ends the backup. Readers reject a file without this end as damaged.
+    /// Writes the final checksum frame. Readers reject a file without it as damaged.
     pub fn end(mut self) -> io::Result<()> {
         let checksum = self.checksum.clone().finalize();
         self.frame(END_FRAME, &checksum)?;
@@ -85,16 +85,16 @@ impl<W: Write> Write for Writer<W> {
 #[derive(Debug, Clone, Default)]
 pub struct Part {
     pub name: String,
-    /// In bytes.
+    /// The size of the part's content in bytes, excluding frame headers.
     pub size: u64,
-    /// For each piece, the position of its first byte within the part and in the file.
+    /// For each data frame: the offset of its first byte within the part, and within the backup file.
     pieces: Vec<(u64, u64)>,
-    /// The content of a part that is a text.
+    /// The content of a `.json` part. Empty for other parts.
     pub(super) text: Vec<u8>,
 }
 
-/// Reads a backup to its end and checks every byte. Returns its parts and its length. Only the list of parts
-/// and the texts are kept in memory.
+/// Reads a whole backup and verifies its checksum. Returns the list of parts and the file size. Only text
+/// parts are kept in memory.
 pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError> {
     let (mut checksum, mut at, mut parts) = (Sha256::new(), HEAD_BYTES, Vec::<Part>::new());
     let mut take = |bytes: &mut [u8], checksum: &mut Sha256| -> Result<(), BackupError> {
@@ -165,7 +165,7 @@ fn read_error(error: io::Error) -> BackupError {
     }
 }
 
-/// The bytes of a part as a read-only file.
+/// Exposes one part of a backup as a read-only file.
 #[derive(Debug)]
 pub(super) struct PartFile {
     pub backup: Arc<std::fs::File>,

@@ -1,8 +1,7 @@
-//! Backups: the state of a running cluster at one log index in a file, and a new cluster restored from it.
+//! Writes a running cluster's state to a backup file, and restores a new cluster from such a file.
 //!
-//! The state is written record by record in the format of a snapshot, so every release that reads old
-//! snapshots also reads old backups. The caller may add parts of its own; this module does not depend on what
-//! they hold.
+//! The state is stored in the snapshot format, so any release that reads old snapshots also reads old
+//! backups. Callers may add their own parts, which this module treats as opaque.
 
 mod file;
 mod restore;
@@ -17,7 +16,7 @@ pub use file::{Part, Writer};
 pub use restore::{Backup, NODE_FILES, RestoreSummary};
 pub use state::CapturedState;
 
-/// The part that describes the backup.
+/// The name of the part that holds the backup's metadata as JSON.
 const ABOUT: &str = "about.json";
 const STATE: &str = "state";
 
@@ -38,7 +37,7 @@ pub enum BackupError {
     },
     #[error("it is damaged: {why}; use another backup, or take a new one with `troupe cluster backup FILE`")]
     Damaged { why: String },
-    /// The file is intact, but this release cannot read the state in it.
+    /// The checksum is correct, but this release cannot decode the state in the file.
     #[error(
         "cannot read the state in the backup: {why}. Troupe {version} made the backup; use that release, or \
          a later one"
@@ -50,31 +49,30 @@ pub enum BackupError {
     },
 }
 
-/// Describes a backup.
+/// A backup's metadata, stored in the part `about.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupInfo {
     pub cluster: String,
-    /// The index of the last log entry in the state.
+    /// The index of the last log entry that the backup includes.
     pub index: u64,
     /// When the backup was taken, by the clock of the node that wrote it.
     pub at: Timestamp,
-    /// The number of runs in the state.
     pub runs: u64,
-    /// The version of the node that wrote the backup.
+    /// The Troupe version that wrote the backup.
     pub version: String,
 }
 
 #[derive(Debug, Clone)]
 pub struct Contents {
     pub about: BackupInfo,
-    /// All parts, in the order of the file.
+    /// All parts, in file order.
     pub parts: Vec<Part>,
     /// The length of the file in bytes.
     pub size: u64,
 }
 
 impl Contents {
-    /// Reads a backup to its end and checks every byte. Blocking.
+    /// Reads a whole backup and verifies its checksum. Blocking.
     pub fn read(input: impl Read) -> Result<Self, BackupError> {
         let (parts, size) = file::read(input)?;
         let about = parts.iter().find(|part| part.name == ABOUT);
@@ -83,7 +81,7 @@ impl Contents {
         Ok(Self { about, parts, size })
     }
 
-    /// The text of a part. Its name must end in `.json`.
+    /// Returns the content of a part. Only `.json` parts are kept in memory; others appear empty.
     #[must_use]
     pub fn text(&self, name: &str) -> Option<&[u8]> {
         self.parts.iter().find(|part| part.name == name).map(|part| &part.text[..])

@@ -1,4 +1,4 @@
-//! Restores a backup: makes the first node of a new cluster in a data directory that has none.
+//! Restores a backup into an unused data directory, which becomes the first node of a new cluster.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -17,10 +17,10 @@ use crate::snapshot::{self, Content, SnapshotError};
 use crate::types::NodeAddress;
 use crate::{LogSizes, LogStore, StateMachine, identity, markers};
 
-/// Files in a data directory that only a node has that is a member, or is about to become one.
+/// If any of these files exists in a data directory, the directory belongs to a member or a joining node.
 pub const NODE_FILES: [&str; 7] = ["node-id", "member", "begins", "joined", "join", "log", "state"];
 
-/// A backup that was read to its end and checked.
+/// An open backup file whose checksum has been verified.
 pub struct Backup {
     file: Arc<File>,
     contents: Contents,
@@ -30,14 +30,14 @@ pub struct Backup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreSummary {
     pub cluster: ClusterId,
-    /// Jobs that were placed or running. They are queued again or lost.
+    /// The number of jobs that were placed or running at backup time. They are requeued or marked as lost.
     pub interrupted: usize,
-    /// Commit statuses that had not been sent. They are never sent.
+    /// The number of unsent commit statuses that the restore discarded.
     pub dropped: usize,
 }
 
 impl Backup {
-    /// Opens a backup, reads all of it and checks every byte. Keeps the state in memory. Blocking.
+    /// Opens a backup, verifies the whole file and loads its state into memory. Blocking.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let file = Arc::new(File::open(path).map_err(BackupError::Read)?);
         let contents = Contents::read(BufReader::with_capacity(1024 * 1024, &*file))?;
@@ -63,7 +63,7 @@ impl Backup {
         &self.contents
     }
 
-    /// The state at the time of the backup.
+    /// Returns the cluster state at the time of the backup.
     #[must_use]
     pub fn state(&self) -> &ClusterState {
         &self.content.state
@@ -75,7 +75,8 @@ impl Backup {
         Cursor::new(Arc::new(part))
     }
 
-    /// Checks that a data directory belongs to no node. It may have logs, artifacts and caches.
+    /// Fails if the data directory already belongs to a node. Existing logs, artifacts and caches are
+    /// allowed.
     pub fn check_empty(data_dir: &Path) -> Result<(), RecoverError> {
         match NODE_FILES.iter().find(|name| data_dir.join(name).exists()) {
             Some(found) => Err(RecoverError::NotEmpty { path: data_dir.to_owned(), found }),
@@ -83,12 +84,11 @@ impl Backup {
         }
     }
 
-    /// Prepares an empty data directory for a new node. The node does not start until [`Backup::restore`] has
+    /// Creates a node id in an unused data directory. The node refuses to start until [`Backup::restore`] has
     /// finished. Blocking.
     ///
     /// # Errors
-    /// [`RecoverError::NotEmpty`] when the directory already holds the data of a node; otherwise an error of
-    /// the system.
+    /// Fails with [`RecoverError::NotEmpty`] if the directory already holds a node's data, and on I/O errors.
     pub fn claim(data_dir: &Path) -> Result<NodeId, RecoverError> {
         Self::check_empty(data_dir)?;
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
@@ -97,8 +97,8 @@ impl Backup {
         Ok(node)
     }
 
-    /// Makes this node, under this name and address, the first one of a new cluster with the state of the
-    /// backup. `has` says which blobs are on this node. Caches without any copy are dropped.
+    /// Creates a new cluster from the backup's state, with this node as its only member. `has` tells whether
+    /// this node stores the blob with a given digest. Caches that have no copy left are dropped.
     pub async fn restore(
         &self,
         data_dir: &Path,
@@ -113,15 +113,15 @@ impl Backup {
             .iter()
             .filter_map(|(id, address, _)| Some((*id, address.name.parse().ok()?)))
             .collect();
-        // Fences and removals are ordered by log index, so the index continues. Terms belong to the old
-        // cluster and start again.
+        // Continue from the backup's log index, because fences and removals are ordered by index. Raft terms
+        // restart at 0.
         let last = LogId::new_term_index(0, self.contents.about.index + 1);
         let mut state = before.clone();
         for (id, _) in before.caches.iter().filter(|(_, cache)| has(&cache.digest)) {
             state.caches.update(id, |cache| cache.node = node);
         }
         for (digest, _) in before.copies.iter().filter(|(digest, _)| has(digest)) {
-            // The bucket does not count any more: it belongs to the old cluster, which deletes there.
+            // Forget copies in the bucket: the old cluster owns the bucket and may delete from it.
             state.copies.update(digest, |copies| {
                 (copies.places, *copies.forgotten) = ([CopyLocation::Node(node)].into(), false)
             });

@@ -15,7 +15,7 @@ use crate::disk::DiskFile;
 use crate::types::TypeConfig;
 use crate::{AppliedState, Store, snapshot};
 
-/// The state at one index. It stays the same while the cluster goes on.
+/// The state at one log index, captured for a backup. Later entries do not affect it.
 #[derive(Debug)]
 pub struct CapturedState {
     about: BackupInfo,
@@ -24,8 +24,8 @@ pub struct CapturedState {
 }
 
 impl CapturedState {
-    /// Takes the state as this node has it now. Cheap. Call [`Store::linearizable`] first to include
-    /// everything that was acknowledged.
+    /// Captures this node's current state without copying it. Call [`Store::linearizable`] first to include
+    /// every acknowledged write.
     #[must_use]
     pub fn from_store(store: &Store, at: Timestamp) -> Self {
         let metrics = store.membership().raft.metrics();
@@ -43,8 +43,7 @@ impl CapturedState {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let meta = SnapshotMetaOf::<TypeConfig> {
-            // This term is never compared with one of another log: a cluster restored from this backup starts
-            // with terms of its own.
+            // The term does not matter, because a cluster restored from the backup starts its own terms.
             last_log_id: Some(LogId::new_term_index(0, applied.index)),
             last_membership: members,
         };
@@ -56,7 +55,7 @@ impl CapturedState {
         &self.applied.state
     }
 
-    /// Writes the state. The caller may add more parts. Blocking; needs little memory.
+    /// Writes the metadata and the state, and returns the writer so that the caller can add parts. Blocking.
     pub fn write<W: Write + Send + 'static>(&self, out: W) -> io::Result<Writer<W>> {
         let mut writer = Writer::new(out)?;
         writer.part(ABOUT)?;
@@ -70,8 +69,8 @@ impl CapturedState {
     }
 }
 
-/// A write-only [`DiskFile`] for [`snapshot::write`]. It passes the bytes on to the backup and must be
-/// written in order.
+/// Adapts a backup writer to the [`DiskFile`] that [`snapshot::write`] expects. Supports only sequential
+/// writes.
 struct Stream<W>(Mutex<Option<(Writer<W>, u64)>>);
 
 impl<W> fmt::Debug for Stream<W> {

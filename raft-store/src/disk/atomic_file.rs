@@ -1,4 +1,4 @@
-//! Small files that are written completely or not at all, and files read and written as streams.
+//! Atomic writes of small files, durable directory creation, and a cursor for sequential file access.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -13,7 +13,8 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Writes a small file under another name, syncs it and renames it. The file is durable when this returns.
+/// Replaces a small file atomically: writes a temporary file, syncs it and renames it. The file is durable
+/// when this function returns.
 ///
 /// # Errors
 /// After an error, the file has either its old or its new content.
@@ -21,14 +22,14 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()
     replace(disk, path, |file| file.write_all_at(bytes, 0))
 }
 
-/// Like [`write`], but `fill` writes the new file.
+/// Like [`write`], but calls `fill` to write the content.
 pub(crate) fn replace<T>(
     disk: &dyn Disk,
     path: &Path,
     fill: impl FnOnce(&Arc<dyn DiskFile>) -> io::Result<T>,
 ) -> io::Result<T> {
     let aside = path.with_extension("new");
-    // Remove what an earlier crash left.
+    // Remove any temporary file left by an earlier crash.
     match disk.remove(&aside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -41,13 +42,13 @@ pub(crate) fn replace<T>(
     Ok(filled)
 }
 
-/// Creates a directory and its missing parents. Their names are durable when this returns.
+/// Creates a directory and its missing parents, and syncs them so that they survive a crash.
 pub(crate) fn make_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let mut missing = Vec::new();
     for above in dir.ancestors() {
         match disk.list(above) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => missing.push(above),
-            // The directory exists, even if it cannot be read.
+            // Any result other than `NotFound` counts as an existing directory, even if it is unreadable.
             _ => break,
         }
     }
@@ -57,7 +58,7 @@ pub(crate) fn make_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     named.into_iter().try_for_each(|parent| disk.sync_dir(parent))
 }
 
-/// A position in a file for reading and writing in order.
+/// Implements `Read` and `Write` for a file by tracking the current offset.
 pub(crate) struct Cursor {
     file: Arc<dyn DiskFile>,
     at: u64,

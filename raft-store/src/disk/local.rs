@@ -1,4 +1,4 @@
-//! The disk of this machine.
+//! Implements the disk traits on the real file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 use super::{Disk, DiskFile, Job};
 
-/// The file system of this machine. [`Disk::later`] needs a tokio runtime.
+/// The real file system. [`Disk::spawn_blocking`] needs a tokio runtime.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LocalDisk;
 
@@ -58,7 +58,7 @@ impl Disk for LocalDisk {
     }
 
     fn spawn_blocking(&self, job: Job) {
-        // Nobody waits for the task here: the job itself reports its result.
+        // Detach the task: the job reports its own result.
         drop(tokio::task::spawn_blocking(job));
     }
 }
@@ -88,8 +88,8 @@ impl DiskFile for File {
         self.sync_data()
     }
 
-    /// The time of creation. Only where there is none, the inode number: those are used again, and not every file
-    /// system keeps them.
+    /// Returns the file's creation time. The inode number is only a fallback, because inode numbers are
+    /// reused and are not stable on every file system.
     fn identity(&self) -> io::Result<u64> {
         let metadata = self.metadata()?;
         let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());

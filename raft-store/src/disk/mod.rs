@@ -1,7 +1,8 @@
-//! The file system as the log and the snapshots use it. It is a trait, so that a simulated disk can lose data
-//! that was not synced.
+//! The file system operations that the log and the snapshots need. They are traits, so that a simulated disk
+//! can lose unsynced data.
 //!
-//! Written data is durable only after [`DiskFile::sync`]. A change of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
+//! Written data is durable only after [`DiskFile::sync`]. Creating, renaming or removing a file is durable
+//! only after [`Disk::sync_dir`] on its directory.
 
 pub(crate) mod atomic_file;
 mod local;
@@ -15,7 +16,7 @@ pub use local::LocalDisk;
 
 pub type SharedDisk = Arc<dyn Disk>;
 
-/// A blocking operation.
+/// A blocking disk operation, to be run in the background.
 pub type Job = Box<dyn FnOnce() + Send>;
 
 /// A file system. Every function except [`Disk::spawn_blocking`] blocks.
@@ -23,33 +24,33 @@ pub trait Disk: Debug + Send + Sync {
     /// Creates a directory and its missing parents.
     fn make_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// The files in a directory, sorted by name, without directories.
+    /// Lists the files in a directory, sorted by name. Subdirectories are left out.
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>>;
 
     /// Opens a file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Creates a file. Fails with `AlreadyExists` if there is one.
+    /// Creates a file. Fails with `AlreadyExists` if the path exists.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file within its directory and replaces an existing one atomically.
+    /// Renames a file within its directory. Atomically replaces any existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes changes of names in a directory durable.
+    /// Makes earlier file creations, renames and removals in the directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// The bytes that can still be written below a directory.
+    /// Returns the available space on the file system that holds `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Runs a blocking operation without holding up the caller: on a thread, or in simulated time.
+    /// Runs a blocking operation in the background: on another thread, or in simulated time.
     fn spawn_blocking(&self, job: Job);
 }
 
 /// An open file. It stays open when it is renamed or removed. Every function blocks.
 pub trait DiskFile: Debug + Send + Sync {
-    /// In bytes.
+    /// Returns the file's length in bytes.
     fn size(&self) -> io::Result<u64>;
 
     /// Fills `bytes` with the content from `offset` on. Fails with `UnexpectedEof` when the file is too
@@ -61,18 +62,18 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Reserves `bytes` from the beginning of the file and extends it to that length with zeros. Fails with
-    /// `StorageFull` when there is not enough space.
+    /// Allocates disk space for the file's first `bytes` bytes, and extends the file with zeros if needed.
+    /// Fails with `StorageFull` if there is not enough space.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
 
-    /// Makes the written data and the length of the file durable.
+    /// Makes the file's data and length durable.
     ///
     /// # Errors
-    /// After an error, it is unknown which of the data written before is durable. Never retry.
+    /// After a failure, it is unknown which earlier writes are durable. Never retry a failed sync.
     fn sync(&self) -> io::Result<()>;
 
-    /// A number that stays with the file through writes, renames and restarts, and that a copy of it does not
-    /// have. It is 0 on disks whose files cannot be copied.
+    /// Returns a number that tells this file from a copy of it. Writes, renames and restarts do not change
+    /// the number. The default of 0 is for disks whose files cannot be copied.
     fn identity(&self) -> io::Result<u64> {
         Ok(0)
     }
@@ -84,7 +85,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (sender, done) = tokio::sync::oneshot::channel();
-    // The caller may have gone. Then nobody needs the result.
+    // Ignore a send error: it only means that the caller stopped waiting.
     disk.spawn_blocking(Box::new(move || drop(sender.send(work()))));
     done.await.map_err(|_| io::Error::other("disk operation ended without a result"))?
 }

@@ -6,7 +6,7 @@ use openraft::alias::{EntryOf, LogIdOf};
 
 use crate::types::TypeConfig;
 
-/// Consecutive entries that end with the last one of the log.
+/// The newest entries of the log, without gaps, each with its size on disk.
 #[derive(Debug)]
 pub(super) struct Cache {
     entries: VecDeque<(EntryOf<TypeConfig>, u64)>,
@@ -15,7 +15,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// `limit` is the total size of the entries as stored, in bytes.
+    /// Creates a cache that holds at most `limit` bytes of entries, measured by their size on disk.
     pub(super) fn new(limit: u64) -> Self {
         Self { entries: VecDeque::new(), bytes: 0, limit }
     }
@@ -29,7 +29,7 @@ impl Cache {
         self.entries.get(usize::try_from(at).ok()?).map(|(entry, _)| entry.clone())
     }
 
-    /// Adds the entry after the last one.
+    /// Appends an entry, and evicts the oldest entries while the cache exceeds its limit.
     pub(super) fn push(&mut self, entry: EntryOf<TypeConfig>, bytes: u64) {
         self.bytes += bytes;
         self.entries.push_back((entry, bytes));
@@ -56,7 +56,7 @@ impl Cache {
         }
     }
 
-    /// Drops the entries up to `index`.
+    /// Drops the entries up to and including `index`.
     pub(super) fn purge(&mut self, index: u64) {
         while self.first().is_some_and(|first| first <= index) {
             self.pop_first();

@@ -1,24 +1,23 @@
-//! The format of frames in the log's files, and the check of what is found at a position.
+//! The frame format of the log's files, and the detection of torn and damaged frames.
 //!
-//! `[magic u32][length u32][synced u64][crc32 of body u32][crc32 of head u32][body][end u8]`, little endian.
-//! Positions count the bytes of all files of the log, from the first file on. The checksum of the head covers
-//! the frame's position, so a frame is valid only in its own place.
-//! `synced` is the position up to which the log was known to be synced when the frame was written. Bad data
-//! below the highest `synced` was once on the disk, so it is damage and not a torn write.
+//! A frame is `[magic u32][length u32][synced u64][crc32 of body u32][crc32 of head u32][body][end u8]`,
+//! little endian. A position is a byte offset across all of the log's files. The header checksum includes the
+//! frame's position, so a frame is invalid anywhere else.
+//!
+//! `synced` is the position up to which the log was known to be synced when the frame was written. Invalid
+//! data below the highest `synced` was once durable, so it is damage and not a torn write.
 
-/// The first bytes of each frame. The last of them is the version of the format.
+/// The first bytes of each frame. The last byte is the format version.
 const MAGIC: [u8; 4] = *b"TRL1";
-/// Size of everything before the body.
 const HEADER_BYTES: usize = 24;
 /// The last byte of a frame. It is not zero, so that a partial write is recognised.
 const END: u8 = 0x7e;
-/// Size of a frame without its body.
 pub(super) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
-/// A disk writes at least this many bytes as a unit.
+/// The smallest unit that a disk writes atomically, in bytes.
 const SECTOR: u64 = 512;
 
-/// Appends a frame for position `at`. `encode` appends its body. Returns the size of the frame in bytes.
-/// Appends nothing after an error.
+/// Appends a frame to `out`, to be stored at log position `at`. `encode` writes the body. Returns the frame's
+/// size in bytes. On failure, `out` is left unchanged.
 pub(super) fn put<E>(
     out: &mut Vec<u8>,
     at: u64,
@@ -67,7 +66,8 @@ impl FrameHeader {
     }
 }
 
-/// True for the magic of a later version. False for a damaged frame of this version.
+/// Whether the header has a later format version's magic. Returns false if the header is valid for this
+/// version apart from a damaged version byte.
 fn is_newer_version(head: &[u8], at: u64) -> bool {
     let Some(mut bytes) = head.first_chunk::<HEADER_BYTES>().copied() else { return false };
     let has_newer_magic = bytes[..3] == MAGIC[..3] && (MAGIC[3] + 1..=b'9').contains(&bytes[3]);
@@ -82,28 +82,26 @@ fn header_crc(bytes: &[u8], at: u64) -> u32 {
     crc.finalize()
 }
 
-/// What is at a position.
+/// The result of examining one position in a log file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FrameScan<'a> {
-    /// An intact frame.
     Frame {
-        /// See the module documentation.
+        /// How far the log was known to be synced when this frame was written.
         synced: u64,
         body: &'a [u8],
     },
-    /// Only zeros in place of a head, or no more bytes: the end of the log, or a write of which nothing
-    /// reached the disk.
+    /// The header is all zeros or the file ends. Either the log ends here, or a write never reached the disk.
     Nothing,
-    /// A part of a frame. At least one sector never reached the disk.
+    /// A partly written frame: at least one of its sectors never reached the disk.
     Torn,
-    /// All sectors reached the disk, but the bytes are not those that were written.
+    /// The frame was written completely, but its bytes have changed since.
     Damaged,
-    /// A frame of a later version of the format.
+    /// A frame written in a newer format version.
     Later,
 }
 
-/// Examines the frame at `offset` in the file that begins at position `start`. `bytes` must hold the rest of
-/// the file from there on.
+/// Classifies the frame at `offset` in a log file. `start` is the log position where the file begins. `bytes`
+/// must hold the file's content from `offset` to its end.
 pub(super) fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
     let (head, rest) = bytes.split_at(HEADER_BYTES.min(bytes.len()));
     if is_zeros(head) {
@@ -113,7 +111,7 @@ pub(super) fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
         if is_newer_version(head, start + offset) {
             return FrameScan::Later;
         }
-        // A complete frame has at least its end byte after the head.
+        // A complete frame has a non-zero end byte, so only zeros after the header mean a torn write.
         return if is_zeros(rest) || has_zeroed_sector(head, offset) {
             FrameScan::Torn
         } else {
@@ -131,7 +129,7 @@ pub(super) fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
     }
 }
 
-/// Whether all bytes are zero. Compares blocks, because large parts of the files are zeros.
+/// Whether all bytes are zero. Compares whole blocks for speed, because preallocated files are mostly zeros.
 pub(super) fn is_zeros(bytes: &[u8]) -> bool {
     const BLOCK: [u8; 4096] = [0; 4096];
     bytes.chunks(BLOCK.len()).all(|block| block == &BLOCK[..block.len()])
@@ -145,8 +143,8 @@ fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
     std::iter::once(head).chain(rest.chunks(SECTOR as usize)).any(is_zeros)
 }
 
-/// The highest `synced` of all intact frames in `bytes`, which begin at `offset` in the file at position
-/// `start`. Used for data after a position without a valid frame.
+/// Searches `bytes` for intact frames and returns their highest `synced` position. Recovery uses this on the
+/// data after an invalid frame. `bytes` begins at `offset` in the file that starts at log position `start`.
 pub(super) fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
     let mut highest = 0;
     let mut at = 0;

@@ -1,5 +1,5 @@
-//! The journal: everything the log holds, in files that are only appended to. All functions are synchronous
-//! and write only to the system's cache; only the work from [`Journal::begin_sync`] waits for the disk.
+//! The journal: the append-only files that hold the Raft log and vote. Writes are synchronous but reach only
+//! the page cache. The caller makes them durable by running the result of [`Journal::begin_sync`].
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,7 +18,7 @@ use crate::types::TypeConfig;
 
 #[derive(Debug, Clone)]
 pub(super) struct Segment {
-    /// The position of its first byte. The file is named after it.
+    /// The log position of the file's first byte, which is also the file's name.
     pub start: u64,
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
@@ -30,17 +30,17 @@ pub(super) struct FramePosition {
     pub bytes: u32,
 }
 
-/// Everything in the journal: read from the disk at the start, then kept up to date.
+/// The journal's in-memory index. It is rebuilt from the files at startup and updated with every write.
 #[derive(Debug, Default)]
 pub(super) struct JournalIndex {
     pub summary: LogSummary,
-    /// The index of the entry at `places[0]`.
+    /// The log index of the entry at `positions[0]`.
     pub first: u64,
     pub positions: VecDeque<FramePosition>,
 }
 
 impl JournalIndex {
-    /// Adds the entry after the last one.
+    /// Records where a newly appended entry is stored.
     pub(super) fn push(&mut self, id: LogIdOf<TypeConfig>, position: FramePosition) {
         if self.positions.is_empty() {
             self.first = id.index;
@@ -60,7 +60,7 @@ impl JournalIndex {
         self.summary.last = last;
     }
 
-    /// Drops the entries up to `id`, which may be beyond the last one.
+    /// Drops the entries up to and including `id`, which may lie beyond the end of the log.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) {
         let gone = (id.index + 1).saturating_sub(self.first).min(self.positions.len() as u64);
         self.positions.drain(..usize::try_from(gone).unwrap_or(usize::MAX));
@@ -75,7 +75,7 @@ impl JournalIndex {
         self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
     }
 
-    /// The indexes of the stored entries.
+    /// Returns the indexes of the stored entries.
     pub(super) fn range(&self) -> std::ops::Range<u64> {
         self.first..self.first + self.positions.len() as u64
     }
@@ -87,30 +87,30 @@ pub(super) struct Journal {
     dir: PathBuf,
     segment_bytes: u64,
     contents: JournalIndex,
-    /// Oldest first. New frames go to the last one.
+    /// The journal's files, oldest first. Frames are appended to the last file.
     segments: VecDeque<Segment>,
-    /// The next file, with its space already reserved.
+    /// A preallocated file that becomes the next segment.
     spare: Option<Arc<dyn DiskFile>>,
-    /// The position of the next frame.
+    /// The log position at which the next frame is written.
     end: u64,
     /// Everything before this position is known to be synced.
     synced: u64,
-    /// The position after the last purge or truncation. Files may be removed only once `synced` has reached
-    /// it.
+    /// The position just after the last purge or truncation record. Files may be removed only once the log is
+    /// synced up to here.
     last_shrink: u64,
-    /// Files written since the last sync began. The last segment is not listed: it is always synced.
+    /// Full segments that still need a sync. The last segment is not listed, because every sync includes it.
     unsynced: Vec<Arc<dyn DiskFile>>,
     /// Whether a file was created or renamed since the last sync began.
     directory_changed: bool,
     mark: MarkFile,
     cache: Cache,
-    /// Reused by the next append.
+    /// The encoding buffer, kept between appends to avoid allocations.
     buffer: Vec<u8>,
-    /// The error after which nothing may be written any more.
+    /// The first write or sync error. Once it is set, the journal refuses all writes.
     failed: Option<String>,
 }
 
-/// The work of one sync. It runs without holding the journal.
+/// The files that one sync must flush. The sync runs without holding the journal's lock.
 #[derive(Debug)]
 pub(super) struct PendingSync {
     disk: SharedDisk,
@@ -121,7 +121,7 @@ pub(super) struct PendingSync {
 }
 
 impl PendingSync {
-    /// Blocks until everything is on the disk. Syncs the files in the order in which they were written.
+    /// Syncs the files in the order in which they were written, then updates the mark. Blocking.
     pub(super) fn run(&self) -> io::Result<()> {
         for file in &self.files {
             file.sync()?;
@@ -130,14 +130,14 @@ impl PendingSync {
             self.disk.sync_dir(dir)?;
         }
         match self.mark.write() {
-            // Some file systems need space to overwrite a file. A mark that is behind does no harm.
+            // Some file systems need free space even to overwrite a file. A stale mark is harmless.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written,
         }
     }
 }
 
-/// Files that the log does not need any more.
+/// Log files that hold only purged entries and can be deleted.
 #[derive(Debug)]
 pub(super) struct ObsoleteSegments {
     disk: SharedDisk,
@@ -161,7 +161,7 @@ impl ObsoleteSegments {
 }
 
 pub(super) const SPARE_FILE: &str = "spare";
-/// An append keeps its buffer for the next one up to this size, in bytes.
+/// A larger append buffer is freed after use, so that one big batch does not pin memory.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
 
 impl Journal {
@@ -174,9 +174,8 @@ impl Journal {
         let recovered = recover::recover(&disk, dir)?;
         let (end, summary) = (recovered.end, &recovered.contents.summary);
         let doubt = mark::check(&*disk, dir, end, summary)?;
-        // A process that was killed, or whose sync failed, may have left unsynced writes in the system's
-        // cache. Nobody was told of them, but they are part of the log from now on, so sync them first.
-        // `tests/simulation` found this.
+        // A killed process or a failed sync may have left unsynced writes in the page cache. They were never
+        // acknowledged, but recovery has just made them part of the log, so sync them first.
         recovered.segments.iter().try_for_each(|segment| segment.file.sync())?;
         disk.sync_dir(dir)?;
         let mark = MarkFile::renew(&*disk, dir, end, summary, doubt)?;
@@ -209,7 +208,8 @@ impl Journal {
         self.mark.doubt()
     }
 
-    /// The next sync writes this into the mark. Returns the mark, so that the caller can sync it then.
+    /// Clears the possible-data-loss flag in memory. The next log sync writes it to the mark file. Returns
+    /// the mark file, which the caller must sync afterwards.
     pub(super) fn clear_doubt(&mut self) -> MarkFile {
         self.mark.clear_doubt();
         self.mark.clone()
@@ -219,7 +219,7 @@ impl Journal {
         &self.contents.summary
     }
 
-    /// The indexes of the stored entries.
+    /// Returns the indexes of the stored entries.
     pub(super) fn range(&self) -> std::ops::Range<u64> {
         self.contents.range()
     }
@@ -239,7 +239,7 @@ impl Journal {
         self.read(range.start..range.start + count)
     }
 
-    /// Reads the entries of the range that are stored.
+    /// Reads the entries in the range. Indexes outside the stored log are skipped.
     pub(super) fn read(&self, range: std::ops::Range<u64>) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let here = self.contents.range();
         let range = range.start.max(here.start)..range.end.min(here.end);
@@ -272,12 +272,12 @@ impl Journal {
         }
     }
 
-    /// Appends entries after the last one. Usually needs a single write.
+    /// Appends entries to the log, usually with a single write. Returns the number of entries.
     pub(super) fn append(
         &mut self,
         entries: impl IntoIterator<Item = EntryOf<TypeConfig>>,
     ) -> io::Result<u32> {
-        self.check()?;
+        self.check_writable()?;
         let (mut buffer, mut added, mut count) = (std::mem::take(&mut self.buffer), Vec::new(), 0);
         buffer.clear();
         let mut next = self.contents.summary.last.map(|last| last.index + 1);
@@ -292,8 +292,8 @@ impl Journal {
             let before = buffer.len();
             let mut position = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
             if self.is_full(buffer.len()) {
-                // The file is full. Write the entries before this one to it and put this one into the next
-                // file.
+                // The segment is full. Write the earlier entries to it, and start a new segment with this
+                // entry.
                 self.write(&buffer[..before])?;
                 self.index_entries(std::mem::take(&mut added));
                 buffer.clear();
@@ -311,7 +311,7 @@ impl Journal {
         Ok(count)
     }
 
-    /// Adds written entries to the contents and the cache.
+    /// Adds newly written entries to the index and the cache.
     fn index_entries(&mut self, added: Vec<(EntryOf<TypeConfig>, FramePosition)>) {
         for (entry, position) in added {
             self.contents.push(entry.log_id, position);
@@ -320,37 +320,38 @@ impl Journal {
     }
 
     pub(super) fn save_vote(&mut self, vote: VoteOf<TypeConfig>) -> io::Result<()> {
-        self.record(&Record::Vote(vote))?;
+        self.write_record(&Record::Vote(vote))?;
         self.contents.summary.vote = Some(vote);
         Ok(())
     }
 
     pub(super) fn save_committed(&mut self, committed: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.record(&Record::Committed(committed))?;
+        self.write_record(&Record::Committed(committed))?;
         self.contents.summary.committed = Some(committed);
         Ok(())
     }
 
     /// Removes the entries after `last`. `last` itself stays.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        self.record(&Record::Truncate(last))?;
+        self.write_record(&Record::Truncate(last))?;
         self.last_shrink = self.end;
         self.contents.truncate_after(last);
         self.cache.truncate_after(last);
         Ok(())
     }
 
-    /// Removes the entries up to `id`. Once this is synced, [`Journal::take_obsolete`] gives up their files.
+    /// Purges the entries up to and including `id`. After the next sync, [`Journal::take_obsolete`] returns
+    /// the files that can be deleted.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.record(&Record::Purge(id))?;
+        self.write_record(&Record::Purge(id))?;
         self.last_shrink = self.end;
         self.contents.purge(id);
         self.cache.purge(id.index);
         Ok(())
     }
 
-    /// Takes the files that are not needed any more out of the journal. Returns nothing until the removal of
-    /// their entries is synced.
+    /// Detaches the files that hold only purged entries, so that the caller can delete them. Returns None
+    /// until the latest purge or truncation is synced.
     pub(super) fn take_obsolete(&mut self) -> Option<ObsoleteSegments> {
         if self.synced < self.last_shrink {
             return None;
@@ -365,14 +366,14 @@ impl Journal {
         (!files.is_empty()).then_some(ObsoleteSegments { disk, dir, files })
     }
 
-    /// Takes back files that could not be removed.
+    /// Puts back files whose deletion failed, so that a later purge retries it.
     pub(super) fn restore_obsolete(&mut self, mut obsolete: ObsoleteSegments) {
         obsolete.files.append(&mut self.segments);
         self.segments = obsolete.files;
     }
 
-    fn record(&mut self, record: &Record) -> io::Result<()> {
-        self.check()?;
+    fn write_record(&mut self, record: &Record) -> io::Result<()> {
+        self.check_writable()?;
         let mut buffer = Vec::new();
         self.frame(&mut buffer, |out| record.encode(out))?;
         if self.is_full(buffer.len()) {
@@ -394,15 +395,15 @@ impl Journal {
         Ok(FramePosition { at, bytes })
     }
 
-    /// Whether `more` bytes belong in a new file. If the next file is not ready yet, the last one may grow to
-    /// twice its size.
+    /// Whether writing `more` bytes requires a new segment. While no spare file is ready, the current segment
+    /// may grow to twice the normal size.
     fn is_full(&self, more: usize) -> bool {
         let length = self.segments.back().map_or(0, |last| self.end - last.start) + more as u64;
         length > self.segment_bytes && (self.spare.is_some() || length > 2 * self.segment_bytes)
     }
 
-    /// Writes at the end. After a failed write it is unknown what reached the file, so nothing may be written
-    /// after it.
+    /// Appends `buffer` to the last segment. A failure closes the journal for writing, because it is unknown
+    /// how much reached the file.
     fn write(&mut self, buffer: &[u8]) -> io::Result<()> {
         let Some(segment) = self.segments.back() else {
             return Err(io::Error::other("the journal has no open file"));
@@ -415,7 +416,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Begins the next file with the journal's current summary.
+    /// Starts a new segment, and writes the current log summary as its first record.
     fn begin_segment(&mut self) -> io::Result<()> {
         let path = self.dir.join(file_name(self.end));
         let created = match self.spare.take() {
@@ -432,12 +433,12 @@ impl Journal {
         self.write(&buffer)
     }
 
-    /// Returns the work that makes everything written so far durable.
+    /// Prepares a sync of everything written so far. The caller runs it and reports the result to `end_sync`.
     pub(super) fn begin_sync(&mut self) -> PendingSync {
         let mut files = std::mem::take(&mut self.unsynced);
         files.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
         let dir = std::mem::take(&mut self.directory_changed).then(|| self.dir.clone());
-        let mark = self.mark.at(self.end, &self.contents.summary);
+        let mark = self.mark.updated(self.end, &self.contents.summary);
         PendingSync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end, mark }
     }
 
@@ -450,12 +451,11 @@ impl Journal {
         }
     }
 
-    /// Whether the next file should be prepared.
     pub(super) fn wants_spare(&self) -> bool {
         self.spare.is_none() && self.failed.is_none()
     }
 
-    /// Returns the work that creates the next file. It blocks and runs without holding the journal.
+    /// Returns a blocking closure that preallocates the next segment file. Run it without the journal's lock.
     pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + Send + 'static {
         let (disk, path, bytes) = (Arc::clone(&self.disk), self.dir.join(SPARE_FILE), self.segment_bytes);
         move || {
@@ -479,7 +479,7 @@ impl Journal {
         self.failed.get_or_insert_with(|| error.to_string());
     }
 
-    fn check(&self) -> io::Result<()> {
+    fn check_writable(&self) -> io::Result<()> {
         match &self.failed {
             None => Ok(()),
             Some(why) => {
@@ -489,7 +489,7 @@ impl Journal {
     }
 }
 
-/// The name of the file that begins at this position. Names sort in the order of positions.
+/// Returns the name of the segment that begins at log position `start`. Names sort by position.
 pub(super) fn file_name(start: u64) -> String {
     format!("{start:016x}.log")
 }

@@ -1,8 +1,9 @@
-//! The mark beside the log's files: how far the log was synced, and which file the mark itself is. The files of
-//! the log cannot show that their end is missing, or that they are an older copy. See docs/adr/0032.
+//! The `mark` file records how far the log was synced, and the mark file's own identity. It reveals a log
+//! that has lost its end or was replaced by an older copy, which the log's files alone cannot show. See
+//! docs/adr/0032.
 //!
-//! The mark is overwritten after each sync of the log, and is not synced with it. So it may be behind the log
-//! after a power failure, but it is never ahead of an intact one.
+//! The mark is overwritten after each log sync, but is not synced itself. After a power failure it may lag
+//! behind the log, but it is never ahead of an intact log.
 
 use std::fmt;
 use std::io;
@@ -18,27 +19,27 @@ use crate::disk::{Disk, DiskFile, atomic_file};
 use crate::types::TypeConfig;
 
 const MARK_FILE: &str = "mark";
-/// Every mark has this size. It is less than a sector, so a mark is never written in part.
+/// The mark file's fixed size. It fits in one sector, so a write cannot be torn.
 const MARK_BYTES: usize = 256;
 
 /// Why a log may lack entries or a vote that its node has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogDoubt {
-    /// The log ends before a position that was synced.
+    /// The log ends before the position up to which it was once synced.
     Shortened {
-        /// The last entry that it once had.
+        /// The last entry that the log had before it was shortened.
         #[serde(with = "crate::encoding")]
         had: Option<LogIdOf<TypeConfig>>,
     },
-    /// The files are not the ones that the node wrote.
+    /// The log directory is a copy, for example from a disk backup, and may be out of date.
     Copied,
-    /// The mark cannot be read.
+    /// The mark file is damaged, so the log's completeness cannot be checked.
     BadMark,
 }
 
 impl LogDoubt {
-    /// The last entry that the log is known to have had.
-    pub(crate) fn had(self) -> Option<LogIdOf<TypeConfig>> {
+    /// Returns the last entry that the log is known to have had.
+    pub(crate) fn last_known_entry(self) -> Option<LogIdOf<TypeConfig>> {
         match self {
             Self::Shortened { had } => had,
             Self::Copied | Self::BadMark => None,
@@ -61,29 +62,31 @@ impl fmt::Display for LogDoubt {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Mark {
-    /// [`DiskFile::identity`] of the file that this was written to.
+    /// The [`DiskFile::identity`] of the mark file when it was written. A copied file has a different
+    /// identity.
     file: u64,
     /// The log was synced up to this position. `summary` describes it at that point.
     synced: u64,
     summary: LogSummary,
-    /// Stays through restarts, until the node has caught up.
+    /// Why the log may be incomplete. Persists across restarts until the node has caught up.
     doubt: Option<LogDoubt>,
 }
 
 impl Mark {
-    /// Compares the mark with the log that was found.
+    /// Compares the mark with the recovered log, and returns why the log may be incomplete, if it may be.
     fn compare(&self, file: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
         // Only votes and entries are acknowledged, so losing a commit or purge record is harmless.
         let differs = (found.vote, found.last) != (self.summary.vote, self.summary.last);
         if end < self.synced && differs {
-            let had = self.summary.last.max(self.doubt.and_then(LogDoubt::had));
+            let had = self.summary.last.max(self.doubt.and_then(LogDoubt::last_known_entry));
             return Some(LogDoubt::Shortened { had });
         }
         self.doubt.or((file != self.file).then_some(LogDoubt::Copied))
     }
 }
 
-/// Checks the log in `dir`, which ends at `end`, against its mark. Logs of earlier releases have none. Blocking.
+/// Checks the log in `dir`, which ends at position `end`, against its mark file. A missing mark is accepted,
+/// because earlier releases wrote none. Blocking.
 pub(super) fn check(
     disk: &dyn Disk,
     dir: &Path,
@@ -100,7 +103,7 @@ pub(super) fn check(
     Ok(mark.compare(disk.open(&path)?.identity()?, end, found))
 }
 
-/// What the next sync of the log writes into the mark.
+/// The open mark file, and the content that the next log sync writes to it.
 #[derive(Debug, Clone)]
 pub(super) struct MarkFile {
     file: Arc<dyn DiskFile>,
@@ -108,8 +111,9 @@ pub(super) struct MarkFile {
 }
 
 impl MarkFile {
-    /// Replaces the mark by a new file, durably. A new file at each start exposes an older copy even if that was
-    /// written over the existing files. The log must be synced up to `synced`. Blocking.
+    /// Replaces the mark file durably. The file gets a new identity at each start, so an older copy is
+    /// detected even if it overwrote the files in place. The log must already be synced up to `synced`.
+    /// Blocking.
     pub(super) fn renew(
         disk: &dyn Disk,
         dir: &Path,
@@ -124,7 +128,7 @@ impl MarkFile {
         };
         let path = dir.join(MARK_FILE);
         match atomic_file::replace(disk, &path, fill) {
-            // A node must start on a full disk, too.
+            // The node must be able to start on a full disk, so overwrite the existing file instead.
             Err(full) if full.kind() == io::ErrorKind::StorageFull => {
                 let filled = fill(&disk.open(&path).map_err(|_| full)?)?;
                 filled.file.sync().map(|()| filled)
@@ -141,13 +145,13 @@ impl MarkFile {
         self.mark.doubt = None;
     }
 
-    /// The mark for a log that is about to be synced up to `synced`.
-    pub(super) fn at(&self, synced: u64, summary: &LogSummary) -> Self {
+    /// Returns an updated mark, to be written once the log is synced up to `synced`.
+    pub(super) fn updated(&self, synced: u64, summary: &LogSummary) -> Self {
         let mark = Mark { synced, summary: summary.clone(), ..self.mark };
         Self { file: Arc::clone(&self.file), mark }
     }
 
-    /// Blocking.
+    /// Overwrites the mark file in place, without syncing it. Blocking.
     pub(super) fn write(&self) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(MARK_BYTES);
         frame::put(&mut bytes, 0, 0, |out| codec::encode_into(&self.mark, out))?;
@@ -155,7 +159,7 @@ impl MarkFile {
         self.file.write_all_at(&bytes, 0)
     }
 
-    /// Blocking.
+    /// Makes the last written mark durable. Blocking.
     pub(super) fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }

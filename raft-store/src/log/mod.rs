@@ -1,10 +1,8 @@
-//! Raft's log and vote on disk: openraft's log storage over our own journal. A write is acknowledged only
-//! after it is synced.
+//! Implements openraft's log storage on top of Troupe's journal. A write is acknowledged only after it is
+//! synced.
 //!
-//! Writes that arrive during a sync, votes included, share the next sync, because everything is in one
-//! journal in one order.
-//! An error of a write or a sync goes to openraft, which stops. Failed syncs are never retried. See
-//! docs/adr/0008.
+//! Entries and votes share one journal, so all writes that arrive during a sync share the next sync. A write
+//! or sync error is passed to openraft, which then stops. Failed syncs are never retried. See docs/adr/0008.
 
 mod cache;
 mod frame;
@@ -34,9 +32,9 @@ pub use mark::LogDoubt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSizes {
-    /// A new file is begun when the current one reaches about this size. Its space is reserved in advance.
+    /// The approximate size of one log file, in bytes. Each file's space is preallocated.
     pub segment: u64,
-    /// The size of the entries kept in memory, measured as stored.
+    /// The size limit of the in-memory entry cache, in encoded bytes.
     pub cache: u64,
 }
 
@@ -46,10 +44,9 @@ impl Default for LogSizes {
     }
 }
 
-/// Slower syncs are logged, because they come close to the timeouts of elections and leases.
+/// A slower sync logs a warning, because it approaches the election and lease timeouts.
 const SLOW_SYNC_THRESHOLD: Duration = Duration::from_secs(1);
-/// Limits the entries that replication reads and sends in one append, in bytes. A single larger entry is
-/// still sent.
+/// Limits the entries that replication sends in one append request. A single larger entry is still sent.
 const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
@@ -68,9 +65,9 @@ struct LogInner {
     /// A sync is running. Writes that arrive now wait for the next one.
     syncing: bool,
     waiting: Vec<Waiter>,
-    /// The next file is being created.
+    /// A background task is preallocating the next segment file.
     preparing: bool,
-    /// Unneeded files are being removed.
+    /// A background task is deleting obsolete segment files.
     removing: bool,
 }
 
@@ -83,8 +80,8 @@ impl LogStore {
     /// background work.
     ///
     /// # Errors
-    /// Fails when data before the end of the log is damaged. Such a node must join again and get its data
-    /// from its peers.
+    /// Fails if the log is damaged, except for a torn write at its end. The node must then rejoin the cluster
+    /// to get its data from its peers.
     pub fn open(disk: SharedDisk, dir: &Path, sizes: LogSizes) -> io::Result<Self> {
         let journal = Journal::open(Arc::clone(&disk), dir, sizes.segment, sizes.cache)?;
         let shared = LogInner {
@@ -100,15 +97,14 @@ impl LogStore {
         Ok(store)
     }
 
-    /// The receiver loses its sender when every clone is dropped and all background work is done. The log is
-    /// closed then and may be opened again. Needed because openraft ends some of its tasks without waiting
-    /// for them.
+    /// Returns a channel that closes once all clones are dropped and all background work is done. Only then
+    /// may the log be reopened. Openraft's shutdown does not wait for all tasks that use the log.
     #[must_use]
     pub fn watch_open(&self) -> watch::Receiver<()> {
         self.open.subscribe()
     }
 
-    /// Why this log may lack what its node has acknowledged, if there is a reason.
+    /// Returns why the log may lack acknowledged entries or a vote. None if the log is believed complete.
     #[must_use]
     pub fn doubt(&self) -> Option<LogDoubt> {
         self.lock().journal.doubt()
@@ -124,7 +120,7 @@ impl LogStore {
         blocking(&*disk, move || mark.sync()).await
     }
 
-    /// The last entry, whether or not it is synced.
+    /// Returns the id of the last entry, even if that entry is not synced yet.
     pub(crate) fn last(&self) -> Option<LogIdOf<TypeConfig>> {
         self.lock().journal.summary().last
     }
@@ -133,7 +129,7 @@ impl LogStore {
         lock(&self.shared)
     }
 
-    /// Makes a change and waits until it is synced.
+    /// Applies `change` to the journal and waits until it is durable.
     async fn change_and_sync(&self, change: impl FnOnce(&mut Journal) -> io::Result<()>) -> io::Result<()> {
         let (sender, synced) = oneshot::channel();
         {
@@ -145,7 +141,8 @@ impl LogStore {
         synced.await.map_err(|_| io::Error::other("the log was closed before it was synced"))?
     }
 
-    /// Starts a sync for all waiting writes. If one is running, its end starts the next.
+    /// Starts one sync for all waiting writes. If a sync is already running, the next starts when it
+    /// finishes.
     fn sync(&self, shared: &mut LogInner) {
         if shared.syncing || shared.waiting.is_empty() {
             return;
@@ -163,7 +160,7 @@ impl LogStore {
                 let mut shared = store.lock();
                 shared.journal.end_sync(&sync, &result);
                 shared.syncing = false;
-                // Start the next sync first, so that the disk does not wait while the callers are told.
+                // Start the next sync before notifying the callers, to keep the disk busy.
                 store.sync(&mut shared);
             }
             notify_waiters(waiting, &result);
@@ -188,13 +185,13 @@ impl LogStore {
         }));
     }
 
-    /// Retries to reserve space after a failure.
-    pub(crate) fn reserve(&self) {
+    /// Preallocates the next segment file if an earlier try failed, for example on a full disk.
+    pub(crate) fn retry_preallocation(&self) {
         self.prepare_spare(&mut self.lock());
     }
 
-    /// Removes the files that are not needed any more. If a removal is running, its end starts the next. Two
-    /// removals at once could delete a newer file before an older one, and a log with a gap cannot be opened.
+    /// Deletes obsolete segment files in the background. Only one deletion runs at a time: concurrent
+    /// deletions could remove a newer file before an older one, and a log with a gap cannot be opened.
     fn remove_obsolete(&self, shared: &mut LogInner) {
         if shared.removing {
             return;
@@ -208,7 +205,7 @@ impl LogStore {
             shared.removing = false;
             match removed {
                 Ok(()) => store.remove_obsolete(&mut shared),
-                // The next purge retries.
+                // Keep the remaining files listed, so that the next purge retries deleting them.
                 Err(error) => {
                     tracing::warn!(%error, "failed to remove an unneeded file of the log");
                     shared.journal.restore_obsolete(obsolete);
@@ -319,7 +316,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// A caller that is told when a sync ends.
+/// A caller that waits for its write to be synced.
 enum Waiter {
     /// Appended entries, with openraft's callback.
     Append {
@@ -341,7 +338,7 @@ impl Debug for Waiter {
     }
 }
 
-/// Tells the callers in the order in which they arrived.
+/// Sends the sync's result to each waiter, in arrival order.
 fn notify_waiters(waiting: Vec<Waiter>, result: &io::Result<()>) {
     let copy = || match result {
         Ok(()) => Ok(()),
@@ -355,7 +352,7 @@ fn notify_waiters(waiting: Vec<Waiter>, result: &io::Result<()>) {
                 metrics::histogram!(APPEND_SECONDS).record(since.elapsed());
                 callback.io_completed(copy());
             }
-            // The caller may have gone. Then nobody needs the result.
+            // Ignore a send error: it only means that the caller stopped waiting.
             Waiter::Change(sender) => drop(sender.send(copy())),
         }
     }

@@ -8,7 +8,7 @@ use crate::encoding::{self, Encodable};
 use crate::types::TypeConfig;
 use codec::{self, Error};
 
-/// The vote, the commit index and the bounds of the log.
+/// The vote, the commit index and the log's first and last entry ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogSummary {
     #[serde(with = "encoding")]
@@ -18,21 +18,21 @@ pub(super) struct LogSummary {
     /// The last entry that was removed because a snapshot covers it.
     #[serde(with = "encoding")]
     pub purged: Option<LogIdOf<TypeConfig>>,
-    /// The last entry, or the same as `purged` when the log has no entries.
+    /// The last entry's id. Equals `purged` when the log has no entries.
     #[serde(with = "encoding")]
     pub last: Option<LogIdOf<TypeConfig>>,
 }
 
 #[derive(Debug)]
 pub(super) enum Record {
-    /// The first record of each file: the result of all files before it.
+    /// The first record of each file. Summarises all earlier files, so that they can be deleted.
     LogSummary(LogSummary),
     Entry(EntryOf<TypeConfig>),
     Vote(VoteOf<TypeConfig>),
     Committed(LogIdOf<TypeConfig>),
-    /// The entries after this one are removed. None removes all.
+    /// Removes the entries after the given id, or all entries if it is None.
     Truncate(Option<LogIdOf<TypeConfig>>),
-    /// The entries up to this one are removed.
+    /// Removes the entries up to and including the given id.
     Purge(LogIdOf<TypeConfig>),
 }
 
@@ -60,7 +60,6 @@ fn decode<T: Encodable>(bytes: &[u8]) -> Result<T, Error> {
 const RECORD_DESCRIPTION: &str = "a record of the log";
 
 impl Record {
-    /// Appends the encoded record to `out`.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> Result<(), Error> {
         match self {
             Self::LogSummary(summary) => {

@@ -1,5 +1,5 @@
-//! Reads the journal when it is opened. An incomplete end is cut off; `mark` tells whether it was acknowledged.
-//! Any other difference from what was written is damage, and the log is refused.
+//! Replays the journal at startup. A torn write at the end is cut off, and the `mark` module then checks
+//! whether acknowledged data was lost. Any other corruption is damage, and the log is refused.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::quarantine::REPAIR_HINT;
 pub(super) struct RecoveredJournal {
     pub contents: JournalIndex,
     pub segments: std::collections::VecDeque<Segment>,
-    /// The position of the next frame.
+    /// The log position at which the next frame is written.
     pub end: u64,
 }
 
@@ -40,12 +40,12 @@ impl From<RecoveryError> for io::Error {
     }
 }
 
-/// A position without a valid frame.
+/// The place where replay stopped because it found no valid frame.
 struct BadFrame {
     segment: usize,
     offset: u64,
     why: String,
-    /// True when an interrupted write cannot have caused this.
+    /// True if the corruption cannot be explained by an interrupted write.
     is_damage: bool,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<RecoveredJour
             (offset, at) => {
                 let (why, is_damage) = match at {
                     FrameScan::Later => return Err(newer_format_error(dir, segment, offset)),
-                    // The checksum is right, so a later release wrote this record.
+                    // The checksum is valid but the record cannot be decoded, so a later release wrote it.
                     FrameScan::Frame { body, .. } if Record::decode(body).is_err() => {
                         return Err(newer_format_error(dir, segment, offset));
                     }
@@ -97,7 +97,7 @@ pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<RecoveredJour
     Ok(found)
 }
 
-/// The files of the journal in order. Removes a file that was prepared but never used.
+/// Opens the journal's segment files in order, and deletes a leftover spare file.
 fn open_segments(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<Segment>> {
     let mut segments = Vec::new();
     for path in disk.list(dir)? {
@@ -122,7 +122,7 @@ fn read_all(segment: &Segment) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Replays the frames of a file. Returns the position where it stopped, and what is there.
+/// Applies a segment's records to `found`. Returns the offset where replay stopped and the scan result there.
 fn replay<'a>(
     found: &mut RecoveredJournal,
     segment: &Segment,
@@ -147,7 +147,7 @@ fn replay<'a>(
     }
 }
 
-/// Applies a record. Returns false when it does not fit the records before it.
+/// Applies a record to the index. Returns false if the record is inconsistent with earlier records.
 fn apply_record(contents: &mut JournalIndex, record: Record, position: FramePosition, first: bool) -> bool {
     match record {
         Record::LogSummary(summary) if first => {
@@ -182,16 +182,17 @@ fn describe_mismatch(contents: &JournalIndex, body: &[u8]) -> String {
     }
 }
 
-/// Returns the bad position if it is a write that was never acknowledged. Anything else is damage.
+/// Returns `bad` if it can be a torn write that was never synced. Otherwise fails, because the log is
+/// damaged.
 fn check_torn_write(segments: &[Segment], dir: &Path, bad: BadFrame) -> io::Result<BadFrame> {
     let segment = &segments[bad.segment];
     let mut synced = 0;
-    for newer_format_error in &segments[bad.segment..] {
-        let bytes = read_all(newer_format_error)?;
-        let from = if newer_format_error.start == segment.start { bad.offset } else { 0 };
-        synced = synced.max(frame::highest_synced(&bytes[from as usize..], newer_format_error.start, from));
+    for file in &segments[bad.segment..] {
+        let bytes = read_all(file)?;
+        let from = if file.start == segment.start { bad.offset } else { 0 };
+        synced = synced.max(frame::highest_synced(&bytes[from as usize..], file.start, from));
     }
-    // The first file of a journal is synced before anything else is written to it.
+    // Older files are deleted only after the next file's first frame is synced, so that frame cannot be torn.
     let first = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
     if bad.is_damage || first || synced > segment.start + bad.offset {
         let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -225,7 +226,7 @@ fn truncate_torn_end(
             "cutting off an incomplete write at the end of the log"
         );
         segment.file.set_len(bad.offset)?;
-        // A failure only makes later writes slower.
+        // Preallocation is optional: without it, later writes are only slower.
         if let Err(error) = segment.file.reserve(length) {
             tracing::debug!(%error, "failed to reserve space");
         }
@@ -235,7 +236,7 @@ fn truncate_torn_end(
     Ok(())
 }
 
-/// Checks that no entry is missing.
+/// Checks that the files hold every entry between the last purged entry and the end of the log.
 fn check_complete(contents: &JournalIndex) -> Result<(), String> {
     let (summary, range) = (&contents.summary, contents.range());
     let first = summary.purged.map(|purged| purged.index + 1);

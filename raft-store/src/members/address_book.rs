@@ -1,23 +1,23 @@
-//! The addresses of the members: as recorded in the membership, or as a member has announced since.
+//! Tracks each member's address: the address in Raft's membership, or a newer one that the member announced.
 //!
-//! Every new connection looks here, because Raft keeps its connections when an address changes.
+//! Every new link looks up its address here, because Raft keeps its old clients when an address changes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::types::NodeAddress;
 
-/// Addresses by node id. Clones share the same book.
+/// Member addresses by node id. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AddressBook(Arc<Mutex<Addresses>>);
 
 #[derive(Debug, Default)]
 struct Addresses {
-    /// Recorded in the membership.
+    /// The addresses in Raft's membership.
     recorded: BTreeMap<u64, String>,
-    /// Announced by members, where that differs from the membership.
+    /// Addresses that members announced and that differ from the recorded ones.
     announced: BTreeMap<u64, String>,
-    /// Why members have refused the last link that this node opened to them.
+    /// For each member that refused this node's last link, the reason it gave.
     refusals: BTreeMap<u64, String>,
 }
 
@@ -26,9 +26,9 @@ impl AddressBook {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes over the addresses in the membership. Drops an announced address once the membership has it, or
-    /// once the node is not a member any more.
-    pub(crate) fn learn<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
+    /// Replaces the recorded addresses with those in Raft's membership. Forgets an announced address once it
+    /// is recorded, or once its node has left the cluster.
+    pub(crate) fn set_recorded<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
         let mut table = self.lock();
         table.recorded = members.map(|(id, node)| (*id, node.cluster_addr.clone())).collect();
         let Addresses { recorded, announced, refusals } = &mut *table;
@@ -36,7 +36,7 @@ impl AddressBook {
         announced.retain(|id, addr| recorded.get(id).is_some_and(|known| known != addr));
     }
 
-    /// Records the address that a member announced.
+    /// Records the address that a member announced. Ignores nodes that are not members.
     pub(crate) fn announce(&self, id: u64, addr: &str) {
         let mut table = self.lock();
         match table.recorded.get(&id) {
@@ -50,12 +50,12 @@ impl AddressBook {
         }
     }
 
-    /// Announced addresses that the membership does not have yet.
+    /// Returns the announced addresses that are not in Raft's membership yet.
     pub(crate) fn announced(&self) -> BTreeMap<u64, String> {
         self.lock().announced.clone()
     }
 
-    /// Records why a member refused the last link, or that it accepted it.
+    /// Records why a member refused this node's last link. None clears the reason.
     pub(crate) fn set_refusal(&self, id: u64, why: Option<String>) {
         match why {
             Some(why) => self.lock().refusals.insert(id, why),
@@ -67,7 +67,7 @@ impl AddressBook {
         self.lock().refusals.get(&id).cloned()
     }
 
-    /// The latest known address of a member.
+    /// Returns a member's address, preferring an announced address to the recorded one.
     pub(crate) fn find(&self, id: u64) -> Option<String> {
         let table = self.lock();
         table.announced.get(&id).or_else(|| table.recorded.get(&id)).cloned()
@@ -86,18 +86,18 @@ mod tests {
         };
         addresses.announce(1, "new");
         assert_eq!(addresses.find(1), None);
-        addresses.learn(members("old").iter());
+        addresses.set_recorded(members("old").iter());
         assert_eq!(addresses.find(1).as_deref(), Some("old"));
         addresses.announce(1, "new");
         assert_eq!((addresses.find(1).as_deref(), addresses.announced().len()), (Some("new"), 1));
-        addresses.learn(members("old").iter());
+        addresses.set_recorded(members("old").iter());
         assert_eq!(addresses.find(1).as_deref(), Some("new"));
-        addresses.learn(members("new").iter());
+        addresses.set_recorded(members("new").iter());
         assert_eq!((addresses.find(1).as_deref(), addresses.announced().len()), (Some("new"), 0));
         addresses.announce(1, "old");
         addresses.announce(1, "new");
         assert_eq!(addresses.announced().len(), 0);
-        addresses.learn(BTreeMap::new().iter());
+        addresses.set_recorded(BTreeMap::new().iter());
         assert_eq!(addresses.find(1), None);
     }
 }

@@ -1,5 +1,5 @@
-//! Records what the members agree on: the release that they all run, and the values of settings. Only the leader
-//! does this.
+//! Lets the leader commit what the members agree on: the release that they all support, and the values of
+//! cluster-wide settings.
 
 use std::collections::BTreeSet;
 
@@ -10,22 +10,22 @@ use super::rules::LeaderView;
 use crate::types::Proposal;
 
 impl Members {
-    /// Proposes the release that all members support, if it is later than the agreed one.
+    /// Raises the cluster's agreed release once all members support a later release.
     pub(super) async fn raise_release(&self) {
         let metrics = self.metrics();
         let state = self.view.current().state.clone();
         let mut members = metrics.membership_config.nodes().map(|(id, _)| NodeId(*id));
-        // An absent member may come back with its old build.
+        // Wait while any member is lost or unregistered, because it may come back with an older build.
         let mut is_here = |id| state.nodes.get(&id).is_some_and(|node| !node.lost);
         let Some(to) = state.next_release().filter(|_| members.all(&mut is_here)) else {
             return;
         };
-        if self.write(RaiseRelease { to }.into()).await {
+        if self.commit_command(RaiseRelease { to }.into()).await {
             tracing::info!(%to, "raised the release");
         }
     }
 
-    /// Adopts the values of settings that all voters have announced.
+    /// Makes a setting's value cluster-wide once all voters have announced the same value.
     pub(super) async fn adopt_settings(&self, observed: &LeaderView) {
         let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
         // A sole voter does not decide alone: the learners must agree, too.
@@ -33,7 +33,7 @@ impl Members {
         let nodes: Vec<_> = deciding.copied().map(NodeId).collect();
         let state = self.view.current().state.clone();
         let due = state.settings_to_adopt(&nodes);
-        if due.is_empty() || !self.write(AdoptSettings { nodes }.into()).await {
+        if due.is_empty() || !self.commit_command(AdoptSettings { nodes }.into()).await {
             return;
         }
         if state.settings.is_empty() {
@@ -46,8 +46,9 @@ impl Members {
         }
     }
 
-    /// Returns whether the command was applied. If not, this leader or the next one checks again.
-    async fn write(&self, command: Command) -> bool {
+    /// Writes a command to the log and returns whether it was applied. Failures need no retry here, because
+    /// the leader's next periodic check proposes the command again.
+    async fn commit_command(&self, command: Command) -> bool {
         let entry = Entry::new(self.clock.now(), command);
         let mut leadership = self.leadership.clone();
         tokio::select! {

@@ -1,5 +1,5 @@
-//! Removes nodes that were admitted but never came: the join was interrupted, and nobody repeated it while
-//! its token was valid.
+//! Removes nodes that were admitted but never started. This happens when a join is interrupted and is not
+//! repeated before its token expires.
 
 use domain::limits::KEY_WINDOW_MILLIS;
 use domain::{ClusterState, NodeId, Timestamp};
@@ -8,7 +8,7 @@ use super::Members;
 use super::rules::{LeaderView, VotingRules};
 
 impl Members {
-    /// Removes the first such member, so that its name is free again.
+    /// Removes at most one member that was admitted but never started, which frees its name.
     pub(super) async fn remove_absent_joiner(&self, observed: &LeaderView) {
         let state = self.view.current().state.clone();
         let Some(node) =
@@ -25,8 +25,9 @@ impl Members {
     }
 }
 
-/// Finds a member that does not vote, is unreachable, and never registered. While its token is valid, the machine may
-/// still repeat the join. One more day is for a node that joined but could not register, for example without Docker.
+/// Finds an admitted member that does not vote, is unreachable and never registered. Waits until one day
+/// after its join token expired: the machine may still repeat the join, or may have joined but be unable to
+/// register, for example because Docker is missing.
 fn find_absent_joiner(
     observed: &LeaderView,
     rules: &VotingRules,

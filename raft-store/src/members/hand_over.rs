@@ -14,8 +14,8 @@ use crate::disk_space::Space;
 use crate::status::Leadership;
 
 impl Members {
-    /// Hands over to `to`, or to the voter with the most complete log. Returns the new leader. This node
-    /// continues as a follower.
+    /// Transfers leadership to `to`, or by default to the voter with the most complete log. Returns the new
+    /// leader. This node continues as a follower.
     pub(crate) async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         let refused =
             |why: String| MembersError::Refused { what: "cannot hand over leadership".to_owned(), why };
@@ -58,18 +58,17 @@ impl Members {
         Ok(NodeId(leader))
     }
 
-    /// Long enough for the election that follows a failed hand-over.
+    /// Returns a timeout that is long enough to cover the election after a failed hand-over.
     fn hand_over_timeout(&self) -> Duration {
         self.timings.election * 4
     }
 }
 
-/// Pause between two attempts to hand over leadership. The other nodes may be short of space, too.
+/// The pause between hand-overs. The other nodes may be low on space too, and could pass leadership back.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Hands over leadership when this node leads and its disk is short of space. Otherwise it would refuse new
-/// work for the whole cluster. This node does not know whether the next leader has enough space; that node
-/// checks for itself.
+/// Hands over leadership whenever this node leads and is low on disk space, because it would otherwise refuse
+/// new work for the whole cluster. The successor's disk is not checked; the successor runs the same loop.
 pub(crate) async fn hand_over_on_low_disk(
     mut space: watch::Receiver<Space>,
     mut leadership: watch::Receiver<Leadership>,

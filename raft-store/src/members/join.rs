@@ -1,7 +1,8 @@
-//! Admits new nodes. A machine without a certificate presents the secret of a join token. The token is used
-//! up through the log, and a member that has the CA's key signs the node's certificate.
+//! Admits new nodes. A machine without a certificate presents a join token's secret. A log entry marks the
+//! token as used, and a member that has the CA's key signs the node's certificate.
 //!
-//! The signer decides only by the replicated state: another member can ask it to sign, but not instruct it.
+//! The signing member trusts only the replicated state, so another member cannot make it sign for a node that
+//! was not admitted.
 
 use std::time::Duration;
 
@@ -20,14 +21,13 @@ use crate::outcome::ProposeError;
 use crate::store::Store;
 use crate::wire::{Request, Response};
 
-/// How long a certificate is valid, in days.
+/// The lifetime of a certificate that is issued to a joining node.
 const CERTIFICATE_DAYS: i64 = 825;
-/// How long a signing member waits for the entry that admits the node.
+/// How long a member waits to apply the log entry that admits the joining node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the whole exchange with a member.
+/// How long a joining machine waits for one member, from connecting to the reply.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The request of a machine that wants to join.
 #[derive(Serialize, Deserialize)]
 struct JoinRequest {
     secret: String,
@@ -37,13 +37,12 @@ struct JoinRequest {
     csr_pem: String,
 }
 
-/// A member's reply to a [`JoinRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 enum JoinReply {
     Admitted(JoinCredentials),
-    /// Refused with this token, or for this node.
+    /// The token or the node was rejected, so retrying cannot help.
     Refused(String),
-    /// May succeed later, or at another member.
+    /// A temporary failure. The request may succeed later or at another member.
     TryAgain(String),
 }
 
@@ -51,20 +50,20 @@ enum JoinReply {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinCredentials {
     pub cluster: ClusterId,
-    /// In PEM.
+    /// The node's new certificate, in PEM format.
     pub certificate: String,
-    /// The certificates of the CA, in PEM.
+    /// The CA's certificates, in PEM format.
     pub ca: String,
 }
 
 #[derive(Debug, Clone)]
 pub struct JoiningNode {
-    /// From the node's own data directory.
+    /// The id stored in the node's data directory.
     pub node: NodeId,
     pub name: NodeName,
-    /// The address of its cluster port.
+    /// The address of the node's cluster port, as `host:port`.
     pub cluster_addr: String,
-    /// Must be the same each time the node asks.
+    /// The certificate signing request. A repeated join must send the same request.
     pub csr_pem: String,
 }
 
@@ -72,14 +71,14 @@ pub struct JoiningNode {
 pub enum JoinError {
     #[error("the cluster refused this node: {0}")]
     Refused(String),
-    /// No member could be asked, or none could decide.
+    /// Every member was unreachable or reported a temporary failure.
     #[error("no member could admit this node: {0}; run the same command again")]
     Unavailable(String),
 }
 
 impl JoinTicket {
-    /// Asks the members in the token, one after the other. The same request gets the same answer, so an
-    /// interrupted join can be repeated.
+    /// Asks the token's members in turn to admit the node. The request is idempotent, so an interrupted join
+    /// can be repeated.
     pub async fn join(&self, newcomer: &JoiningNode) -> Result<JoinCredentials, JoinError> {
         let mut failures = Vec::new();
         for addr in &self.addrs {
@@ -112,11 +111,11 @@ impl JoinTicket {
 }
 
 impl Store {
-    /// Admits nodes from now on. Signs their certificates here if `signer` is given; otherwise a member that
-    /// has the CA's key does.
+    /// Starts serving join requests. If `signer` is None, certificates are signed by another member that has
+    /// the CA's key.
     pub fn accept_joins(&self, mut strangers: mpsc::Receiver<JoinConnection>, signer: Option<Signer>) {
         if let Some(signer) = signer {
-            // Ignore a second call: a node has the same key for its whole life.
+            // Keep the first signer if this is called twice: the CA key does not change while the node runs.
             let _ = self.membership().signer.set(signer);
         }
         let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
@@ -162,7 +161,7 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
         Err(error) => return JoinReply::Refused(format!("node.name: {error}")),
     };
     let token_hash = hash(&join_request.secret);
-    // Check first, so that an unknown token adds nothing to the log.
+    // Check the token before proposing, so that requests with unknown tokens cannot grow the log.
     if !is_known_token(store, &token_hash)
         && (store.linearizable().await.is_err() || !is_known_token(store, &token_hash))
     {
@@ -175,8 +174,8 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
             None => JoinReply::TryAgain("this member has no leader at the moment".to_owned()),
         };
     }
-    // Check before the node is admitted: a request that nobody can sign would leave behind a member that
-    // never comes.
+    // Validate the certificate request first. Otherwise the cluster would admit a node that can never get a
+    // certificate.
     if let Err(error) = transport::ca::check_request(&join_request.csr_pem) {
         return JoinReply::Refused(error.to_string());
     }
@@ -216,7 +215,7 @@ fn is_known_token(store: &Store, hash: &[u8; 32]) -> bool {
     store.state().join_tokens.iter().any(|(_, token)| token.hash == *hash)
 }
 
-/// Appends advice to a refusal.
+/// Formats a refusal, with a hint on how to resolve it where one is known.
 fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
     let what = match refusal {
         Refusal::NameTaken { .. } => format!("`troupe cluster remove {name}` does that"),

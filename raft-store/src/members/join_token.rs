@@ -1,4 +1,4 @@
-//! A join token as people copy it: the secret, the fingerprint of the CA, and the members to ask.
+//! The text form of a join token: the secret, the CA's fingerprint, and the addresses of members to contact.
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
@@ -6,9 +6,9 @@ use std::str::FromStr;
 use sha2::{Digest, Sha256};
 
 const PREFIX: &str = "troupe-join";
-/// Limits the length of a token, in bytes.
+/// The maximum length of a token's text.
 const MAX_BYTES: usize = 2048;
-/// Limits the number of members in a token.
+/// The maximum number of member addresses in a token.
 pub(crate) const MAX_ADDRS: usize = 5;
 
 /// A join token: `troupe-join.SECRET.FINGERPRINT.HOST:PORT,...`.
@@ -18,7 +18,7 @@ pub struct JoinTicket {
     secret: String,
     /// The SHA-256 of the CA's certificate.
     pub fingerprint: [u8; 32],
-    /// The cluster ports of 1 to 5 members.
+    /// The cluster addresses (`host:port`) of 1 to 5 members.
     pub addrs: Vec<String>,
 }
 
@@ -40,7 +40,7 @@ impl JoinTicket {
         Self { secret: hex(&secret), fingerprint, addrs: addrs.into_iter().take(MAX_ADDRS).collect() }
     }
 
-    /// The SHA-256 of the secret. The cluster stores only this.
+    /// Returns the SHA-256 of the secret. The cluster stores only this hash.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         hash(&self.secret)

@@ -1,4 +1,5 @@
-//! The mark of a node that joined with a token. It belongs to that cluster and must never form a new one.
+//! The `joined` file records which cluster a node joined with a token. Such a node must never form a new
+//! cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ const FILE: &str = "joined";
 pub(crate) struct JoinedCluster(pub Option<ClusterId>);
 
 impl JoinedCluster {
-    /// Blocking.
+    /// Reads the `joined` file, which is absent on nodes that did not join with a token. Blocking.
     pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Self> {
         let path = file(data_dir);
         match atomic_file::read(disk, &path) {
@@ -33,13 +34,12 @@ impl JoinedCluster {
     }
 }
 
-/// Marks the data directory of a new node as that of a member of `cluster`, durably. The node never forms
-/// another cluster. Blocking.
+/// Records durably that this node joined `cluster`, so that it never forms a cluster of its own. Blocking.
 pub fn mark_joined(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
     atomic_file::write(&LocalDisk, &file(data_dir), format!("{cluster}\n").as_bytes())
 }
 
-/// The cluster in the mark of a data directory, if there is one. Blocking.
+/// Returns the cluster that this data directory's node joined with a token, if any. Blocking.
 pub fn joined_cluster(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     JoinedCluster::read(&LocalDisk, data_dir).map(|joined| joined.0)
 }

@@ -1,5 +1,5 @@
-//! Restricts the links of the other protocols to present members. These links carry no node id, so the name
-//! in the certificate counts.
+//! Restricts non-Raft links to current members. These links carry no node id, so the peer is identified by
+//! the name in its certificate.
 
 use std::time::Duration;
 
@@ -12,18 +12,19 @@ use transport::{Link, LinkGuard, PeerName};
 use super::Members;
 use crate::store::{Store, upgrade};
 
-/// How soon a link is closed after its other side was removed.
+/// How often open links are checked, so that links from removed members are closed.
 const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Store {
-    /// Passes on only links that members have opened. Closes them when the member is removed.
+    /// Filters incoming links, and passes on only those from members. A link is closed when its peer is
+    /// removed.
     #[must_use]
     pub fn members_only(&self, mut incoming: mpsc::Receiver<Link>) -> mpsc::Receiver<Link> {
         let (passed, links) = mpsc::channel(incoming.max_capacity());
         let (store, shutdown) = (self.downgrade(), self.shutdown_token());
         self.tasks().spawn(async move {
             let (mut open, mut unknown) = (Vec::<(PeerName, LinkGuard)>::new(), JoinSet::new());
-            let mut leader_view = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
+            let mut check_interval = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
             loop {
                 let link = tokio::select! {
                     biased;
@@ -33,7 +34,7 @@ impl Store {
                         None => return,
                     },
                     Some(Ok(Some(link))) = unknown.join_next() => link,
-                    _ = leader_view.tick() => {
+                    _ = check_interval.tick() => {
                         let Some(store) = upgrade(&store) else { return };
                         open.retain(|(peer, hold)| !hold.is_closed() && store.membership().is_member_name(peer));
                         continue;
@@ -41,12 +42,12 @@ impl Store {
                 };
                 let Some(store) = upgrade(&store) else { return };
                 if !store.membership().is_member_name(&link.peer) {
-                    unknown.spawn(wait_for(store, link));
+                    unknown.spawn(recheck_membership(store, link));
                     continue;
                 }
                 let mut link = link;
                 open.push((link.peer.clone(), link.stream.hold()));
-                // Drop the link if the receiver has ended or has too many.
+                // Drop the link if the receiver is gone or its queue is full.
                 drop(passed.try_send(link));
             }
         });
@@ -54,8 +55,8 @@ impl Store {
     }
 }
 
-/// Returns the link if its other side turns out to be a member. It may have joined a moment ago.
-async fn wait_for(store: Store, link: Link) -> Option<Link> {
+/// Catches up with the leader, then returns the link if its peer is a member. The peer may have just joined.
+async fn recheck_membership(store: Store, link: Link) -> Option<Link> {
     let current = store.linearizable().await;
     if store.membership().is_member_name(&link.peer) {
         return Some(link);
@@ -82,7 +83,7 @@ impl Members {
         if peer.as_str().parse().is_ok_and(in_state) {
             return true;
         }
-        // One of the first nodes of the cluster that has not registered yet.
+        // A founding node that has not registered yet appears only in Raft's membership.
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut nodes = metrics.membership_config.nodes();

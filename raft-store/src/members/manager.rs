@@ -18,7 +18,7 @@ pub(crate) async fn run(members: Arc<Members>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        members.caller.addresses.learn(members.metrics().membership_config.nodes());
+        members.caller.addresses.set_recorded(members.metrics().membership_config.nodes());
         // A cluster without an id is still being formed by its first nodes.
         if members.view.current().state.cluster.is_none() {
             continue;
@@ -60,14 +60,14 @@ impl Members {
                 }
                 return;
             }
-            // Adds no voters. This completes a change that was left half done.
+            // Adding an empty set of voters makes openraft finish an interrupted joint consensus change.
             Change::Flatten => ChangeMembers::AddVoterIds(BTreeSet::new()),
             Change::Readdress(id, address) => ChangeMembers::SetNodes(BTreeMap::from([(id, address)])),
             Change::Add(id, address) => ChangeMembers::AddNodes(BTreeMap::from([(id, address)])),
             Change::Voters(voters) => ChangeMembers::ReplaceAllVoters(voters),
             Change::Drop(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
         };
-        // The change is valid only for the membership it was based on.
+        // Apply the change only if the membership has not changed since the decision.
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: based_on };
         let mut leadership = self.leadership.clone();
         tokio::select! {
@@ -76,7 +76,7 @@ impl Members {
                 Ok(done) => tracing::info!(index = done.log_id.index, "changed the members"),
                 Err(error) => tracing::warn!(%error, "failed to change the members; retrying"),
             },
-            // The next leader decides again.
+            // Stop waiting if this node loses leadership. The next leader makes its own decision.
             _ = leadership.wait_for(|now| !now.is_me) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! The requests about members that nodes send each other, and the replies.
+//! The membership requests and replies that nodes send each other.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum MembersRequest {
     List,
-    /// Remove a member forever.
+    /// Remove a member permanently.
     Remove(NodeId),
-    /// Hand over leadership to this node, or to the voter with the most complete log.
+    /// Transfer leadership to the given node, or by default to the voter with the most complete log.
     TransferLeader(Option<NodeId>),
-    /// Ask whether the sender is a member, and report its current address.
+    /// Ask whether the sender is still a member, and announce the sender's current address.
     Standing {
         cluster_addr: String,
     },
-    /// Sign a certificate for an admitted node, if possible.
+    /// Sign an admitted node's certificate. Fails unless the receiver has the CA's key.
     Sign {
         node: NodeId,
         csr_pem: String,
@@ -27,24 +27,24 @@ pub(crate) enum MembersRequest {
 pub(crate) enum MembersReply {
     Members(Vec<Member>),
     Done,
-    /// The new leader.
+    /// The node that leads after a leadership transfer.
     Leader(NodeId),
     Standing(MembershipStatus),
     Failed(MembersError),
-    /// The node's certificate and those of the CA, in PEM.
+    /// The node's certificate and the CA's certificates, in PEM format.
     Signed {
         certificate: String,
         ca: String,
     },
 }
 
-/// The status of a node, as reported by the member it asked.
+/// The answer to a node that asks whether it is still a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MembershipStatus {
     Member,
-    /// Not known to this member, perhaps not yet.
+    /// The answering member does not know the node, perhaps because its own log is behind.
     Unknown,
-    /// Removed. Holds the name it had.
+    /// The node was removed. Holds the node's former name.
     Removed(String),
 }
 
@@ -52,14 +52,14 @@ pub(crate) enum MembershipStatus {
 pub struct Member {
     pub id: NodeId,
     pub name: String,
-    /// The address of its cluster port, as `host:port`.
+    /// The address of the member's cluster port, as `host:port`.
     pub cluster_addr: String,
     pub role: Role,
-    /// The member was removed. It leaves once the remaining members are a safe majority without it.
+    /// The member's removal is committed. It stays listed until the others form a safe majority without it.
     pub leaving: bool,
-    /// The number of log entries it lacks. Only the leader knows.
+    /// How many log entries the member lags behind. Set only when the leader built the list.
     pub behind: Option<u64>,
-    /// How long the leader has not heard from it. Only the leader knows.
+    /// The time since the leader last heard from the member. Set only when the leader built the list.
     pub silent: Option<Duration>,
 }
 
@@ -75,7 +75,7 @@ pub enum Role {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum MembersError {
-    /// The change was certainly not made.
+    /// No leader was reached, and nothing was changed.
     #[error("timed out looking for a leader; nothing was changed, try again")]
     Unavailable,
     /// The change may or may not have been made.
@@ -83,10 +83,10 @@ pub enum MembersError {
     Unknown,
     #[error("no member has the id {node}")]
     NotFound { node: NodeId },
-    /// The request is harmful or makes no sense.
+    /// The request is invalid, or would endanger the cluster.
     #[error("{what}: {why}")]
     Refused {
-        /// What was refused.
+        /// The operation that failed, such as "cannot hand over leadership".
         what: String,
         /// The reason, and what to do.
         why: String,

@@ -1,7 +1,6 @@
-//! Who belongs to the cluster and who votes: the leader's manager, requests from people, the orderly stop of
-//! a leader, and how a node learns that it was removed.
+//! Manages who belongs to the cluster and who votes: joins, removals, promotions and leadership hand-overs.
 //!
-//! Raft's membership is changed only here, one change at a time.
+//! Only this module changes Raft's membership, and it makes one change at a time.
 
 mod address_book;
 mod agreement;
@@ -55,7 +54,7 @@ use crate::status::Leadership;
 use crate::types::{NodeAddress, TypeConfig};
 use rules::{LeaderView, Peer};
 
-/// Shared by all parts of this module.
+/// The handles and state that the membership tasks and request handlers share.
 pub(crate) struct Members {
     pub raft: RaftHandle,
     pub view: View,
@@ -71,22 +70,22 @@ pub(crate) struct Members {
     /// Set once this node knows that it was removed.
     pub removed: watch::Sender<Option<RemovalNotice>>,
     pub observations: Mutex<TermObservations>,
-    /// Callers that other members have vouched for. Locked while the members are asked about a caller that
-    /// this node does not know.
+    /// The ids and names of unknown callers that another member has confirmed as members. The lock is held
+    /// while the other members are asked, so only one such query runs at a time.
     pub confirmed_callers: tokio::sync::Mutex<BTreeSet<(u64, String)>>,
     /// Signs certificates for admitted nodes. Set only if this node has the CA's key.
     pub signer: OnceLock<Signer>,
 }
 
-/// What this node has observed during the current term.
+/// What this node has observed about the members. Reset when the node leads in a new term.
 #[derive(Debug, Default)]
 pub(crate) struct TermObservations {
     term: u64,
-    /// When each member was first seen.
+    /// When this leader first saw each member in the membership.
     first: BTreeMap<u64, Instant>,
     /// Since when each member has been reachable and caught up.
     caught_up_for: BTreeMap<u64, Instant>,
-    /// See [`crate::Store::set_powerless_term`].
+    /// A term whose leader reported that it has no quorum. See [`crate::Store::set_quorumless_term`].
     powerless_term: Option<u64>,
 }
 
@@ -107,7 +106,8 @@ impl Members {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// What this node sees if it leads, and the log id of the last membership change.
+    /// Returns the leader's view of the members and the log id of the last membership change. Returns None on
+    /// a follower.
     fn leader_view(&self) -> Option<(LeaderView, Option<LogIdOf<TypeConfig>>)> {
         let metrics = self.metrics();
         let me = self.id();
@@ -153,15 +153,14 @@ impl Members {
         Some((observed, *membership.log_id()))
     }
 
-    /// The addresses that members have announced. Adds this node's own, because it announces nothing to
-    /// itself.
+    /// Returns the addresses that members have announced, plus this node's own address.
     fn announced_addresses(&self) -> BTreeMap<u64, String> {
         let mut announced_addresses = self.caller.addresses.announced();
         announced_addresses.insert(self.id(), self.me.cluster_addr.clone());
         announced_addresses
     }
 
-    /// Nodes that were admitted but are not among these members of Raft yet.
+    /// Returns the admitted nodes that are not yet in Raft's membership, which is given as `members`.
     fn admitted(&self, members: &BTreeSet<u64>) -> BTreeMap<u64, NodeAddress> {
         let state = self.view.current().state.clone();
         let address = |admission: &domain::Admission| NodeAddress {

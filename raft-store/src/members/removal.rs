@@ -1,6 +1,6 @@
-//! How a node learns that it was removed: from the replicated state while it still receives it, otherwise by
-//! asking the members it knows. The request also carries the node's current address, so that a node that
-//! moved is found again.
+//! Detects that this node was removed from the cluster. The node checks its replicated state, and asks the
+//! other members when it no longer hears from a leader. That request also announces the node's current
+//! address, so that the cluster can find a node that moved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use super::{Members, MembersReply, MembersRequest};
 use crate::types::NodeAddress;
 use crate::wire::{self, Request, Response};
 
-/// A node counts as cut off after this many election timeouts.
-const SILENT_ELECTIONS: u32 = 4;
+/// A node counts as cut off after this many election timeouts without contact.
+const CUT_OFF_ELECTION_TIMEOUTS: u32 = 4;
 
-/// This node was removed from its cluster.
+/// Tells the process that this node was removed from its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemovalNotice {
-    /// Never used again.
+    /// The removed node's id, which can never be used again.
     pub node: NodeId,
-    /// The name that the node had.
+    /// The removed node's name, which is free for reuse.
     pub name: String,
 }
 
 /// Runs until this node knows that it was removed.
 pub(crate) async fn run(members: Arc<Members>) {
-    // Also ask once at the start: the address of this node may have changed.
+    // Always ask once at startup, to announce this node's address in case it changed.
     let mut asked = false;
     let mut applied = members.view.index();
     let (pause, mut leadership) = (members.silent_after(), members.leadership.clone());
@@ -34,8 +34,8 @@ pub(crate) async fn run(members: Arc<Members>) {
         if let Some(name) = members.removal_in_state() {
             return members.publish_removal(name);
         }
-        // A node that leads without a majority counts as silent, too. It may have been removed under a later
-        // leader, and then no member answers it.
+        // A leader without a quorum also counts as cut off. A later leader may have removed it, in which case
+        // no member answers its Raft requests.
         let silent = members.is_cut_off();
         let belongs = members.raft.is_initialized().await.unwrap_or(false);
         if belongs && (silent || !asked) {
@@ -45,8 +45,8 @@ pub(crate) async fn run(members: Arc<Members>) {
             }
         }
         let wait = async {
-            // Look again as soon as an entry is applied: it may have removed this node. The list of voters
-            // may follow a step later.
+            // Check again after each applied entry, which may have removed this node. Wait one heartbeat
+            // first, because the voter list is updated slightly later.
             let _ = applied.changed().await;
             tokio::time::sleep(members.timings.heartbeat).await;
         };
@@ -64,7 +64,7 @@ pub(crate) async fn run(members: Arc<Members>) {
 
 impl Members {
     pub(super) fn silent_after(&self) -> Duration {
-        self.timings.election * SILENT_ELECTIONS
+        self.timings.election * CUT_OFF_ELECTION_TIMEOUTS
     }
 
     /// Whether this node has heard from neither a leader nor a majority of followers for a while.
@@ -73,15 +73,15 @@ impl Members {
         self.leader_contact.borrow().elapsed() >= limit && !self.has_quorum_ack(limit)
     }
 
-    /// Whether this node leads and a majority has confirmed it within this time.
+    /// Whether this node is the leader and a quorum has acknowledged it within the given time.
     pub(super) fn has_quorum_ack(&self, within: Duration) -> bool {
         let acknowledged =
             self.metrics().last_quorum_acked.map(|at| openraft::Instant::elapsed(&at.into_inner()));
         self.leadership.borrow().is_me && acknowledged.is_some_and(|ago| ago < within)
     }
 
-    /// The name of this node if the state has removed it and it no longer votes. Until then it is needed as a
-    /// voter.
+    /// Returns this node's name if the state lists it as removed and it no longer votes. A removed node must
+    /// keep running while it is still a voter.
     fn removal_in_state(&self) -> Option<String> {
         let state = self.view.current().state.clone();
         let removed = state.removed.get(&NodeId(self.id()))?;
@@ -93,7 +93,7 @@ impl Members {
         self.removed.send_replace(Some(RemovalNotice { node: NodeId(self.id()), name }));
     }
 
-    /// Asks all members. Returns the name under which this node was removed, if one of them reports that.
+    /// Asks all other members whether this node was removed. Returns its former name if any member says so.
     async fn query_removal(&self) -> Option<String> {
         let others: Vec<(u64, NodeAddress)> = self
             .metrics()
@@ -125,7 +125,8 @@ impl Members {
         }
     }
 
-    /// The status of the asking node, whose certificate was checked. Also records the node's address.
+    /// Returns the membership status of the authenticated caller `from`, and records a member's announced
+    /// address.
     pub(super) fn membership_status(&self, from: u64, cluster_addr: &str) -> MembershipStatus {
         let state = self.view.current().state.clone();
         let metrics = self.metrics();

@@ -1,4 +1,4 @@
-//! Answers requests about members, or forwards them to the leader, which alone can answer most of them.
+//! Handles membership requests. Most can be answered only by the leader, so other nodes forward them.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::status::Leadership;
 use crate::wire::{ProposalResult, Request, Response};
 
 impl Members {
-    /// Answers a request of another node, which may act for a person.
+    /// Answers a membership request from another node. `bearer` is the user's token, if the node acts for a
+    /// user.
     pub(crate) async fn answer(
         &self,
         ask: MembersRequest,
@@ -42,14 +43,16 @@ impl Members {
             }
             MembersRequest::Remove(_) | MembersRequest::TransferLeader(_) => match self.may_change(bearer) {
                 Ok(()) => self.answer_as_leader(ask, bearer).await.unwrap_or_else(MembersReply::Failed),
-                // The asking node does not know yet that it has to send the token.
+                // The sender's state is behind, so it did not send the token yet. `Unavailable` makes it
+                // retry.
                 Err(Denial::NoToken(_)) => MembersReply::Failed(MembersError::Unavailable),
                 Err(denial) => refused("cannot change the members", denial.to_string()),
             },
         }
     }
 
-    /// Whether the holder of this token may change members. Nodes of release 0.1 send no token.
+    /// Checks that the token has the admin right. Allows a missing token while the cluster is at release 0.1,
+    /// whose nodes send none.
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
         let state = &self.view.current().state;
         match bearer {
@@ -62,9 +65,9 @@ impl Members {
         }
     }
 
-    /// Asks the leader for a change, on behalf of the holder of a token or of this node itself. While nothing
-    /// was changed, asks again: another node may lead soon, or this node may not know yet that the leader
-    /// wants a token.
+    /// Asks the leader for a membership change, with a user's token or on this node's own behalf. Retries on
+    /// `Unavailable` until the proposal timeout: a leader may be elected soon, or this node may not know yet
+    /// that the leader requires the token.
     pub(crate) async fn request_change(
         &self,
         ask: MembersRequest,
@@ -83,7 +86,7 @@ impl Members {
         }
     }
 
-    /// Asks the leader once.
+    /// Sends the request to the leader without retrying, or answers it locally if this node leads.
     pub(super) async fn ask_leader(
         &self,
         leadership: Leadership,
@@ -103,7 +106,7 @@ impl Members {
         };
         match connection.call(&request, self.timings.propose).await {
             Ok(Response::Members(MembersReply::Failed(error))) => Err(error),
-            Ok(Response::Members(knows_removal)) => Ok(knows_removal),
+            Ok(Response::Members(reply)) => Ok(reply),
             Ok(other) => {
                 tracing::warn!(?other, "unexpected response of the leader to a request about members");
                 Err(MembersError::Unavailable)
@@ -126,7 +129,8 @@ impl Members {
         }
     }
 
-    /// All members as this node knows them. With `as_leader`, a leader adds what only it knows.
+    /// Lists the members that this node knows. If `as_leader` is set and this node leads, includes each
+    /// member's lag and time since last contact.
     pub(crate) fn list(&self, as_leader: bool) -> Vec<Member> {
         let (metrics, state) = (self.metrics(), self.view.current().state.clone());
         let observed = if as_leader { self.leader_view().map(|(observed, _)| observed) } else { None };
@@ -164,8 +168,8 @@ impl Members {
         members
     }
 
-    /// Waits until each other member has answered again, or counts as unreachable. One that has stopped a moment ago
-    /// still looks reachable.
+    /// Returns the leader's view once every member but `except` has answered again or counts as unreachable.
+    /// Without the wait, a member that has just stopped would still look reachable.
     async fn await_fresh_view(&self, except: NodeId) -> Option<LeaderView> {
         let began = Instant::now();
         loop {
@@ -179,8 +183,8 @@ impl Members {
         }
     }
 
-    /// Removes a member if the others are a safe majority without it. This only records the removal in the
-    /// log; the manager of the current leader carries it out.
+    /// Commits a member's removal, unless the remaining voters would lack a quorum. The leader's membership
+    /// task then takes the member out of Raft.
     pub(super) async fn remove(&self, node: NodeId, bearer: Option<&Bearer>) -> Result<(), MembersError> {
         let observed = self.await_fresh_view(node).await.ok_or(MembersError::Unavailable)?;
         let state = self.view.current().state.clone();

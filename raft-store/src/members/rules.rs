@@ -1,5 +1,4 @@
-//! Decides which change of the members is due next. Pure: the input is what the leader sees, the output is
-//! one change.
+//! Decides the next membership change, as a pure function of the leader's view of the members.
 //!
 //! See docs/adr/0010.
 
@@ -13,16 +12,17 @@ use crate::types::NodeAddress;
 
 /// A learner counts as caught up when it is at most this many entries behind the leader.
 const MAX_CAUGHT_UP_LAG: u64 = 1000;
-/// With at most this many voters, a dead voter is replaced but never just demoted: two voters tolerate no
-/// failure, and neither do three of which one is dead.
+/// With this many voters or fewer, a dead voter is demoted only if a learner can replace it. Demoting alone
+/// gains nothing: two voters tolerate no more failures than three with one dead.
 const MIN_FAULT_TOLERANT_VOTERS: usize = 3;
 
-/// Limits who votes. These are one node's values; see [`VotingRules::with_cluster_settings`].
+/// The voting limits from this node's configuration. The leader combines them with the other nodes' values in
+/// [`VotingRules::with_cluster_settings`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Voting {
     /// The largest number of voters: odd, 1 to 7. All other members are learners.
     pub max_voters: usize,
-    /// A voter that was not heard for this long is replaced.
+    /// A voter that has been unreachable for this long is replaced.
     pub dead_after: Duration,
 }
 
@@ -32,28 +32,30 @@ impl Default for Voting {
     }
 }
 
-/// The limits that the leader applies.
+/// The limits and timeouts by which the leader promotes and demotes members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct VotingRules {
     pub max_voters: usize,
-    /// This many voters stay even if `max_voters` is less, because some member's configuration asks for them.
+    /// Surplus voters are demoted only down to this number, because some member is configured with a higher
+    /// `max_voters` than the cluster's agreed value.
     pub spared_voters: usize,
     pub dead_after: Duration,
-    /// A member that was heard within this time counts as reachable.
+    /// A member counts as reachable if the leader heard from it within this time.
     pub reachable_within: Duration,
     /// How long a learner must have been reachable and caught up before it may vote.
     pub settle: Duration,
 }
 
 impl VotingRules {
-    /// Derives the remaining times from Raft's heartbeat.
+    /// Builds the rules from this node's settings. `reachable_within` and `settle` are multiples of
+    /// `heartbeat`.
     pub(crate) fn new(voting: Voting, heartbeat: Duration) -> Self {
         let Voting { max_voters, dead_after } = voting;
         let (reachable_within, settle) = (heartbeat * 5, heartbeat * 20);
         Self { max_voters, spared_voters: 0, dead_after, reachable_within, settle }
     }
 
-    /// Replaces this node's values with the cluster's, so that one node's setting cannot demote a voter.
+    /// Applies the cluster-wide settings, so that one node's configuration cannot cause a voter's demotion.
     pub(crate) fn with_cluster_settings(self, state: &ClusterState) -> Self {
         let agreed = state.agreed_setting(&MAX_VOTERS);
         let largest = self.max_voters.max(state.largest_setting(&MAX_VOTERS) as usize);
@@ -69,51 +71,50 @@ impl VotingRules {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub address: NodeAddress,
-    /// How long it was not heard. Zero for the leader itself.
+    /// The time since the leader last heard from the member. Zero for the leader itself.
     pub silent: Duration,
-    /// The number of log entries it lacks.
+    /// How many log entries the member lags behind the leader.
     pub behind: u64,
-    /// How long it has been reachable and caught up without a break.
+    /// How long the member has been continuously reachable and caught up.
     pub caught_up_for: Duration,
-    /// It has received the entry that removed it.
+    /// Whether the member has received the log entry that removes it.
     pub knows_removal: bool,
 }
 
-/// Everything the leader bases its decision on.
+/// What the leader knows about the members: the input for deciding on a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaderView {
     pub me: u64,
-    /// The sets of voters. Two while a change is half done.
+    /// The voter sets: normally one, and two during joint consensus.
     pub configs: Vec<BTreeSet<u64>>,
-    /// All members of Raft, including the leader.
+    /// Every node in Raft's membership, including the leader.
     pub peers: BTreeMap<u64, Peer>,
-    /// The last membership change is committed.
+    /// Whether the last membership change is committed.
     pub settled: bool,
-    /// Admitted nodes that are not members of Raft yet.
+    /// Nodes that were admitted with a join token but are not in Raft's membership yet.
     pub admitted: BTreeMap<u64, NodeAddress>,
     /// The addresses that members have announced, whether or not the membership has them yet.
     pub announced_addresses: BTreeMap<u64, String>,
-    /// Members that the state has removed, whether or not Raft has dropped them yet.
+    /// Members whose removal is committed in the replicated state.
     pub removed: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Completes a change that an earlier leader left half done.
+    /// Completes a joint consensus change that an earlier leader left unfinished.
     Flatten,
-    /// Updates the address of a member.
     Readdress(u64, NodeAddress),
     /// Adds a learner.
     Add(u64, NodeAddress),
-    /// Makes exactly these members vote. Former voters continue as learners.
+    /// Replaces the set of voters. Demoted voters stay as learners.
     Voters(BTreeSet<u64>),
-    /// Drops a learner that was removed.
+    /// Takes a removed learner out of Raft's membership.
     Drop(u64),
     /// Hands over leadership, because the leader itself is to be removed.
     HandOver,
 }
 
-/// The next change, if one is due. At most one change runs at a time.
+/// Returns the next membership change. Returns None if none is needed or the last one is still uncommitted.
 pub(crate) fn decide(observed: &LeaderView, rules: &VotingRules) -> Option<Change> {
     if !observed.settled {
         return None;
@@ -133,7 +134,8 @@ fn readdress(observed: &LeaderView) -> Option<Change> {
     })
 }
 
-/// Drops a removed learner once it knows of its removal and can stop by itself, or when it is unreachable.
+/// Drops a removed learner once it has received its removal entry, so that it can stop by itself. An
+/// unreachable learner is dropped without waiting.
 fn drop_removed(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
     let learners =
         observed.peers.iter().filter(|(id, _)| !voters.contains(id) && observed.removed.contains(id));
@@ -155,7 +157,7 @@ fn change_voters(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u
         .or_else(|| promote(observed, rules, voters))
 }
 
-/// The voters without the leader. The one that has been silent for longest comes first.
+/// Returns the voters other than the leader, with the longest time since last contact first.
 fn voters_by_silence<'a>(observed: &'a LeaderView, voters: &'a BTreeSet<u64>) -> Vec<(u64, &'a Peer)> {
     let others = voters.iter().filter(|id| **id != observed.me);
     let mut others: Vec<_> = others.filter_map(|id| Some((*id, observed.peers.get(id)?))).collect();
@@ -182,7 +184,7 @@ fn replace_removed_leader(
     if successor(observed, rules).is_some() {
         return Some(Change::HandOver);
     }
-    // Nobody can take over. Promote a learner first.
+    // No other voter can take over as leader, so promote a learner first.
     let spare = promotable_learners(observed, rules, voters).first().copied()?;
     voter_change_if_safe(observed, rules, voters, voters.iter().copied().chain([spare]).collect())
 }
@@ -204,7 +206,8 @@ fn demote_surplus(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<
     voter_change_if_safe(observed, rules, voters, voters.iter().copied().filter(|id| *id != worst).collect())
 }
 
-/// Keeps the number of voters odd: four voters tolerate no more failures than three.
+/// Promotes one or two learners, so that the number of voters is odd. Four voters tolerate no more failures
+/// than three.
 fn promote(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
     let wanted = 1 + voters.len() % 2;
     let chosen = promotable_learners(observed, rules, voters);
@@ -219,7 +222,7 @@ fn promote(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -
     )
 }
 
-/// The voters without `id`. A learner takes its place if one is available and needed.
+/// Returns the voters without `id`, plus a replacement learner if one is ready and `max_voters` allows it.
 fn voters_without(
     observed: &LeaderView,
     rules: &VotingRules,
@@ -233,7 +236,7 @@ fn voters_without(
     rest
 }
 
-/// Learners that may vote. The most complete logs come first.
+/// Returns the learners that have been caught up long enough to vote, with the most complete log first.
 fn promotable_learners(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Vec<u64> {
     let fit = |(id, peer): &(&u64, &Peer)| {
         !voters.contains(id)
@@ -271,7 +274,8 @@ fn has_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>
     voters.iter().filter(|id| is_reachable(observed, rules, **id)).count() > voters.len() / 2
 }
 
-/// The next leader: a reachable voter that is not to be removed and has the most complete log.
+/// Picks the next leader: the reachable voter with the most complete log, excluding this node and removed
+/// members.
 pub(crate) fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u64> {
     let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
     let fit = voters.iter().filter(|id| {
@@ -280,7 +284,7 @@ pub(crate) fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u6
     fit.min_by_key(|id| (observed.peers.get(id).map_or(u64::MAX, |peer| peer.behind), **id)).copied()
 }
 
-/// The reason why a member cannot be removed now, if there is one.
+/// Returns why removing the member now would leave the cluster without a quorum. None if the removal is safe.
 pub(crate) fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) -> Option<String> {
     let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
     if !voters.contains(&id) {

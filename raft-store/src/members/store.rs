@@ -1,4 +1,4 @@
-//! The public functions of the store that concern members.
+//! The store's public methods for listing members, removing them and transferring leadership.
 
 use domain::NodeId;
 
@@ -6,8 +6,8 @@ use super::{Member, MembersError, MembersReply, MembersRequest, RemovalNotice, R
 use crate::store::Store;
 
 impl Store {
-    /// The leader, unless this node has lost contact with it, or it has lost its majority. Raft itself names the last
-    /// leader until another one is elected.
+    /// Returns the leader, or None if this node has lost contact with it or the leader has lost its quorum.
+    /// Raft itself keeps reporting the last leader until another is elected.
     #[must_use]
     pub fn live_leader(&self) -> Option<NodeId> {
         let members = self.membership();
@@ -18,17 +18,17 @@ impl Store {
                 leadership.is_me || members.observations().powerless_term != Some(leadership.term)
             })
         };
-        // The only voter needs nobody's answer.
+        // A sole voter is its own quorum, so it is never cut off.
         leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
     }
 
-    /// Names the term whose leader says that it has no majority, or None. Such a leader still sends heartbeats, so the
-    /// followers that it reaches cannot tell by themselves.
+    /// Records that the leader of `term` reported having no quorum. None clears the record. Such a leader
+    /// still sends heartbeats, so its followers cannot detect the problem themselves.
     pub fn set_quorumless_term(&self, term: Option<u64>) {
         self.membership().observations().powerless_term = term;
     }
 
-    /// All members as the leader knows them. Without a leader, as this node knows them.
+    /// Fetches the member list from the leader. Falls back to this node's own list if no leader answers.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();
         if self.live_leader().is_some()
@@ -43,19 +43,20 @@ impl Store {
         members
     }
 
-    /// All members as this node knows them, without asking anybody. Only a leader knows who is silent or behind.
+    /// Returns this node's own member list without a network call. `silent` and `behind` are set only on the
+    /// leader.
     #[must_use]
     pub fn known_members(&self) -> Vec<Member> {
         self.membership().list(self.is_leader())
     }
 
-    /// Why a member runs, but refuses the links of this node.
+    /// Returns the reason that `node` gave for refusing this node's last link, if it did.
     #[must_use]
     pub fn refusal_by(&self, node: NodeId) -> Option<String> {
         self.membership().caller.addresses.refusal(node.0)
     }
 
-    /// After this long without contact, a node counts as cut off.
+    /// Returns how long a node may go without contact before it counts as cut off.
     #[must_use]
     pub fn silent_after(&self) -> std::time::Duration {
         self.membership().silent_after()
@@ -67,21 +68,24 @@ impl Store {
         self.live_leader() == Some(NodeId(self.membership().id()))
     }
 
-    /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
+    /// Updates the leader gauge. Call this before each metrics scrape, because Raft reports no change when a
+    /// leader loses its quorum.
     pub fn record_leadership(&self) {
         metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.is_leader())));
     }
 
-    /// Removes a member forever, if the others are a safe majority without it. The removal is committed when
-    /// this returns. Soon after, the node stops voting and leaves the membership.
+    /// Removes a member permanently. The removal is committed when this function returns. Soon after, the
+    /// node stops voting and leaves Raft's membership.
     ///
     /// # Errors
-    /// [`MembersError::Refused`] says what to do first.
+    /// Fails with [`MembersError::Refused`] if the remaining voters would lack a quorum. The message says
+    /// what to do first.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
         self.membership().request_change(MembersRequest::Remove(node), None).await.map(drop)
     }
 
-    /// Hands leadership over to this voter, or to the one with the most complete log. Returns the new leader.
+    /// Transfers leadership to `to`, or by default to the voter with the most complete log. Returns the new
+    /// leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         match self.membership().request_change(MembersRequest::TransferLeader(to), None).await? {
             MembersReply::Leader(leader) => Ok(leader),
@@ -89,9 +93,8 @@ impl Store {
         }
     }
 
-    /// Call this before a planned stop. If this node leads and another voter is reachable, that voter leads
-    /// when this returns. The wait is limited; if the hand-over fails, the others elect a leader by
-    /// themselves.
+    /// Transfers leadership to another voter if this node leads. Call this before a planned stop. A failure
+    /// or timeout is only logged, because the other nodes then elect a leader themselves.
     pub async fn hand_over(&self) {
         if !self.leadership().borrow().is_me {
             return;
@@ -101,8 +104,8 @@ impl Store {
         }
     }
 
-    /// Resolves when this node knows that it was removed from its cluster. The process must stop then, and
-    /// starting it again does not help.
+    /// Waits until this node learns that it was removed from its cluster. The process must then exit;
+    /// restarting it does not help.
     pub async fn removed(&self) -> RemovalNotice {
         let mut removed = self.membership().removed.subscribe();
         match removed.wait_for(Option::is_some).await.map(|removed| removed.clone()) {

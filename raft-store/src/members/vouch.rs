@@ -1,7 +1,7 @@
-//! Decides whether an unknown caller belongs to the cluster: it may have joined while this node was away.
+//! Decides whether an unknown caller is a member. The caller may have joined while this node was offline.
 //!
-//! Only a node that hears no leader asks the other members, and only one question at a time, so that
-//! strangers cannot cause work.
+//! This node asks the other members only while it has no leader, and about one caller at a time, so that
+//! non-members cannot generate much load.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -12,14 +12,17 @@ use crate::connection::Connection;
 use crate::wire::{Request, Response};
 
 impl Members {
-    /// Asks the members that this node knows. True when one of them knows the caller by this id and name.
+    /// Asks the other members about an unknown caller. Returns true if any lists a member with this id and
+    /// name.
     pub(crate) async fn is_confirmed_member(&self, node: u64, name: &str) -> bool {
         let recent = self.timings.election;
         let has_leader = self.leader_contact.borrow().elapsed() < recent || self.has_quorum_ack(recent);
-        // Do not wait: the member that is asked may not know this node either, and ask back.
+        // Do not wait for the lock: the member being asked may not know this node either, and its own query
+        // back would deadlock.
         let Ok(mut known) = self.confirmed_callers.try_lock() else { return false };
         let caller = (node, name.to_owned());
-        // A leader opens several links, and counts as a leader once the first of them is open.
+        // Accept confirmed callers even once there is a leader. A new leader opens several links, and this
+        // node already has leader contact after the first.
         if known.contains(&caller) || has_leader {
             return known.contains(&caller);
         }
@@ -35,7 +38,7 @@ impl Members {
                 _ => false,
             }
         });
-        // One confirmation is enough, because other members may be away.
+        // One confirmation is enough, because the other members may be offline.
         let vouched = asks.collect::<FuturesUnordered<_>>().any(|knows| async move { knows }).await;
         if vouched {
             known.insert(caller);

@@ -1,4 +1,5 @@
-//! Notices on the leader that a member lacks entries which it has acknowledged. Openraft then sends them again.
+//! Lets the leader detect and report that a member has lost entries it had acknowledged. Openraft then
+//! resends those entries.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,23 +9,25 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use crate::types::{NodeAddress, TypeConfig};
 
-/// An entry, and the leader that it was acknowledged to.
+/// The leader's vote at the time of an acknowledgement, and the id of the acknowledged entry.
 type LastAck = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
 
-/// The last entry that one member has acknowledged. All its connections share this.
+/// Tracks the last entry that one member has acknowledged, across all connections to that member.
 #[derive(Debug)]
 pub(super) struct AcknowledgedEntry {
     member: NodeAddress,
     last: Mutex<LastAck>,
-    /// Counts the losses of all members.
+    /// Counts detected losses of acknowledged entries. Shared by all members.
     losses: Arc<AtomicU64>,
 }
 
-/// What is known of a request when it is sent. A later acknowledgement says nothing about its response.
+/// What the leader knew when it sent an append. The response is judged against this record, because
+/// acknowledgements that arrive in the meantime may be newer than the response.
 pub(super) struct SentAppend {
     vote: VoteOf<TypeConfig>,
     last: Option<LogIdOf<TypeConfig>>,
-    /// The member's last acknowledged entry, if the request builds on no later one.
+    /// The member's last acknowledged entry, if that covers the request's previous entry. A conflict response
+    /// then proves that the member lost data.
     promised: Option<LogIdOf<TypeConfig>>,
 }
 
@@ -53,7 +56,7 @@ impl AcknowledgedEntry {
             {
                 *known = Some((sent.vote, last));
             }
-            // Several requests may meet the same loss.
+            // Clear the acknowledgement, so that concurrent requests report the same loss only once.
             (AppendEntriesResponse::Conflict, _, Some(promised)) if known.take().is_some() => {
                 self.losses.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(

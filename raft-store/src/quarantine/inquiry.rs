@@ -1,4 +1,5 @@
-//! Takes a node through its quarantine: asks the other voters, adopts their term, and waits for the entries.
+//! Brings a node out of quarantine: queries the other voters, adopts their term, and waits for the missing
+//! entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,7 +9,7 @@ use openraft::alias::VoteOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use super::rules::{RecoveryTarget, VoterStatus, bound, needed_learners};
+use super::rules::{RecoveryTarget, VoterStatus, needed_learners, recovery_target};
 use super::{Quarantine, Stage};
 use crate::LogStore;
 use crate::connection::Connection;
@@ -17,13 +18,13 @@ use crate::members::{Members, MembersReply, MembersRequest, Role};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Request, Response};
 
-/// No node has this id: ids have 63 bits.
+/// A placeholder candidate id. It cannot collide with a real node, because node ids have only 63 bits.
 const NO_NODE: u64 = u64::MAX;
-/// A quarantine that lasts is logged again after this many election timeouts.
-const REMINDER_ELECTIONS: u32 = 50;
+/// The quarantine error is logged again after this many election timeouts.
+const REMINDER_ELECTION_TIMEOUTS: u32 = 50;
 
-/// A pre-vote that no candidate sends. It changes nothing, and every release answers it with its vote and its
-/// last entry.
+/// Builds a dummy pre-vote that queries a node's status. It has no side effects, and every release answers it
+/// with the node's vote and last log id.
 pub(crate) fn status_query() -> VoteRequest<TypeConfig> {
     VoteRequest::new(VoteOf::<TypeConfig>::new(0, NO_NODE), None)
 }
@@ -39,7 +40,7 @@ pub(crate) async fn run(quarantine: Quarantine, doubt: LogDoubt, members: Arc<Me
             if let Some(why) = quarantine.explain() {
                 tracing::error!("{why}");
             }
-            tokio::time::sleep(members.timings.election * REMINDER_ELECTIONS).await;
+            tokio::time::sleep(members.timings.election * REMINDER_ELECTION_TIMEOUTS).await;
         }
     };
     let inquiry = Inquiry { quarantine: &quarantine, members: &members, log: &log };
@@ -62,11 +63,11 @@ struct Inquiry<'a> {
 impl Inquiry<'_> {
     async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
         let (raft, timings) = (&self.members.raft, self.members.timings);
-        // By then, an election in which this node cast a vote that it has lost is won or over.
+        // This node may have cast a vote and lost the record. Wait until that election must have ended.
         tokio::time::sleep(timings.election).await;
         let bound = self.find_target().await;
-        self.adopt(bound.term).await?;
-        let needed = bound.last.max(doubt.had());
+        self.adopt_term(bound.term).await?;
+        let needed = bound.last.max(doubt.last_known_entry());
         self.quarantine.enter(Stage::CatchingUp(needed));
         while self.log.last() < needed {
             tokio::time::sleep(timings.heartbeat).await;
@@ -86,7 +87,7 @@ impl Inquiry<'_> {
             let asks = others.map(|(id, node)| async move { Some((*id, self.ask(*id, node).await?)) });
             let answers: BTreeMap<_, _> =
                 futures::future::join_all(asks).await.into_iter().flatten().collect();
-            // The entries that are lost may have changed the voters. The most complete log knows best.
+            // The lost entries may have changed the voters, so use the voter list of the most complete log.
             let best = answers.iter().max_by_key(|(_, answer)| answer.last);
             let voters = match best.filter(|(_, answer)| answer.last > self.log.last()) {
                 Some((id, _)) => self.voters_known_to(*id, &mut nodes).await,
@@ -94,7 +95,7 @@ impl Inquiry<'_> {
             };
             if let Some(voters) = voters {
                 let learners = needed_learners(me, &voters, nodes.keys().copied());
-                if let Some(bound) = bound(me, &voters, &answers)
+                if let Some(bound) = recovery_target(me, &voters, &answers)
                     && learners.iter().all(|id| answers.contains_key(id))
                 {
                     return bound;
@@ -138,16 +139,16 @@ impl Inquiry<'_> {
         Some(voters)
     }
 
-    /// Uses up this node's vote in that term, unless one is stored. From then on Raft itself refuses leaders of
-    /// earlier terms, and candidates of this one.
-    async fn adopt(&self, term: u64) -> io::Result<()> {
+    /// Raises this node's term to `term` by voting for a placeholder, unless the node has already voted in
+    /// it. Raft then rejects leaders of earlier terms and candidates of this term.
+    async fn adopt_term(&self, term: u64) -> io::Result<()> {
         loop {
             let request = VoteRequest::new(VoteOf::<TypeConfig>::new(term, NO_NODE), self.log.last());
             let response = self.members.raft.vote(request).await.map_err(io::Error::other)?;
             if response.vote.leader_id.term >= term {
                 return Ok(());
             }
-            // The lease of the last leader that this node remembers has not run out.
+            // Raft rejects the vote until the last known leader's lease expires, so retry.
             tokio::time::sleep(self.members.timings.heartbeat).await;
         }
     }

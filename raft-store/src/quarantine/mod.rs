@@ -1,8 +1,9 @@
-//! Keeps a node whose log may have lost acknowledged entries, or its vote, from doing harm until it has them
-//! again. See docs/adr/0032.
+//! Quarantines a node that may have lost acknowledged entries or its vote, so that it cannot break Raft's
+//! guarantees. See docs/adr/0032.
 //!
-//! Such a node first asks the other voters how far their logs go, and takes no part meanwhile. Then it accepts
-//! entries, and votes only for a candidate whose log goes that far. The quarantine ends when its own log does.
+//! The node first asks the other voters for their last entries, and neither votes nor accepts entries
+//! meanwhile. It then accepts entries, but votes only for candidates that have the latest reported entry. The
+//! quarantine ends when its own log reaches that entry.
 
 mod inquiry;
 mod rules;
@@ -18,29 +19,29 @@ use crate::types::TypeConfig;
 
 type LastEntry = Option<LogIdOf<TypeConfig>>;
 
-/// What every message about damaged data of a node ends with.
+/// Repair instructions that are appended to every error about damaged node data.
 pub(crate) const REPAIR_HINT: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine, with \
      another node's address and an admin token: it gets its data from the other nodes. If they have no leader, run \
      `troupe cluster recover --config FILE` on one of them first. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
      (docs/operations/recovery.md, \"A node whose data is damaged\")";
 
-/// Decides which of Raft's requests this node may send and accept. Clones share it.
+/// Decides which Raft requests this node may send and accept. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Quarantine(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
     stage: Option<(LogDoubt, Stage)>,
-    /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it is
-    /// safe, and it protects a node that has not noticed its own data loss.
+    /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it
+    /// is safe, and it protects a node that has not noticed its own data loss.
     committed: LastEntry,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Holds the names of the voters that have not answered.
+    /// The node is querying the other voters. Holds the names of those that have not answered.
     Asking(Vec<String>),
-    /// Nothing that this node has acknowledged is after this entry.
+    /// The node is waiting for its log to reach this entry, which covers everything it may have acknowledged.
     CatchingUp(LastEntry),
 }
 
@@ -58,12 +59,14 @@ impl Quarantine {
         self.lock().stage.is_some()
     }
 
-    /// False while this node may have forgotten a later term than the caller's.
+    /// Returns false until this node has recovered its term, because until then it cannot recognise a stale
+    /// leader.
     pub(crate) fn may_accept_leader(&self) -> bool {
         !matches!(self.lock().stage, Some((_, Stage::Asking(_))))
     }
 
-    /// Whether this node may help to elect a candidate with this log. That includes itself.
+    /// Whether this node may vote for a candidate whose log ends at `candidate`. Also applies to its own
+    /// candidacy.
     pub(crate) fn may_elect(&self, candidate: LastEntry) -> bool {
         let inner = self.lock();
         match inner.stage {
@@ -78,7 +81,8 @@ impl Quarantine {
         inner.committed = inner.committed.max(committed);
     }
 
-    /// Why this node is in quarantine, what it waits for, and what a person can do.
+    /// Returns a message for operators that says why this node is in quarantine and what to do. None if it is
+    /// not.
     pub(crate) fn explain(&self) -> Option<String> {
         let inner = self.lock();
         let (doubt, stage) = inner.stage.as_ref()?;

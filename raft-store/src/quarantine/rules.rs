@@ -1,4 +1,5 @@
-//! Decides whether the answers of the other voters cover all that this node may have forgotten. Pure.
+//! Pure rules that decide when enough voters have answered to cover everything a quarantined node may have
+//! lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +13,20 @@ use crate::types::TypeConfig;
 pub(super) struct VoterStatus {
     pub vote: VoteOf<TypeConfig>,
     pub last: LastEntry,
-    /// False if that node is in quarantine, too.
+    /// False if the answering node is also in quarantine.
     pub is_healthy: bool,
 }
 
-/// This node has voted in no later term, and has helped to commit no later entry.
+/// The term and the log entry that a quarantined node must reach. They are upper bounds on the terms it voted
+/// in and the entries it helped to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RecoveryTarget {
     pub term: u64,
     pub last: LastEntry,
 }
 
-/// The members that must answer besides a majority of the voters. The only voter commits by itself, so any learner
-/// may have an entry that it has lost.
+/// Returns the learners that must answer in addition to the voters. They matter only if this node is the sole
+/// voter: it commits alone, so any learner may hold an entry that this node has lost.
 pub(super) fn needed_learners(
     me: u64,
     voters: &BTreeSet<u64>,
@@ -34,18 +36,19 @@ pub(super) fn needed_learners(
     members.filter(|id| is_only_voter && *id != me).collect()
 }
 
-/// None while more answers are needed.
-pub(super) fn bound(
+/// Computes the term and entry that this node must reach. Returns None while more answers are needed.
+pub(super) fn recovery_target(
     me: u64,
     voters: &BTreeSet<u64>,
     answers: &BTreeMap<u64, VoterStatus>,
 ) -> Option<RecoveryTarget> {
     // If every voter has answered, no information is missing.
     let all_answered = voters.iter().all(|id| *id == me || answers.contains_key(id));
-    // Such a majority has a member of every quorum that this node was part of.
+    // A majority of healthy voters overlaps every quorum that this node was part of.
     let sound = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_healthy));
     let has_majority = sound.count() > voters.len() / 2;
-    // The leader may still count this node for entries that nobody else has yet.
+    // The leader must answer too: it may still count this node's acknowledgement of entries that no other
+    // follower has.
     let elected = answers.values().filter(|answer| answer.vote.committed).map(|answer| answer.vote.leader_id);
     let leader = elected.max_by_key(|leader| leader.term).map(|leader| leader.voted_for);
     let has_leader = leader.is_none_or(|leader| leader == me || answers.contains_key(&leader));
@@ -76,7 +79,7 @@ mod tests {
                 },
             )
         };
-        let found = bound(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
+        let found = recovery_target(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
         assert_eq!(found.term, 4);
         found.last.map(|last| last.index)
     }

@@ -1,7 +1,7 @@
-//! Decides who may open a link. Present members may, each under its own id. Guests may ask for the status of
-//! the cluster, and need a token for everything else.
+//! Decides who may open a Raft link. Current members may connect under their own id. Guests (non-members with
+//! a valid certificate) may query the cluster's status, and propose commands with a token.
 //!
-//! Raft's own requests are for members only: whoever can append to the log can do everything.
+//! Raft RPCs are for members only, because appending to the log gives full control of the cluster.
 
 use std::sync::Arc;
 
@@ -17,7 +17,6 @@ use crate::proposer;
 use crate::transport::Channel;
 use crate::wire::{Hello, ProposalResult, Request};
 
-/// The requests that a guest may send.
 pub(super) fn is_allowed_for_guests(request: &Request) -> bool {
     matches!(
         request,
@@ -29,14 +28,15 @@ pub(super) fn is_allowed_for_guests(request: &Request) -> bool {
 }
 
 impl Server {
-    /// The reason for refusing a link, if there is one.
+    /// Checks the caller's greeting and certificate. Returns why the link is refused, or None to accept it.
     pub(super) async fn refusal_reason(&self, hello: &Hello, link: &Channel) -> Option<String> {
         let (from, peer) = (hello.from, &link.peer);
-        let refusal = self.check(hello, peer);
+        let refusal = self.check_greeting(hello, peer);
         if refusal.is_some() {
             return refusal;
         }
-        // That member may have been replaced by the caller while this node was away.
+        // Look for a member with the caller's name but another id. The caller may have replaced that member
+        // while this node was offline.
         let same_name = self.find_member(|id, name| id != from && name == peer);
         if hello.target.is_none() {
             return same_name.map(|(id, name)| identity_mismatch(from, peer, id, &name));
@@ -58,8 +58,9 @@ impl Server {
         ))
     }
 
-    /// Finds a wrong cluster, a wrong target, a removed node, or an id that belongs to another member.
-    fn check(&self, hello: &Hello, peer: &str) -> Option<String> {
+    /// Returns a refusal if the greeting names the wrong cluster or target, comes from a removed node, or
+    /// uses another member's id.
+    fn check_greeting(&self, hello: &Hello, peer: &str) -> Option<String> {
         if let (Some(theirs), Some(ours)) = (hello.cluster, self.members.caller.cluster())
             && theirs != ours
         {
@@ -71,11 +72,11 @@ impl Server {
         if let Some(target) = hello.target.filter(|target| *target != self.me.node) {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));
         }
-        // A node without a log is new. Only the nodes with which it forms a cluster, or the cluster that
-        // admitted it, may call it. A call of any other cluster is meant for an earlier node that had a log
-        // under this id.
+        // A node without a log accepts only its fellow founders, or the cluster that admitted it. A call from
+        // any other cluster means that a node with this id once had a log and lost it.
         let is_new = {
-            // Release this before the metrics are read again: Raft may be waiting to write them in between.
+            // Release the metrics lock before taking it again, or a waiting Raft writer could cause a
+            // deadlock.
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.last_log_index.is_none() && metrics.current_term == 0
@@ -87,7 +88,7 @@ impl Server {
                 self.me.node, self.me.name
             ));
         }
-        // A removed node may still ask for its status, and learns of its removal.
+        // A removed node may still connect as a guest (without a target) to learn of its removal.
         if hello.target.is_some() && self.was_removed(hello.from) {
             return Some(format!("node {:016x} was removed from this cluster", hello.from));
         }
@@ -95,7 +96,7 @@ impl Server {
         other.map(|(id, name)| identity_mismatch(hello.from, peer, id, &name))
     }
 
-    /// The id and name of the first member that matches.
+    /// Returns the id and name of the first Raft member or admitted node that matches.
     fn find_member(&self, matches: impl Fn(u64, &str) -> bool) -> Option<(u64, String)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -120,27 +121,27 @@ impl Server {
         let state = &self.view.current().state;
         let in_raft = membership.get_node(&from).is_some_and(|node| node.name == peer);
         let admitted = || state.admitted.get(&NodeId(from)).is_some_and(|node| node.name.as_str() == peer);
-        // This node may have received only an old part of the log, from before the sender became a member.
-        // Accept the sender until this node has the entry that admitted it.
+        // A node that is catching up may have only early entries, from before the caller became a member.
+        // Accept expected callers until this node's own admission has arrived.
         let me = self.me.node;
         let knows_itself = membership.get_node(&me).is_some() || state.admitted.contains(&NodeId(me));
         in_raft || admitted() || (!knows_itself && self.expects_caller(from))
     }
 
-    /// Whether this node, which has no log yet, expects a call from `from`. Either both form a new cluster,
-    /// or a cluster has admitted this node, whose members it cannot know yet.
+    /// Whether a node without a log should accept the caller. It accepts fellow founders. After joining with
+    /// a token it accepts any caller, because it does not know the members yet.
     fn expects_caller(&self, from: u64) -> bool {
         self.members.caller.joined.0.is_some() || self.founders.borrow().contains(&from)
     }
 
-    /// Brings the commands of another process into the log, as far as they are allowed.
+    /// Proposes commands that another node or client forwarded. Logs and counts the denied commands.
     pub(super) async fn propose(
         &self,
         source: CommandOrigin,
         groups: Vec<CommandGroup>,
         link: &Channel,
     ) -> Vec<ProposalResult> {
-        // Use a shorter timeout than the other side, so that it still receives the answer.
+        // Time out before the sender does, so that the sender still receives the results.
         let deadline = Instant::now() + self.propose_timeout * 9 / 10;
         let space = *self.space.borrow();
         let (raft, view, clock) = (&self.raft, &self.view, &*self.clock);
@@ -160,9 +161,8 @@ impl Server {
         answers
     }
 
-    /// Like `propose`, for nodes of release 0.1. They do not know that a command can be denied, so they are
-    /// told that this node does not lead. The command is certainly not in the log, and they give up when it
-    /// times out.
+    /// Like `propose`, for nodes of release 0.1. They cannot decode `Denied`, so denied commands are reported
+    /// as `NotLeader`. The sender then retries until its timeout.
     pub(super) async fn propose_without_token(
         &self,
         from: u64,

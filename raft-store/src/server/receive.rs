@@ -1,8 +1,7 @@
-//! Receives snapshots. When a link breaks, the received part is kept, and the next link continues from there,
-//! even from another sender.
+//! Receives snapshots. An interrupted transfer resumes where it stopped, even with a different sender.
 //!
-//! The bytes of a snapshot depend only on its log index. If two nodes differ all the same, the checksum over
-//! the whole file does not match and the next transfer starts again.
+//! This works because a snapshot's bytes depend only on its log index. If two senders' files do differ, the
+//! whole-file checksum fails and the next transfer starts from the beginning.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +15,6 @@ use crate::transport::Channel;
 use crate::types::TypeConfig;
 use crate::wire::{self, Response};
 
-/// A partly received snapshot.
 struct PartialSnapshot {
     meta: SnapshotMetaOf<TypeConfig>,
     bytes: u64,
@@ -24,23 +22,23 @@ struct PartialSnapshot {
     got: u64,
 }
 
-/// Receives snapshots. Keeps at most one incomplete snapshot.
-pub(crate) struct Receiver {
+/// Receives snapshots, and keeps at most one partial file for resuming an interrupted transfer.
+pub(crate) struct SnapshotReceiver {
     snapshots: Arc<SnapshotDir>,
     partial: Mutex<Option<PartialSnapshot>>,
 }
 
-impl Receiver {
+impl SnapshotReceiver {
     pub(crate) fn new(snapshots: Arc<SnapshotDir>) -> Self {
         Self { snapshots, partial: Mutex::default() }
     }
 
-    fn keep(&self, partial: Option<PartialSnapshot>) -> Option<PartialSnapshot> {
+    fn replace_partial(&self, partial: Option<PartialSnapshot>) -> Option<PartialSnapshot> {
         std::mem::replace(&mut *self.partial.lock().unwrap_or_else(PoisonError::into_inner), partial)
     }
 
-    /// Tells the other side where to continue, and receives the rest of the snapshot. Returns the file
-    /// without checking it.
+    /// Tells the sender which offset to resume from, and receives the rest of the snapshot. The caller must
+    /// verify the returned file.
     pub(super) async fn receive(
         &self,
         meta: &SnapshotMetaOf<TypeConfig>,
@@ -48,7 +46,7 @@ impl Receiver {
         link: &mut Channel,
     ) -> io::Result<TemporarySnapshot> {
         let same = |partial: &PartialSnapshot| partial.meta == *meta && partial.bytes == bytes;
-        let mut partial = match self.keep(None).filter(same) {
+        let mut partial = match self.replace_partial(None).filter(same) {
             Some(partial) => partial,
             None => PartialSnapshot { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, got: 0 },
         };
@@ -58,7 +56,7 @@ impl Receiver {
         match self.fill(&mut partial, link).await {
             Ok(()) => Ok(partial.file),
             Err(error) => {
-                self.keep(Some(partial));
+                self.replace_partial(Some(partial));
                 Err(error)
             }
         }

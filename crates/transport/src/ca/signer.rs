@@ -1,7 +1,7 @@
-//! Signs with the CA's key. The signer chooses the name in the certificate; the request supplies only the
-//! public key.
+//! Signs node certificates with the CA's key.
 //!
-//! Everything else in a request (names, usages, a wish to be a CA) is ignored.
+//! Only the public key is taken from a certificate request. Requested names, key usages and CA flags are
+//! ignored.
 
 use std::fmt;
 use std::fs;
@@ -19,13 +19,12 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{CLUSTER_DNS, fingerprint, issue_error, set_validity};
 use crate::{Error, PeerName};
 
-/// Limits the size of a certificate request, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 
 pub struct Signer {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
-    /// When the CA's certificate expires. No certificate that it signs is valid for longer.
+    /// When the CA's certificate expires. Issued certificates expire no later than this.
     until: OffsetDateTime,
     bundle: String,
 }
@@ -37,7 +36,7 @@ impl fmt::Debug for Signer {
     }
 }
 
-/// Makes the same checks of a certificate request as [`Signer::sign`], without the CA's key.
+/// Validates a certificate request as [`Signer::sign`] does, but does not need the CA's key.
 pub fn check_request(csr_pem: &str) -> Result<(), Error> {
     read_request(csr_pem).map(drop)
 }
@@ -50,13 +49,13 @@ fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, Error>
     }
     let der = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes())
         .map_err(|e| refused(e.to_string()))?;
-    // This also checks the signature of the request.
+    // Parsing also verifies the request's signature.
     CertificateSigningRequestParams::from_der(&der).map_err(|e| refused(e.to_string()))
 }
 
 impl Signer {
-    /// Reads the CA's certificate and its key. While the CA is being replaced, the file holds several
-    /// certificates; the one that belongs to the key signs.
+    /// Reads the CA's certificate and key. During a CA rotation the file holds several certificates, and the
+    /// signer uses the certificate that matches the key.
     ///
     /// # Errors
     /// [`Error::WrongKey`] when the key belongs to none of the certificates, [`Error::NotValidNow`] when its
@@ -92,20 +91,20 @@ impl Signer {
         Err(refused)
     }
 
-    /// The fingerprint of the signing certificate.
+    /// Returns the fingerprint of the CA certificate that this signer uses.
     #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         fingerprint(&self.certificate)
     }
 
-    /// All certificates of the CA (PEM), for a node's `ca.pem`.
+    /// Returns all CA certificates in PEM format, to be saved as a node's `ca.pem`.
     #[must_use]
     pub fn bundle(&self) -> &str {
         &self.bundle
     }
 
-    /// Issues a certificate (PEM) in the name of `expected` for the key in the request. It is valid for
-    /// `days` from now, but no longer than the CA's certificate.
+    /// Issues a PEM certificate for the node `expected` and the request's public key. The certificate expires
+    /// after `days`, or with the CA's certificate if that is sooner.
     ///
     /// # Errors
     /// [`Error::Request`] when the request is too large, malformed, or not signed with its own key.

@@ -1,8 +1,7 @@
-//! Handles one new connection. Its first message tells whether it comes from a member or from a machine that
-//! wants to join. A member's certificate then tells which one it is.
+//! Runs the TLS handshake of one incoming connection. The protocols in the client's hello show whether it is
+//! a member or a joining machine. A member is then identified by its certificate.
 //!
-//! Only a client that offers the join protocol and no other gets TLS settings without client certificates.
-//! All others must show a certificate.
+//! A client may omit its certificate only if it offers the join protocol and no other.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +21,8 @@ use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION};
 use crate::{Link, LinkStream, PeerName, Protocol, Versions, keepalive, refusal};
 
 impl PortState {
-    /// `permit` is the connection's place among the handshakes.
+    /// Completes the handshake and passes the connection to its protocol. `permit` counts the connection
+    /// against the limit of concurrent handshakes.
     pub(super) async fn handshake(&self, tcp: TcpStream, remote: SocketAddr, permit: OwnedSemaphorePermit) {
         let deadline = Instant::now() + self.limits.handshake_timeout;
         let hello = async {
@@ -33,7 +33,7 @@ impl PortState {
         let offered = protocol::offered(hello.client_hello().alpn().into_iter().flatten());
         let (config, ours) = match &offered {
             Some((protocol, _)) if protocol == JOIN => {
-                // Free the place, because it is reserved for members.
+                // Joining machines have their own limit, so free this handshake slot for members.
                 drop(permit);
                 return self.accept_joiner(hello, remote, deadline).await;
             }
@@ -46,9 +46,9 @@ impl PortState {
             return;
         };
         if let Some((protocol, theirs)) = offered.filter(|_| is_refused(&stream)) {
-            return self.no_common_version(stream, remote, deadline, &protocol, theirs, ours).await;
+            return self.refuse_version(stream, remote, deadline, &protocol, theirs, ours).await;
         }
-        self.hand_over(stream, remote);
+        self.deliver_link(stream, remote);
     }
 
     async fn accept_joiner(&self, hello: StartHandshake<TcpStream>, remote: SocketAddr, deadline: Instant) {
@@ -61,7 +61,7 @@ impl PortState {
             );
             return;
         };
-        let accepting = hello.into_stream(self.identity.strangers());
+        let accepting = hello.into_stream(self.identity.join_server());
         let Some(stream) = self.before_deadline(deadline, remote, accepting).await else { return };
         if is_refused(&stream) {
             let refused = refusal::write(stream.into(), JOIN_VERSIONS);
@@ -76,14 +76,14 @@ impl PortState {
         };
     }
 
-    /// The versions of this protocol that this node speaks. An empty range for an unknown protocol.
+    /// Returns the versions of the protocol that this node speaks, or 0 to 0 if the protocol is unknown.
     fn supported_versions(&self, protocol: Option<&String>) -> Versions {
         let known =
             Protocol::ALL.into_iter().find(|known| protocol.is_some_and(|name| name == known.as_str()));
         known.map_or(Versions { min: 0, max: 0 }, |known| self.identity.supported_versions(known))
     }
 
-    async fn no_common_version(
+    async fn refuse_version(
         &self,
         stream: TlsStream<TcpStream>,
         remote: SocketAddr,
@@ -98,7 +98,7 @@ impl PortState {
         self.refuse(remote, &why);
     }
 
-    /// Runs a part of the handshake. Returns None and counts the connection when it fails or times out.
+    /// Runs one step of the handshake. If the step fails or times out, updates the counters and returns None.
     async fn before_deadline<T>(
         &self,
         deadline: Instant,
@@ -119,7 +119,7 @@ impl PortState {
         }
     }
 
-    fn hand_over(&self, stream: TlsStream<TcpStream>, remote: SocketAddr) {
+    fn deliver_link(&self, stream: TlsStream<TcpStream>, remote: SocketAddr) {
         let (_, session) = stream.get_ref();
         let agreed = session.alpn_protocol().and_then(protocol::parse);
         let known = |(name, version)| {
@@ -130,8 +130,8 @@ impl PortState {
         let (Some((protocol, version)), Some(peer)) = (agreed.and_then(known), peer) else {
             return self.refuse(remote, "no common protocol, or no node name in the certificate");
         };
-        // Take the place only after the certificate is checked, so that strangers cannot use up the places of
-        // members.
+        // Take a link permit only after the certificate is verified, so that unauthenticated clients cannot
+        // exhaust the link limit.
         let Ok(permit) = Arc::clone(&self.links).try_acquire_owned() else {
             let limit = self.limits.links;
             self.counts.too_many_links.fetch_add(1, Ordering::Relaxed);
