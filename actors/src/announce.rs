@@ -1,4 +1,4 @@
-//! Announces the ids of this node's keys for secrets, and its values of the cluster's settings.
+//! Tells the cluster which secret keys this node has (by id), and its values for the cluster-wide settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::replica::Replica;
 /// How often the local keys and settings are compared with the announced ones.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Announces both whenever the cluster has something else, until the future is dropped. Each waits until the node is
-/// registered and all nodes know its command.
+/// Announces this node's key ids and settings whenever they differ from those in the replicated state. Waits
+/// until the node is registered and every node supports the command. Runs until the future is dropped.
 pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn Replica, node: NodeId) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -39,7 +39,7 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
     }
 }
 
-/// Returns whether the cluster has accepted it. The caller tries again otherwise.
+/// Proposes an announcement and returns whether the cluster accepted it. If not, the caller retries.
 pub(crate) async fn announce(replica: &dyn Replica, what: &str, command: Command) -> bool {
     match replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => tracing::warn!(%refusal, "the cluster refused this node's {what}"),

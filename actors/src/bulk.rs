@@ -26,14 +26,15 @@ impl Default for Options {
     }
 }
 
-/// The child that serves links of protocol Bulk.
+/// Builds the supervised task that serves incoming `Bulk` links.
 #[must_use]
 pub fn child(shelf: Arc<dyn BulkService>, incoming: mpsc::Receiver<Link>, options: Options) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(incoming));
     Child::task("bulk", move |stop| {
         let (shelf, incoming) = (Arc::clone(&shelf), Arc::clone(&incoming));
         Box::pin(async move {
-            // The task holds the lock until it ends. The previous run of the task has ended.
+            // The lock is held until this task ends. It is free here, because the task's previous run has
+            // ended.
             let mut incoming = incoming.lock().await;
             let mut connections = JoinSet::new();
             loop {

@@ -10,17 +10,17 @@ use crate::fitness::Obstacle;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkup {
     pub obstacles: Vec<Obstacle>,
-    /// Why its log may lack entries that it has acknowledged.
+    /// Why the node's Raft log may lack entries that the node has acknowledged.
     pub quarantine: Option<String>,
-    /// What is wrong with its actors.
+    /// The problem with the node's actors, if there is one.
     pub actors: Option<String>,
     pub certificate_expires: Timestamp,
     pub ca_expires: Timestamp,
     pub https_expires: Option<Timestamp>,
-    /// Hashes of its state. The last one is for its applied index.
+    /// Hashes of the node's replicated state. The last hash is for its applied index.
     pub hashes: StateHashes,
-    /// Whether it is the leader and a majority confirms that.
+    /// Whether the node is the leader, as confirmed by a majority.
     pub leads: bool,
-    /// If it leads, the members that it has not heard from.
+    /// Members that the node has not heard from. Only the leader reports them.
     pub silent: Vec<NodeId>,
 }

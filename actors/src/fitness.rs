@@ -1,4 +1,4 @@
-//! Whether this node can work. One that cannot offers no slots, starts no job, and says why.
+//! Tells whether this node is fit to run jobs. An unfit node offers no slots, starts no job, and reports why.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl fmt::Display for Obstacle {
 }
 
 impl Obstacle {
-    /// What an operator should do.
+    /// Returns advice that tells an operator how to fix the problem.
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
@@ -41,7 +41,7 @@ impl Obstacle {
     }
 }
 
-/// Finds the obstacles of this node. The default finds none.
+/// A callback that lists the reasons why this node cannot run jobs. The default lists none.
 #[derive(Clone)]
 pub struct Fitness(Arc<dyn Fn() -> Vec<Obstacle> + Send + Sync>);
 

@@ -1,6 +1,7 @@
-//! The status of a node's supervised actors by name, for readiness, metrics, and the reason why a node exits.
+//! Tracks the status of a node's supervised actors. Readiness checks, metrics and the node's exit message
+//! read it.
 //!
-//! Supervisors report to it.
+//! Supervisors report each start, failure and stop of their children here.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -15,18 +16,18 @@ use crate::mailbox::Backlog;
 use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
 use expansion::clock;
 
-/// A child's status. Restarts are counted within its supervisor's window.
+/// The status of a supervised actor. Only restarts within the supervisor's time window are counted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActorStatus {
     Running {
         restarts: usize,
-        /// More than half of the allowed restarts are used. The child runs now but is unreliable.
+        /// Whether more than half of the allowed restarts are used up, so that the actor is unreliable.
         storm: bool,
-        /// Why it ended last. Empty when it never did.
+        /// Why the actor last ended. Empty if it never has.
         last: String,
     },
     Restarting {
-        /// Includes the restart to come.
+        /// Includes the pending restart.
         restarts: usize,
         last: String,
     },
@@ -34,7 +35,7 @@ pub enum ActorStatus {
     GivenUp { last: String },
 }
 
-/// A problem with a node's actors, worded for people.
+/// A problem with a node's actors, with a message for operators.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ActorProblem {
     #[error(
@@ -42,10 +43,10 @@ pub enum ActorProblem {
     )]
     Down {
         child: &'static str,
-        /// Restarts within the window, including the one to come.
+        /// Restarts within the window, including the pending restart.
         restarts: usize,
         window: Duration,
-        /// Why the child ended last.
+        /// Why the child last ended.
         last: String,
     },
     /// A child keeps failing.
@@ -54,7 +55,7 @@ pub enum ActorProblem {
         child: &'static str,
         restarts: usize,
         window: Duration,
-        /// Why the child ended last.
+        /// Why the child last ended.
         last: String,
     },
     #[error("{last}")]
@@ -67,22 +68,22 @@ pub(crate) struct ChildInfo {
     pub(crate) name: &'static str,
     /// The type of the actor. `Task` for a task owned by an actor.
     pub(crate) kind: &'static str,
-    /// None if its messages are not counted.
+    /// Counts the messages in the actor's mailbox. None if they are not counted.
     pub(crate) backlog: Option<Backlog>,
 }
 
-/// An actor of this node as shown to people.
+/// A snapshot of one of this node's actors, for display to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
     pub name: &'static str,
     /// The type of the actor.
     pub kind: &'static str,
     pub status: ActorStatus,
-    /// When it last started or ended.
+    /// When the actor last started or ended.
     pub since: Timestamp,
     /// Restarts since this node started.
     pub restarts: u64,
-    /// Waiting messages. None if they are not counted.
+    /// Number of messages in the actor's mailbox. None if they are not counted.
     pub waiting: Option<usize>,
 }
 
@@ -117,11 +118,12 @@ impl ChildRecord {
 #[derive(Default)]
 struct Inner {
     children: BTreeMap<&'static str, ChildRecord>,
-    /// The first child that failed for good. Later ones are consequences.
+    /// The first child that a supervisor gave up on. Later failures are only consequences of the first.
     given_up: Option<ActorProblem>,
 }
 
-/// Where supervisors report their children's status. Clones share it. Names are unique within a node.
+/// Collects the status of all supervised actors on a node, keyed by their unique names. Clones share the
+/// data.
 #[derive(Clone, Default)]
 pub struct StatusBoard(Arc<Mutex<Inner>>);
 
@@ -142,19 +144,20 @@ impl StatusBoard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The child has started or restarted.
+    /// Records that a child has started or restarted.
     pub(crate) fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
         let mut inner = self.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         let again = u64::from(!record.up);
         (record.up, record.since) = (true, clock::now());
         record.total_restarts += again;
-        // Record zero, too, so that monitoring sees the first restart as a change.
+        // Export the counter even at zero, so that monitoring sees the first restart as a change.
         counter!(ACTOR_RESTARTS, "actor" => child.name).increment(again);
         update_down_gauge(&inner);
     }
 
-    /// The child ended and will be restarted. `restarts` are those within the window, including this one.
+    /// Records that a child ended and will be restarted. `restarts` holds the restart times within the
+    /// window, including the pending restart.
     pub(crate) fn record_failed(
         &self,
         child: &ChildInfo,
@@ -169,7 +172,7 @@ impl StatusBoard {
         update_down_gauge(&inner);
     }
 
-    /// The child ended and will not be restarted.
+    /// Records that a child ended and will not be restarted.
     pub(crate) fn record_given_up(&self, child: &'static str, why: String) {
         let mut inner = self.lock();
         if let Some(record) = inner.children.get_mut(child) {
@@ -179,14 +182,14 @@ impl StatusBoard {
         update_down_gauge(&inner);
     }
 
-    /// The supervisor stopped the child, so the child is not reported as down.
+    /// Forgets a child that its supervisor stopped on purpose, so that it is not reported as down.
     pub(crate) fn record_stopped(&self, child: &'static str) {
         let mut inner = self.lock();
         inner.children.remove(child);
         update_down_gauge(&inner);
     }
 
-    /// All children's status.
+    /// Returns each child's name and status, sorted by name.
     #[must_use]
     pub fn statuses(&self) -> Vec<(&'static str, ActorStatus)> {
         let now = Instant::now();
@@ -207,8 +210,8 @@ impl StatusBoard {
         self.lock().children.values().map(actor).collect()
     }
 
-    /// The most serious problem. None while all children run and none has used more than half of its allowed
-    /// restarts.
+    /// Returns the most serious problem. None if all children run and none has used more than half of its
+    /// allowed restarts.
     #[must_use]
     pub fn worst_problem(&self) -> Option<ActorProblem> {
         self.problem_at(Instant::now())
@@ -222,7 +225,7 @@ impl StatusBoard {
         inner.given_up.clone().or_else(|| first(true)).or_else(|| first(false))
     }
 
-    /// Why the first child was given up, if one was. This is why the node exits.
+    /// Returns why a supervisor first gave up on a child, if one did. The node exits with this reason.
     #[must_use]
     pub fn fatal_failure(&self) -> Option<String> {
         self.lock().given_up.as_ref().map(ToString::to_string)

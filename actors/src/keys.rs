@@ -1,7 +1,7 @@
-//! Decides whether a node's keys for secrets are those of its cluster.
+//! Checks whether a node has the keys that encrypt the cluster's secrets.
 //!
-//! A key that is lost, or that only a few nodes have, must not stop all the others. So at least one member always
-//! passes.
+//! A key that is lost, or that only a few nodes have, must not stop the other nodes from working. So at least
+//! one member always passes the check.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,12 @@ use secrets::{Purpose, sealing_key_id};
 
 use expansion::job_secrets::stored_secrets;
 
-/// The keys of each member that has any.
+/// The key ids of each member. Members without keys are left out.
 struct KeyHolders<'a>(Vec<&'a [KeyId]>);
 
 impl<'a> KeyHolders<'a> {
-    /// Takes `node` with the keys `own`, which may be newer than its announcement. Lost nodes do not count.
+    /// Collects the announced keys of all nodes that are not lost. For `node` it uses `own`, which may be
+    /// newer than the node's announcement.
     fn new(state: &'a ClusterState, node: NodeId, own: &'a [KeyId]) -> Self {
         let is_other = |id: &NodeId| *id != node && state.nodes.get(id).is_some_and(|other| !other.lost);
         let others = state.secret_keys.iter().filter(|(id, _)| is_other(id)).map(|(_, keys)| &**keys);
@@ -29,17 +30,18 @@ impl<'a> KeyHolders<'a> {
         self.0.iter().filter(|keys| keys.contains(&key)).count()
     }
 
-    fn most_have(&self, key: KeyId) -> bool {
+    fn majority_has_key(&self, key: KeyId) -> bool {
         self.count(key) * 2 > self.0.len()
     }
 
-    fn one_has_all(&self, wanted: &[KeyId]) -> bool {
+    fn any_member_has_all(&self, wanted: &[KeyId]) -> bool {
         self.0.iter().any(|keys| wanted.iter().all(|key| keys.contains(key)))
     }
 }
 
-/// A key that a node needs for its work and lacks: the one that seals most secrets, or another one that is in use
-/// and that most members have. If no member has all of those, only the first counts.
+/// Returns a key that the node lacks but needs in order to run jobs. A node needs the key that seals the most
+/// secrets. It also needs every other key in use that a majority of members has, provided that some member
+/// has all of these keys.
 #[must_use]
 pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<KeyId> {
     let holders = KeyHolders::new(state, node, own);
@@ -59,29 +61,30 @@ pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<
     }
     let (&main, _) = secrets.iter().max_by_key(|(key, count)| (**count, holders.count(**key)))?;
     let mut needed: Vec<_> =
-        secrets.into_keys().filter(|key| *key == main || holders.most_have(*key)).collect();
-    if !holders.one_has_all(&needed) {
+        secrets.into_keys().filter(|key| *key == main || holders.majority_has_key(*key)).collect();
+    if !holders.any_member_has_all(&needed) {
         needed = vec![main];
     }
     needed.into_iter().find(|key| !own.contains(key))
 }
 
-/// Whether a node may seal secrets: it can open those of the cluster, and the others could open its own.
+/// Returns whether a node may seal secrets: it must be able to open the cluster's secrets, and the other
+/// nodes must be able to open what it seals.
 #[must_use]
 pub fn may_seal(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
     is_first_key_common(state, node, own) && missing_key(state, node, own).is_none()
 }
 
-/// Whether most members have a node's first key, or no other key is more common.
+/// Returns whether a majority of members has the node's first key, or no other key is more widespread.
 #[must_use]
 pub fn is_first_key_common(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
     let Some(first) = own.first().copied() else { return false };
     let holders = KeyHolders::new(state, node, own);
     let is_commonest = holders.keys().into_iter().all(|key| holders.count(key) <= holders.count(first));
-    holders.most_have(first) || is_commonest
+    holders.majority_has_key(first) || is_commonest
 }
 
-/// The repositories with a secret whose key is on no member, or only on a few of them.
+/// Returns the repositories that have a secret whose key is on fewer than half of the members.
 #[must_use]
 pub fn stranded_secrets(state: &ClusterState) -> BTreeSet<&str> {
     let mut holders = BTreeMap::<KeyId, usize>::new();

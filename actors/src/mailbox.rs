@@ -23,7 +23,7 @@ impl Backlog {
     }
 }
 
-/// A message in a mailbox. It counts as waiting until the actor opens it or the mailbox is dropped.
+/// A message in a mailbox. It counts towards the backlog until the actor opens it or the mailbox is dropped.
 pub(crate) struct Mail<M> {
     message: M,
     _waiting: BacklogGuard,
@@ -88,8 +88,8 @@ impl<M: Send + 'static> Address<M> {
     }
 }
 
-/// Finds the running instance of a supervised actor. Each instance registers itself when it starts. Clones
-/// share it.
+/// Holds the address of a supervised actor across restarts. Each new instance registers its address when it
+/// starts. Clones share the slot.
 pub(crate) struct AddressSlot<M: Send + 'static>(Arc<Mutex<Option<Address<M>>>>);
 
 impl<M: Send + 'static> Clone for AddressSlot<M> {
@@ -114,8 +114,8 @@ impl<M: Send + 'static> AddressSlot<M> {
     }
 }
 
-/// Tasks owned by an actor. Each task ends with a message to the actor. An error or a panic stops the actor.
-/// Dropping this cancels the tasks.
+/// The background tasks of an actor. Each task sends its result to the actor as a message; an error or panic
+/// stops the actor. Dropping this value cancels the tasks.
 pub(crate) struct Tasks<M: Send + 'static> {
     name: &'static str,
     address: Address<M>,
@@ -132,7 +132,7 @@ impl<M: Send + 'static> Tasks<M> {
         &mut self,
         work: impl Future<Output = Result<M, ActorProcessingErr>> + Send + 'static,
     ) {
-        // Free the tasks that have ended.
+        // Release the memory of finished tasks.
         while self.running.try_join_next().is_some() {}
         let (name, address) = (self.name, self.address.clone());
         self.running.spawn(async move {

@@ -39,7 +39,7 @@ pub const NOTIFICATIONS_PENDING: &str = "troupe_notifications_pending";
 pub const NOTIFICATIONS_OLDEST: &str = "troupe_notifications_oldest_seconds";
 pub const NOTIFICATIONS_SENT: &str = "troupe_notifications_sent_total";
 
-/// The age of the oldest of these times. 0 if there is none.
+/// Returns the age of the oldest timestamp, or 0 if there is none.
 pub(crate) fn age_seconds(state: &ClusterState, times: impl Iterator<Item = Timestamp>) -> f64 {
     times.min().map_or(0, |at| expansion::clock::now().max(state.now).millis_since(at)) as f64 / 1000.0
 }
@@ -57,7 +57,7 @@ pub(crate) fn record_job_counts(counts: &JobCounts) {
     }
 }
 
-/// Registers the descriptions of all metrics.
+/// Registers the descriptions of all metrics, and exports their initial zero values.
 pub fn describe() {
     describe_counter!(PLACEMENTS, "Placements accepted by the state machine");
     describe_counter!(ATTEMPTS, "Attempts that ended on this node, by outcome");
@@ -112,7 +112,7 @@ pub fn describe() {
     start_at_zero();
 }
 
-/// Also exports them at zero.
+/// Describes the disk space metrics and exports their initial zero values.
 fn describe_disk_space() {
     describe_counter!(
         EVICTIONS,

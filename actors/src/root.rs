@@ -1,6 +1,6 @@
 //! Starts a node's actors: gateway, queue and runners under one supervisor.
 //!
-//! Everything it needs arrives in [`ActorDependencies`].
+//! All dependencies are passed in through [`ActorDependencies`].
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -21,7 +21,7 @@ use crate::runner::{self, Runners, WorkflowSources};
 use crate::supervisor::{Child, Message, Policy, Supervisor};
 use attempt::work::Work;
 
-/// Attempts to tell the cluster that this node is leaving, and the pause between them.
+/// Maximum number of tries to tell the cluster that this node is leaving.
 const MAX_LEAVE_TRIES: u32 = 3;
 const LEAVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -48,7 +48,7 @@ impl std::fmt::Debug for ActorDependencies {
     }
 }
 
-/// A node's running actors.
+/// Controls a node's running actors, and shuts them down.
 pub struct Handle {
     node: NodeId,
     boot: BootId,
@@ -82,7 +82,7 @@ pub enum LeaveError {
     Propose(#[from] ProposeError),
 }
 
-/// Starts the actors.
+/// Starts the gateway, the job queue, the runners and the replication tasks under one supervisor.
 ///
 /// # Errors
 /// [`StartError`] when a child fails to start and its restart cannot be scheduled.
@@ -91,7 +91,7 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
     let (node, boot, handle_replica) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
     let storage = runner.storage.clone();
     let blobs = storage.parts().blobs.clone();
-    // Do this before anything is written there.
+    // Remove leftover temporary files before any actor starts to write blobs.
     let removed = tokio::task::spawn_blocking(move || blobs.remove_temporaries()).await;
     if !matches!(removed, Ok(Ok(()))) {
         tracing::warn!(?removed, "failed to remove half-written blobs");
@@ -126,7 +126,7 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
     })
 }
 
-/// The tasks that keep the copies of blobs and of growing logs.
+/// Builds the background tasks that maintain the replicas of blobs and of growing logs.
 fn replication_tasks(storage: ClusterStorage) -> [Child; 2] {
     let keeper = |name, keep: fn(&ClusterStorage) -> BoxFuture<'_, Infallible>| {
         let storage = storage.clone();
@@ -184,7 +184,7 @@ impl Handle {
         &self.runners
     }
 
-    /// Accepts heartbeats, and knows which nodes are live while this node leads.
+    /// Returns the heartbeat receiver, which knows the live nodes while this node is the leader.
     #[must_use]
     pub fn heartbeats(&self) -> &HeartbeatReceiver {
         &self.heartbeats
@@ -195,7 +195,7 @@ impl Handle {
     /// If the future is dropped, attempts that still run are left for the restarted node to adopt.
     ///
     /// # Errors
-    /// [`LeaveError`] when the cluster cannot be told. It then returns at once, without waiting for attempts.
+    /// Returns [`LeaveError`] immediately, without waiting for attempts, if the drain cannot be committed.
     pub fn leave(&self, requeue: bool) -> impl Future<Output = Result<(), LeaveError>> + Send + use<> {
         let (replica, runners, node, life) =
             (Arc::clone(&self.replica), self.runners.clone(), self.node, Some(self.boot));
@@ -207,8 +207,8 @@ impl Handle {
                 match replica.propose(drain.clone()).await {
                     Ok(Reply::Refused(refusal)) => return Err(refusal.into()),
                     Ok(_) => break,
-                    // The leader may be stopping and have handed over. Try again: the next attempt finds the
-                    // new leader, and repeating the command is harmless.
+                    // The leader may have just handed over its leadership. A retry finds the new leader, and
+                    // repeating the command is harmless.
                     Err(ProposeError::Unavailable | ProposeError::Unknown) if left > 0 => {
                         tokio::time::sleep(LEAVE_RETRY_DELAY).await;
                     }
@@ -225,7 +225,6 @@ impl Handle {
         self.checkups.get_or_init(|| Box::new(check));
     }
 
-    /// The status of this node's actors.
     #[must_use]
     pub fn board(&self) -> &StatusBoard {
         &self.board
@@ -233,14 +232,14 @@ impl Handle {
 
     /// Resolves when the root supervisor gives up, with the actor and the reason. The node must then exit.
     pub async fn failed(&mut self) -> String {
-        // A cancelled or panicked supervisor has ended, too.
+        // A join error also means that the supervisor has ended: it panicked or was cancelled.
         let root_exit = (&mut self.root_exit).await;
         self.board.fatal_failure().unwrap_or_else(|| format!("the root supervisor ended ({root_exit:?})"))
     }
 
     /// Stops all actors and waits for them. Containers keep running; the restarted node adopts them.
     pub async fn shutdown(mut self) {
-        // An error means that it had already ended.
+        // An error only means that the supervisor had already stopped.
         drop(self.root.stop_and_wait(None, None).await);
         if !self.root_exit.is_finished() {
             drop((&mut self.root_exit).await);

@@ -25,18 +25,18 @@ pub struct Policy {
     /// Delay before the first restart. It doubles with each further restart within the window.
     pub backoff_min: Duration,
     pub backoff_max: Duration,
-    /// Restarts of one child allowed within `window`. One more ends the supervisor.
+    /// Maximum number of restarts of one child within `window`. One more failure ends the supervisor.
     pub restarts: usize,
     pub window: Duration,
-    /// Returns a number in `0.0..=1.0` for each delay. Half of the delay is fixed; this share of the other
-    /// half is added.
+    /// Returns a random factor in `0.0..=1.0`, which scales each restart delay to between half and all of the
+    /// backoff.
     pub jitter: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Where supervisors report their children's status.
     pub board: StatusBoard,
 }
 
 impl Policy {
-    /// The delay before a restart, after `earlier` restarts within the window.
+    /// Returns the delay before a restart, given the number of `earlier` restarts within the window.
     fn delay(&self, earlier: usize) -> Duration {
         let full = Backoff::new(self.backoff_min, self.backoff_max).delay(earlier as u32);
         full / 2 + (full / 2).mul_f64((self.jitter)().clamp(0.0, 1.0))
@@ -79,7 +79,7 @@ pub enum Failure {
         child: &'static str,
         restarts: usize,
         window: Duration,
-        /// Why the child ended last.
+        /// Why the child last ended.
         last: String,
     },
     /// A supervisor below this one gave up on a child. Restarts were already tried there.
@@ -91,7 +91,7 @@ pub enum Failure {
 
 type ChildFactory = Box<dyn Fn(ActorCell) -> BoxFuture<'static, Result<ActorCell, SpawnErr>> + Send + Sync>;
 
-/// A child and the factory that creates it for each start.
+/// A supervised actor's name and the factory that creates the actor on each start.
 pub struct Child {
     info: ChildInfo,
     start: ChildFactory,
@@ -104,7 +104,7 @@ impl fmt::Debug for Child {
 }
 
 impl Child {
-    /// An actor as a child. `make` creates the actor and its arguments for each start.
+    /// Creates a child from an actor. `make` builds the actor and its arguments on each start.
     pub fn actor<A, F>(name: &'static str, make: F) -> Self
     where
         A: Actor,
@@ -136,8 +136,8 @@ impl Child {
         child
     }
 
-    /// A long-running task as a child, owned by an actor. It must end when its token is cancelled. Ending
-    /// earlier is a failure.
+    /// Creates a child from a long-running task. The task must end when its token is cancelled; ending
+    /// earlier counts as a failure.
     pub fn task<F>(name: &'static str, make: F) -> Self
     where
         F: Fn(CancellationToken) -> BoxFuture<'static, Result<(), ActorProcessingErr>>
@@ -151,7 +151,7 @@ impl Child {
         })
     }
 
-    /// A supervisor as a child. `children` creates its children for each start.
+    /// Creates a child that is itself a supervisor. `children` builds its children on each start.
     pub fn supervisor<F>(name: &'static str, policy: Policy, children: F) -> Self
     where
         F: Fn() -> Vec<Child> + Send + Sync + 'static,
@@ -199,8 +199,7 @@ impl Actor for Task {
                 };
                 Err(failure.into())
             });
-            // The message is lost only when the actor is already stopping, and the task was then asked to
-            // end.
+            // Sending fails only if the actor is already stopping, and then the task's end is expected.
             drop(myself.cast(TaskMessage::Over(result)));
         });
         tracker.close();
@@ -229,7 +228,7 @@ impl Actor for Task {
     }
 }
 
-/// The message of a panic, if it is text.
+/// Returns a panic's message, or None if the payload is not a string.
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<String> {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
@@ -267,10 +266,10 @@ impl Supervisor {
     }
 }
 
-/// What a supervisor sends to itself.
+/// Timer messages that a supervisor sends to itself.
 #[derive(Debug)]
 pub enum Message {
-    /// The backoff of the child at this index has passed.
+    /// Restarts the child at this index, whose backoff delay has passed.
     Restart(usize),
 }
 
@@ -338,8 +337,8 @@ fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
     state.slots.iter_mut().enumerate().find(|(_, slot)| is_it(slot))
 }
 
-/// Whether a child ended because a supervisor gave up. Such a child is not restarted. All levels use the same
-/// window, so a level above would never count enough restarts to give up itself.
+/// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted: all
+/// levels use the same time window, so an upper level would never see enough restarts to give up itself.
 fn is_escalation(error: &ActorProcessingErr) -> bool {
     let failure = error.downcast_ref::<Failure>();
     matches!(failure, Some(Failure::TooOften { .. } | Failure::Escalated { .. }))
@@ -413,7 +412,7 @@ impl Actor for Supervisor {
         for slot in state.slots.iter_mut().rev() {
             if let Some(cell) = slot.running.take() {
                 cell.unlink(myself.get_cell());
-                // An error means that it had already ended.
+                // An error only means that the child had already stopped.
                 drop(cell.stop_and_wait(None, None).await);
             }
             self.policy.board.record_stopped(slot.child.info.name);

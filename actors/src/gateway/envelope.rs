@@ -8,42 +8,42 @@ use crate::checkup::Checkup;
 /// Maximum size of an encoded request or reply in bytes. Anything larger uses the bulk link.
 pub const MAX_ENVELOPE_BYTES: usize = 256 * 1024;
 
-/// A request to another node. Append-only.
+/// A request to another node. Variants may only be appended, because their order is part of the encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Checks that the node answers.
     Ping,
-    /// To a runner supervisor: start this attempt. Idempotent.
+    /// Tells the node's runner supervisor to start an attempt. Idempotent.
     StartAttempt { attempt: AttemptId, fence: Fence },
-    /// To a runner supervisor: cancel this attempt. Idempotent.
+    /// Tells the node's runner supervisor to cancel an attempt. Idempotent.
     CancelAttempt { attempt: AttemptId, fence: Fence },
-    /// To a runner supervisor: expand this delivery. Idempotent.
+    /// Tells the node's runner supervisor to turn a delivery into runs. Idempotent.
     StartExpansion { delivery: DeliveryId, fence: Fence },
-    /// To the leader: this node is live and holds these attempts.
+    /// Tells the leader that the sender is alive and which attempts it has.
     Heartbeat {
         node: NodeId,
         boot: BootId,
         /// Attempts that have a runner on the node.
         holdings: Vec<HeldAttempt>,
-        /// Free slots: attempts that the node could start in addition. 0 while it has no usable lease.
+        /// How many more attempts the node could start. 0 while the node has no usable lease.
         slots: u16,
     },
-    /// Checks that the node answers, and gives it its ticket.
+    /// Pings the receiver and gives it a ticket: a secret with which it proves its identity to the sender.
     Introduce {
-        /// The node that sends this.
+        /// The sender.
         from: NodeId,
         /// The secret that the receiver must include in its own requests to the sender.
         ticket: u128,
     },
-    /// To the leader: which nodes get no jobs now? Release 0.1 refuses this as malformed.
+    /// Asks the leader which nodes currently get no jobs. Release 0.1 refuses this request as malformed.
     Absences,
-    /// Asks a node for its condition. Releases before 0.3 refuse this as malformed.
+    /// Asks a node for its health report. Releases before 0.3 refuse this request as malformed.
     Checkup,
 }
 
 impl Request {
-    /// The node on whose behalf the request speaks. For other requests the sender does not matter, because
-    /// they are checked against the state.
+    /// Returns the node that the request claims to come from. None for requests whose sender does not matter,
+    /// because they are checked against the replicated state.
     pub(super) fn claimed_sender(&self) -> Option<NodeId> {
         match self {
             Self::Heartbeat { node, .. } => Some(*node),
@@ -58,7 +58,7 @@ impl Request {
     }
 }
 
-/// A request with the ticket of its sender.
+/// A request together with the secret that identifies its sender.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TicketedRequest {
     /// The ticket that the receiver gave to the sender.
@@ -66,30 +66,30 @@ pub(super) struct TicketedRequest {
     pub request: Request,
 }
 
-/// The answer to a request that was carried out. Append-only.
+/// The answer to a successful request. Variants may only be appended, to keep the encoding stable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// Done, started, or already so.
+    /// The request was carried out or started, or nothing was left to do.
     Done,
-    /// A lease. It counts from when the request was sent, not from when this answer arrived.
+    /// Grants a lease. The lease starts when the heartbeat was sent, not when this answer arrives.
     Lease {
         granted_millis: u64,
         /// The leader's term.
         term: u64,
-        /// The leader's clock: microseconds since its queue of this term started.
+        /// The leader's clock, in microseconds since the leader started its job queue for this term.
         clock_micros: u64,
     },
     Absences(UnavailableNodes),
     Checkup(Box<Checkup>),
 }
 
-/// Why a request was refused. Append-only.
+/// Why a request was refused. Variants may only be appended, to keep the encoding stable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
-    /// Only the leader can do this, and this node does not lead.
+    /// Only the leader can handle the request, and the receiver is not the leader.
     #[error("this node does not lead")]
     NotLeader,
-    /// The node has restarted since it registered, or is lost. It must register first.
+    /// The sender has restarted since it registered, or was declared lost. It must register again.
     #[error("the node must register again")]
     NotRegistered,
     #[error("too many requests are in progress")]
@@ -99,14 +99,14 @@ pub enum Rejection {
     /// The actor that would handle the request is not running.
     #[error("the node is starting or stopping")]
     Unavailable,
-    /// The request speaks for a node other than the sender, or the sender does not have its ticket yet.
+    /// The request claims to come from another node, or the sender has not received its ticket yet.
     #[error("the sender has not proved that it is the node it speaks for")]
     NotIntroduced,
 }
 
 pub type Outcome = Result<Answer, Rejection>;
 
-/// Encodes a message, within the size limit.
+/// Encodes a message. Fails if the result exceeds the size limit.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
     let bytes = codec::encode(value).map_err(|e| e.to_string())?;
     if bytes.len() > MAX_ENVELOPE_BYTES {
@@ -115,7 +115,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Decodes a message, within the size limit.
+/// Decodes a message. Fails if it is malformed or exceeds the size limit.
 pub(super) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     codec::decode(bytes, MAX_ENVELOPE_BYTES).map_err(|e| e.to_string())
 }

@@ -1,5 +1,5 @@
-//! The only actor that other nodes can reach. It takes encoded requests and sends encoded outcomes. It has no
-//! name; peers find it through `pg`.
+//! The only actor that other nodes can reach. It receives encoded requests and replies with encoded outcomes.
+//! Peers find it through a ractor process group, not by name.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) enum InboxMessage {
 
 pub(super) struct Inbox {
     pub gateway: Gateway,
-    /// Limits the requests being handled, from all peers together.
+    /// Limits how many requests are handled concurrently, across all peers.
     pub limit: Arc<Semaphore>,
 }
 
@@ -78,7 +78,8 @@ impl Actor for Inbox {
 }
 
 impl Inbox {
-    /// The request to carry out, or the answer if there is nothing to do.
+    /// Decodes a request and checks its sender's ticket. Returns `Err` with the reply if the request needs no
+    /// handler: it is malformed, unauthenticated, or an introduction.
     fn decode_and_authenticate(&self, bytes: &[u8]) -> Result<Request, Outcome> {
         let inner = &self.gateway.inner;
         let TicketedRequest { ticket, request } =
@@ -90,7 +91,7 @@ impl Inbox {
         if let Some(node) = request.claimed_sender() {
             let state = inner.replica.state();
             let name = state.nodes.get(&node).map(|node| &node.name);
-            // The handler refuses nodes that are unknown here.
+            // An unknown node passes this check, because the handler refuses it.
             if name.is_some_and(|name| !inner.tickets.belongs_to(ticket, name.as_str())) {
                 if ticket != NO_TICKET {
                     inner.tickets.count_refusal();

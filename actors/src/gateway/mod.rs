@@ -33,7 +33,7 @@ use tickets::Tickets;
 /// Answers requests from other nodes and from this one.
 pub type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
-/// This node's identity, and the limits for its requests.
+/// This node's identity, and the timeouts and limits for its requests.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub me: NodeId,
@@ -53,7 +53,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Options with the default limits.
+    /// Returns options with the default timeouts and limits.
     #[must_use]
     pub fn new(me: NodeId, name: NodeName, boot: BootId) -> Self {
         Self {
@@ -74,19 +74,19 @@ pub enum CallError {
     /// The node is not in the replicated state.
     #[error("unknown node {0}")]
     UnknownNode(NodeId),
-    /// Nothing was sent.
+    /// There is no connection to the node. The request was not sent.
     #[error("no session with node {0}")]
     NoSession(NodeId),
-    /// Nothing was sent.
+    /// The limit of in-flight requests to the node is reached. The request was not sent.
     #[error("too many requests in flight to node {0}")]
     InFlight(NodeId),
-    /// The request may have been carried out.
+    /// No answer arrived in time. The node may still have carried out the request.
     #[error("node {node} did not answer within {timeout:?}")]
     TimedOut { node: NodeId, timeout: Duration },
-    /// The request may have been carried out.
+    /// The connection broke. The node may still have carried out the request.
     #[error("lost the session with node {0}")]
     Broken(NodeId),
-    /// The request or the answer does not fit the protocol.
+    /// The request could not be encoded, or the answer could not be decoded.
     #[error("invalid message to or from node {node}: {why}")]
     Envelope { node: NodeId, why: String },
     /// The node refused the request and did not carry it out.
@@ -94,7 +94,7 @@ pub enum CallError {
     Rejected { node: NodeId, rejection: Rejection },
 }
 
-/// Sends requests to nodes. Clones share everything.
+/// Sends requests to any node, including this one. Clones share their sessions and limits.
 #[derive(Clone)]
 pub struct Gateway {
     inner: Arc<Inner>,
@@ -115,16 +115,17 @@ struct Inner {
     tickets: Tickets,
 }
 
-/// The source of links to other nodes.
+/// The gateway's access to the cluster port, for outgoing and incoming links.
 #[derive(Debug)]
 pub struct PeerLinks {
     pub dialer: Dialer,
-    /// Links of protocol Actors that other nodes opened.
+    /// Links that other nodes opened for the `Actors` protocol.
     pub incoming: mpsc::Receiver<Link>,
 }
 
 impl Gateway {
-    /// Creates a gateway and the child that manages its sessions. Without `wire`, it reaches only this node.
+    /// Creates a gateway and the supervised task that manages its sessions. If `wire` is None, the gateway
+    /// reaches only this node.
     #[must_use]
     pub fn new(
         options: Options,
@@ -145,11 +146,11 @@ impl Gateway {
         (gateway, child)
     }
 
-    /// Sends a request to a node and waits for its answer, at most for the call timeout.
+    /// Sends a request to a node and waits for the answer, up to the call timeout.
     ///
     /// # Errors
-    /// [`CallError`]. After `TimedOut` and `Broken`, the request may have been carried out, so requests must
-    /// be idempotent.
+    /// Any [`CallError`]. After `TimedOut` or `Broken` the node may have carried out the request, so requests
+    /// must be idempotent.
     pub async fn call(&self, node: NodeId, request: Request) -> Result<Answer, CallError> {
         let timeout = self.inner.options.call_timeout;
         let outcome = if node == self.inner.options.me {
@@ -186,22 +187,22 @@ impl Gateway {
         }
     }
 
-    /// How often a peer was refused because it claimed to be another node than its certificate names: by
-    /// opening a session under another name, or by sending a request on behalf of another node.
+    /// Returns how many sessions and requests were refused because the peer claimed to be a different node
+    /// than its certificate names.
     #[must_use]
     pub fn refused(&self) -> u64 {
         self.inner.tickets.refused()
     }
 
-    /// Names of the nodes that have a ready session with this node.
+    /// Returns the names of the nodes that have an established session with this node.
     #[must_use]
     pub fn peers_up(&self) -> Vec<String> {
         self.inner.sessions.names()
     }
 }
 
-/// The process group that contains a node's inbox. It includes the boot, so that an earlier start of the node
-/// is never addressed.
+/// Returns the name of the process group that contains a node's inbox. The name includes the boot id, so that
+/// no request goes to an earlier process of the node.
 fn inbox_group(name: &str, boot: BootId) -> String {
     format!("troupe.inbox.{name}.{:016x}", boot.0)
 }
@@ -213,8 +214,8 @@ enum InboxCallError {
     Envelope(String),
 }
 
-/// Sends a request to the inbox in `group` that is reached through `session`, and to no other. A peer could
-/// have joined the group of another node.
+/// Sends a request to the inbox in `group` that is reached through `session`. Other members of the group are
+/// ignored, because a peer could have joined another node's group.
 async fn call_inbox(
     group: &str,
     session: u64,
@@ -226,7 +227,7 @@ async fn call_inbox(
     let cell = cell.ok_or(InboxCallError::NoMember)?;
     let bytes = envelope::encode(ticketed).map_err(InboxCallError::Envelope)?;
     let call = rpc::call(&cell, |reply| InboxMessage::Call(bytes, reply), Some(timeout));
-    // ractor's own timeout covers the remote side. This one covers a session that is stuck.
+    // ractor's own timeout covers the remote side. This outer timeout covers a stuck session.
     match tokio::time::timeout(timeout, call).await {
         Err(_) | Ok(Ok(rpc::CallResult::Timeout)) => Err(InboxCallError::TimedOut),
         Ok(Err(_) | Ok(rpc::CallResult::SenderError)) => Err(InboxCallError::Broken),

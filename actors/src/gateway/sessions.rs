@@ -1,7 +1,7 @@
 //! Keeps one session with every other node: accepts and dials links, checks names, and sends pings.
 //!
-//! Of two nodes, the one with the lower name dials. ractor_cluster does not notice a dead peer, so this
-//! module closes silent sessions. The name that a peer claims must be the one in its certificate.
+//! In each pair of nodes, the node whose name sorts first dials. `ractor_cluster` does not detect dead peers,
+//! so this module closes sessions that stop answering pings. A peer must present the name in its certificate.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,9 +31,9 @@ use super::{Gateway, MAX_ENVELOPE_BYTES, PeerLinks, Request, call_inbox, inbox_g
 use crate::metrics::PEERS_UP;
 use crate::supervisor::Child;
 
-/// Maximum requests being handled, from all peers together.
+/// Maximum number of requests handled concurrently, across all peers.
 const INBOX_LIMIT: usize = 1024;
-/// Generous limit for what ractor_cluster adds to an envelope, in bytes.
+/// A generous bound on the bytes that `ractor_cluster` adds to each message.
 const FRAME_OVERHEAD: usize = 4096;
 /// The part after the `@` in node names. It is not a host, but the protocol requires one.
 const HOST: &str = "troupe";
@@ -43,14 +43,14 @@ const MAX_REDIAL_DELAY: Duration = Duration::from_secs(5);
 struct Session {
     peer: PeerName,
     actor: ActorRef<NodeSessionMessage>,
-    /// Known once the session is ready.
+    /// The peer's boot id. None until the session is ready.
     boot: Option<BootId>,
     misses: u32,
-    /// Whether the peer was sent its ticket.
+    /// Whether the peer has been sent its ticket, the secret that authenticates its requests.
     introduced: bool,
 }
 
-/// The sessions, by their number in ractor_cluster.
+/// The open sessions, keyed by the id that `ractor_cluster` assigns to each.
 #[derive(Clone, Default)]
 pub(super) struct SessionTable {
     sessions: Arc<Mutex<HashMap<u64, Session>>>,
@@ -61,7 +61,7 @@ impl SessionTable {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The ready session with this boot of the node.
+    /// Returns the id of the ready session with this node name and boot id.
     pub(super) fn find(&self, name: &str, boot: BootId) -> Option<u64> {
         let fits = |s: &Session| s.peer.as_str() == name && s.boot == Some(boot);
         self.lock().iter().find(|(_, s)| fits(s)).map(|(id, _)| *id)
@@ -84,13 +84,14 @@ impl SessionTable {
     }
 }
 
-/// A link in the form that ractor_cluster needs. The label connects a session with its certificate.
-struct LabelledLink {
+/// Adapts a link to the stream trait of `ractor_cluster`. Session events carry the label, which maps the
+/// session back to the peer's certificate.
+struct SessionStream {
     link: Link,
     label: String,
 }
 
-impl ClusterBidiStream for LabelledLink {
+impl ClusterBidiStream for SessionStream {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
         let (read, write) = tokio::io::split(self.link.stream);
         (Box::new(read), Box::new(write))
@@ -155,7 +156,8 @@ impl NodeEventSubscription for SessionEvents {
     }
 }
 
-/// The name that a node presents. It includes the boot, so that two starts of a node are never confused.
+/// Returns the name that a node presents to its peers. It includes the boot id, so that a restarted node is
+/// never mistaken for its earlier process.
 fn session_name(name: &str, boot: BootId) -> String {
     format!("{name}.{:016x}", boot.0)
 }
@@ -170,7 +172,8 @@ pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     Child::task("sessions", move |stop| {
         let (gateway, dialer, incoming) = (gateway.clone(), wire.dialer.clone(), Arc::clone(&incoming));
         Box::pin(async move {
-            // The task holds the lock until it ends. The previous run of the task has ended.
+            // The lock is held until this task ends. It is free here, because the task's previous run has
+            // ended.
             let mut incoming = incoming.lock().await;
             let mut manager = SessionManager::start(gateway, dialer).await?;
             let result = manager.run(&mut incoming, stop).await;
@@ -190,7 +193,7 @@ struct SessionManager {
     labels: AtomicU64,
     dials: JoinSet<(NodeId, Result<Link, transport::Error>)>,
     dialing: HashSet<NodeId>,
-    /// When a node may be dialled again, and the last pause.
+    /// For each node: the earliest time to dial it again, and the last backoff delay.
     redial: HashMap<NodeId, (Instant, Duration)>,
     pings: JoinSet<(u64, bool)>,
     /// Notified when a session is ready.
@@ -198,7 +201,8 @@ struct SessionManager {
 }
 
 impl Drop for SessionManager {
-    /// After a panic, these actors still run. Kill them, or their successors would not be found.
+    /// Kills the server and inbox actors. After a panic they would keep running, and their replacements would
+    /// not be found.
     fn drop(&mut self) {
         self.server.kill();
         self.inbox.kill();
@@ -275,8 +279,8 @@ impl SessionManager {
                     let (session, alive) = ping?;
                     self.handle_ping_result(session, alive);
                 }
-                // Do this at once: until the peer has its ticket, it cannot prove who it is.
-                () = self.ready.notified() => self.introduce_new(),
+                // Send the ticket immediately, because the peer cannot authenticate its requests without it.
+                () = self.ready.notified() => self.ping_new_sessions(),
                 _ = tick.tick() => {
                     self.dial_missing();
                     self.ping_all();
@@ -288,7 +292,7 @@ impl SessionManager {
     async fn shutdown(mut self) {
         self.dials.shutdown().await;
         self.pings.shutdown().await;
-        // Errors mean that they had already ended.
+        // An error only means that the actor had already stopped.
         drop(self.server.stop_and_wait(None, None).await);
         drop(self.inbox.stop_and_wait(None, None).await);
         while self.ended.join_next().await.is_some() {}
@@ -298,11 +302,12 @@ impl SessionManager {
 
     fn open(&mut self, link: Link, is_server: bool) -> Result<(), ActorProcessingErr> {
         let number = self.labels.fetch_add(1, Ordering::Relaxed);
-        // No socket address looks like this, so only a link can have this label.
+        // The label cannot be mistaken for a socket address, so a session from the plaintext listener never
+        // matches it.
         let label = format!("link {number} with {}", link.peer);
         let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         admitted.insert(label.clone(), link.peer.clone());
-        let stream = Box::new(LabelledLink { link, label });
+        let stream = Box::new(SessionStream { link, label });
         self.server.cast(NodeServerMessage::ConnectionOpenedExternal { stream, is_server })?;
         Ok(())
     }
@@ -360,8 +365,8 @@ impl SessionManager {
         {
             let mut sessions = self.gateway.inner.sessions.lock();
             for (id, session) in sessions.iter_mut() {
-                // Count a miss now and reset it when the answer arrives. So a ping that is stuck counts like
-                // one that is lost.
+                // Count the ping as missed until its answer resets the count. A stuck ping then counts like a
+                // lost one.
                 session.misses += 1;
                 if session.misses > options.misses {
                     silent.push((*id, session.actor.clone(), session.peer.clone()));
@@ -381,7 +386,7 @@ impl SessionManager {
     }
 
     /// Sends the first ping on new sessions.
-    fn introduce_new(&mut self) {
+    fn ping_new_sessions(&mut self) {
         let mut sessions = self.gateway.inner.sessions.lock();
         for (id, session) in sessions.iter_mut().filter(|(_, session)| !session.introduced) {
             introduce(&self.gateway, &mut self.pings, *id, session);
@@ -407,7 +412,7 @@ fn introduce(gateway: &Gateway, pings: &mut JoinSet<(u64, bool)>, id: u64, sessi
 }
 
 async fn wait_for_exit(handle: tokio::task::JoinHandle<()>, name: &'static str) -> &'static str {
-    // ractor logs how it ended. Only the end matters here.
+    // ractor logs why the actor ended, so the result is not needed.
     drop(handle.await);
     name
 }

@@ -1,9 +1,9 @@
-//! Proves who sent a request, with a secret that this node gave only to the peer with that certificate.
+//! Authenticates requests with tickets: random secrets that this node issues, one for each peer.
 //!
-//! Every session has a verified certificate, but ractor_cluster delivers requests without saying over which
-//! session they came. So each node gives each peer a ticket over that peer's own session, and the peer
-//! includes it in every request. A member may send a false ticket in another node's name. Requests with it
-//! are refused, and the next ping brings the right one.
+//! Every session has a verified certificate, but `ractor_cluster` does not say which session a request came
+//! from. So each node sends each peer a ticket over that peer's session, and the peer includes the ticket in
+//! every request. A member could hand out a false ticket in another node's name. Requests with a false ticket
+//! are refused, and the next ping delivers the right one.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use transport::PeerName;
 
 use crate::metrics::GATEWAY_REFUSED;
 
-/// A secret between two nodes.
+/// A random secret that one node issues to another, to recognize that node's requests.
 pub(super) type Ticket = u128;
 
 /// Sent by a node that has no ticket yet.
@@ -23,7 +23,7 @@ pub(super) const NO_TICKET: Ticket = 0;
 
 #[derive(Default)]
 pub(super) struct Tickets {
-    /// Tickets that this node gave to peers. They are valid as long as its process runs.
+    /// Tickets that this node issued to peers. They stay valid until this process ends.
     issued: Mutex<HashMap<PeerName, Ticket>>,
     /// Tickets that peers gave to this node.
     received: Mutex<HashMap<NodeId, Ticket>>,
@@ -31,30 +31,31 @@ pub(super) struct Tickets {
 }
 
 impl Tickets {
-    /// The peer's ticket for this node. Send it only over that peer's own session.
+    /// Returns the secret that `peer` must include in its requests to this node, creating it on first use.
+    /// Send it only over that peer's own session.
     pub(super) fn issue(&self, peer: &PeerName) -> Ticket {
         let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
         *issued.entry(peer.clone()).or_insert_with(|| rand::random::<Ticket>().max(NO_TICKET + 1))
     }
 
-    /// Stores this node's ticket for the node `at`.
+    /// Stores the ticket that the node `at` issued to this node.
     pub(super) fn store_received(&self, at: NodeId, ticket: Ticket) {
         self.received.lock().unwrap_or_else(PoisonError::into_inner).insert(at, ticket);
     }
 
-    /// The ticket to include in requests to a node.
+    /// Returns the ticket that authenticates this node's requests to `to`.
     pub(super) fn ticket_for(&self, to: NodeId) -> Ticket {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         received.get(&to).copied().unwrap_or(NO_TICKET)
     }
 
-    /// Whether this is the ticket of the peer with this name.
+    /// Returns whether this node issued `ticket` to the peer called `name`.
     pub(super) fn belongs_to(&self, ticket: Ticket, name: &str) -> bool {
         let issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
         issued.iter().any(|(peer, issued_ticket)| peer.as_str() == name && *issued_ticket == ticket)
     }
 
-    /// Counts a peer that claimed to be another node.
+    /// Counts a session or request that was refused because the peer claimed to be another node.
     pub(super) fn count_refusal(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         counter!(GATEWAY_REFUSED).increment(1);

@@ -1,8 +1,8 @@
-//! Decides jobs that depend on how the jobs they need have ended. The verdict is a log entry: the next leader
-//! finds it committed, or decides again and gets the same result.
+//! Evaluates jobs that depend on the results of the jobs they need, and commits each verdict to the Raft log.
+//! A new leader either finds the verdict committed or computes the same one again.
 //!
-//! The jobs of a repository are decided one after the other, and beside those of other repositories, so that
-//! slow expressions delay only their own repository.
+//! A repository's jobs are evaluated one at a time, and different repositories concurrently. Slow expressions
+//! therefore delay only their own repository.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::replica::ProposeError;
 
 /// Maximum number of a repository's jobs that are decided in one round.
 const MAX_BATCH: usize = 64;
-/// Maximum number of repositories whose jobs are being decided.
+/// Maximum number of repositories whose jobs are evaluated concurrently.
 const MAX_REPOS: usize = 16;
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
@@ -41,7 +41,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             Some(ended) = rounds.join_next() => {
                 let (repo, is_done): (_, bool) = ended?;
                 busy.remove(&repo);
-                // What has failed is tried again at the next tick.
+                // Retry failed jobs at the next tick, not immediately.
                 if !is_done {
                     continue;
                 }
@@ -67,7 +67,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-/// The oldest undecided jobs of the repositories that are not busy.
+/// Returns the oldest undecided jobs of each repository that has no batch in progress.
 fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Option<RepoId>, Vec<JobId>> {
     let mut batches = BTreeMap::<_, Vec<_>>::new();
     for (job, ()) in state.undecided.iter() {
@@ -81,9 +81,9 @@ fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Opt
     batches
 }
 
-/// Returns whether the verdict was accepted.
+/// Evaluates a job and proposes the verdict. Returns whether the cluster accepted the verdict.
 async fn decide(queue: &QueueContext, job: JobId) -> bool {
-    let verdict = match decide_task(&queue.replica.state(), job) {
+    let verdict = match build_decide_task(&queue.replica.state(), job) {
         Ok(task) => queue.options.isolation.run(task, Arc::new(NoFiles)).await,
         Err(reason) => Ok(Verdict::Fail { reason }),
     };
@@ -93,12 +93,12 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
             tracing::warn!(%job, %error, "failed to decide a job; trying again");
             return false;
         }
-        // Fail the job: it would otherwise crash again and again without anybody noticing.
+        // Fail the job. Otherwise its evaluation would crash again and again without anybody noticing.
         Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
     };
     let mut proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
-        // It would always be too large, so report it where people see it.
+        // Retrying cannot shrink the verdict, so fail the job with a reason that users can see.
         let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
         proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     }
@@ -110,7 +110,7 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
     false
 }
 
-fn decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
+fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let unknown = || format!("job {id} is not in the state");
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
 

@@ -1,5 +1,5 @@
-//! Tells nodes which attempts to start and cancel: at once when an effect asks for it, and again as long as a
-//! node's heartbeat disagrees with the state. All requests are idempotent.
+//! Tells nodes which attempts to start and cancel. A request is sent as soon as an effect asks for it, and
+//! repeated while the node's heartbeat disagrees with the replicated state. All requests are idempotent.
 
 use std::collections::HashSet;
 
@@ -17,7 +17,8 @@ use crate::gateway::Request;
 use crate::metrics::{INTENT_SECONDS, PLACED_SECONDS, QUEUED_SECONDS, RUN_SECONDS};
 use faults::Point;
 
-/// Requests that were sent and not answered. The same request is not sent twice at a time.
+/// Unanswered requests, tracked to avoid sending duplicates. The flag is true for a start, false for a
+/// cancel.
 type InFlight = HashSet<(NodeId, AttemptId, bool)>;
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
@@ -34,7 +35,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             }
             effect = effects.recv() => match effect {
                 Ok((_, Effect::StartAttempt { node, attempt, fence })) => {
-                    // A preemption cancels an attempt without ending its job.
+                    // Drop any cancel recorded for the previous attempt: preemption cancels an attempt
+                    // without ending its job.
                     intents.forget(attempt.job);
                     send_correction(&queue, &mut calls, &mut in_flight, node, Correction::Start(attempt, fence));
                 }
@@ -43,7 +45,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
                     send_correction(&queue, &mut calls, &mut in_flight, node, Correction::Cancel(attempt, fence));
                 }
                 Ok((_, effect)) => handle_effect(&queue, &mut intents, &effect),
-                // The missed effects may include the ends of jobs, so drop all intents.
+                // The missed effects may have ended jobs, whose intents would then never be removed. Drop all
+                // intents.
                 Err(RecvError::Lagged(_)) => intents = Intents::default(),
                 Err(RecvError::Closed) => return Err("the store has closed".into()),
             },
@@ -76,7 +79,7 @@ fn send_correction(
     });
 }
 
-/// Compares what nodes hold with what they should hold.
+/// Compares each node's last heartbeat with the replicated state, and sends the missing starts and cancels.
 fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)>, in_flight: &mut InFlight) {
     let state = queue.replica.state();
     for heartbeat in queue.leases.heartbeats() {
@@ -86,7 +89,7 @@ fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)
     }
 }
 
-/// Updates metrics and the resting nodes from effects.
+/// Updates the timing metrics from an effect, and starts a cooldown for a node that failed an attempt.
 fn handle_effect(queue: &QueueContext, intents: &mut Intents, effect: &Effect) {
     let now = Instant::now();
     let mut done = |job, intent: Intent| {

@@ -1,5 +1,5 @@
-//! Assigns accepted deliveries to nodes for expansion, repeats the request until the node answers, and takes
-//! a delivery back from a node that is too slow.
+//! Assigns each accepted delivery to a node that turns it into runs (expands it). Repeats the request until
+//! the expansion ends, and takes the delivery back if the node is too slow.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -20,10 +20,10 @@ use expansion::clock;
 use expansion::delivery::retry_delay;
 use faults::Point;
 
-/// Maximum number of actions in one round.
+/// A round stops planning requests and proposals once it has this many.
 const MAX_ACTIONS: usize = 1024;
-/// A delivery that is being expanded blocks later ones of the same ref for at most this time, because its
-/// repository may be large or its server may not answer.
+/// How long an expansion in progress may block later deliveries for the same ref. The wait is limited because
+/// the repository may be large or its server may not answer.
 const MAX_BLOCKING: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
@@ -48,7 +48,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             _ = tick.tick() => {}
         }
         let state = queue.replica.state();
-        // A node that takes no jobs may lack disk space or a key. It expands only if no other one can.
+        // Prefer nodes that take jobs, because the other nodes may lack disk space or a key.
         let fit = queue.leases.with_table(|table, now| table.candidates(&state, now));
         let live: Vec<NodeId> = if fit.is_empty() { queue.leases.live() } else { fit }.into_iter().collect();
         for action in plan_actions(&state, &live, &queue.options, &in_flight) {
@@ -86,16 +86,16 @@ enum Action {
     Propose(Box<Command>),
 }
 
-/// Finds what to do now. Deliveries of the same repository and ref are expanded one at a time, in the order
-/// in which they were accepted. A delivery that waits for a retry does not block later ones, but is tried
-/// once more before them.
+/// Returns the requests to send and the commands to propose now. Deliveries for the same repository and ref
+/// are expanded one at a time, in the order of acceptance. A delivery that waits for a retry does not block
+/// later ones, but is tried once more before them.
 fn plan_actions(
     state: &ClusterState,
     live: &[NodeId],
     options: &super::Options,
     in_flight: &HashSet<DeliveryId>,
 ) -> Vec<Action> {
-    // The times compared with it are in cluster time, which a wrong clock may have set ahead for a while.
+    // The deliveries' timestamps are in cluster time, which may be ahead of this node's clock.
     let now = clock::now().max(state.now);
     let pending =
         state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, state.deliveries.get(id)?)));
@@ -137,8 +137,8 @@ fn plan_actions(
         if let Some((id, delivery)) =
             next_delivery(&row, now, state.release).filter(|_| !is_busy && !live.is_empty())
         {
-            // Choose the node by id, and the next node at each try, so that one node with a bad disk does not
-            // block a delivery.
+            // Pick a node by the delivery's id and move to the next node on each retry, so that one node with
+            // a bad disk cannot block a delivery.
             let node = live[(id.0 as usize).wrapping_add(usize::from(delivery.tries)) % live.len()];
             actions.push(Action::Propose(Box::new(Command::from(domain::AssignExpansion {
                 delivery: id,
@@ -149,8 +149,9 @@ fn plan_actions(
     actions
 }
 
-/// The delivery of a row to expand now: the first that was never tried, or else the first whose retry is due.
-/// An earlier one that was not tried since that one became due goes first.
+/// Picks the next delivery to expand among those for one ref: the first untried delivery, or else the first
+/// whose retry is due. An older delivery goes first if it has not been tried since the picked delivery became
+/// due.
 fn next_delivery<'a>(
     row: &[(DeliveryId, &'a Delivery)],
     now: Timestamp,

@@ -1,5 +1,6 @@
-//! Measures the time from a committed intent (a cancel, a pause) until the attempt has carried it out. Kept
-//! in the leader's memory for metrics, so intents during a change of leader are not measured. Pure.
+//! Measures how long attempts take to carry out a committed intent (cancel, pause or resume), for metrics.
+//! The start times are kept in the leader's memory, so intents that span a leader change are not measured.
+//! Pure.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ pub(super) enum Intent {
 }
 
 impl Intent {
-    /// The value of the metric's label.
+    /// Returns the label value for metrics.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Cancel => "cancel",
@@ -25,12 +26,13 @@ impl Intent {
     }
 }
 
-/// Intents that are being carried out.
+/// Each job's pending cancel, pause or resume, with the time at which it was committed.
 #[derive(Debug, Default)]
 pub(super) struct Intents(HashMap<JobId, (Intent, Instant)>);
 
 impl Intents {
-    /// Records a committed intent. A repeated intent counts from its first time. A different one replaces it.
+    /// Records a committed intent. Repeating an intent keeps its original time; a different intent replaces
+    /// it.
     pub(super) fn record(&mut self, job: JobId, intent: Intent, now: Instant) {
         match self.0.get(&job) {
             Some((present, _)) if *present == intent => {}
@@ -40,7 +42,7 @@ impl Intents {
         }
     }
 
-    /// The intent is carried out. Returns how long that took, if it was recorded here.
+    /// Marks an intent as carried out. Returns how long it took, or None if it was not recorded.
     pub(super) fn complete(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
         let (present, since) = *self.0.get(&job)?;
         (present == intent).then(|| {
@@ -49,7 +51,7 @@ impl Intents {
         })
     }
 
-    /// The job has ended, so its intent is obsolete.
+    /// Drops a job's pending intent without measuring it.
     pub(super) fn forget(&mut self, job: JobId) {
         self.0.remove(&job);
     }

@@ -1,5 +1,5 @@
-//! Gives the [`LeaseTable`] its clock and its confirmations, and proposes what it decides: lost nodes, placements
-//! to take back, and reservations to end.
+//! Drives the [`LeaseTable`] with the clock and with leadership confirmations. Proposes the table's
+//! decisions: declaring nodes lost, revoking placements and ending reservations.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,10 +18,10 @@ use super::QueueContext;
 use crate::metrics::NODES_LOST;
 use faults::Point;
 
-/// The leases of one term.
+/// The node leases that this leader has granted in one Raft term.
 pub(super) struct Leases {
     pub term: u64,
-    /// The table's times count from here.
+    /// The instant from which all times in the table are measured.
     pub began: Instant,
     table: Mutex<LeaseTable>,
     /// Notified when a heartbeat arrives.
@@ -29,19 +29,19 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// `confirmed` is the start of a confirmation that this node leads in this term.
+    /// `confirmed` is when this node began the quorum check that confirmed its leadership for `term`.
     pub(super) fn new(term: u64, lease: Duration, confirmed: Instant) -> Self {
         Self { term, began: confirmed, table: Mutex::new(LeaseTable::new(lease)), changed: Notify::new() }
     }
 
-    /// Calls `decide` with the table and the time. The clock is read under the lock. Otherwise a heartbeat with an
-    /// earlier time could renew a lease that was found expired.
+    /// Calls `decide` with the locked table and the current time. The clock is read under the lock; otherwise
+    /// a heartbeat with an earlier timestamp could renew a lease that was already found expired.
     pub(super) fn with_table<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         decide(&mut table, self.began.elapsed())
     }
 
-    /// Renews a lease. Returns how long it lasts from now.
+    /// Renews a node's lease and returns the granted duration.
     pub(super) fn renew(
         &self,
         node: NodeId,
@@ -60,7 +60,8 @@ impl Leases {
         self.with_table(|table, now| table.live(now))
     }
 
-    /// A snapshot, so that comparing it with the state does not hold up new heartbeats.
+    /// Returns a snapshot of the latest heartbeats, so that callers can examine them without holding the
+    /// lock.
     pub(super) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
         self.with_table(|table, _| table.heartbeats())
     }
@@ -113,7 +114,7 @@ async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken)
     }
 }
 
-/// Takes back placements that their node does not hold in time.
+/// Revokes placements that their node's heartbeats have not acknowledged in time.
 async fn revoke_unacknowledged(
     queue: &QueueContext,
     unheld: &mut UnacknowledgedPlacements,

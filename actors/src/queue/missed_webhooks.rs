@@ -1,8 +1,8 @@
-//! Asks forges for webhooks that did not arrive because no node accepted them, and requests them again. A
-//! webhook that did arrive is recognized by its delivery key.
+//! Finds webhooks that a forge failed to deliver to the cluster, and asks the forge to resend them. A
+//! duplicate of a webhook that did arrive is recognized by its delivery key.
 //!
-//! Works only for forges with an API for this, and uses the token for commit statuses if it may manage
-//! webhooks. Forges limit requests, so a repository that misses little is checked less often.
+//! This needs a forge with a redelivery API, and a commit status token that may also manage webhooks. Forges
+//! have rate limits, so a repository is checked less often while no webhooks are missing.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -21,14 +21,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::QueueContext;
 
-/// Pause before the next check of a repository whose token may not manage webhooks, and before an event is
-/// requested that the forge refused to send.
+/// How long to wait after a refusal: the token may not manage webhooks, or the forge would not resend an
+/// event.
 const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
-/// The first check comes this many times earlier than later ones, because there was no leader until now.
+/// A new leader makes its first check after this fraction of the interval, because webhooks may have been
+/// missed while there was no leader.
 const FIRST_CHECK_DIVISOR: u32 = 10;
-/// A repository that misses nothing is checked up to this many times less often.
+/// While a repository misses no webhooks, its check interval grows up to this multiple of the configured one.
 const MAX_INTERVAL_FACTOR: u32 = 12;
-/// Maximum pages of attempts read, and events requested again, in one check.
+/// Maximum number of pages of delivery history to read in one check.
 const MAX_PAGES: usize = 20;
 const MAX_RESENT: usize = 100;
 /// The longest delay between two requests for the same event, as a multiple of the check interval.
@@ -40,17 +41,17 @@ struct RepoCheck {
     pause: Duration,
     /// When each event may be requested again.
     due: HashMap<String, Instant>,
-    /// The newest attempt at a check that found nothing missed. Older ones need not be read again.
+    /// Id of the newest delivery attempt at the last check that found nothing missing. Older attempts need
+    /// not be read again.
     checked_up_to: u64,
-    /// The version of the repository's settings that this is about.
+    /// Version of the repository's settings. The checks start over when it changes.
     version: Fence,
 }
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let client = ForgeClient::new(queue.options.outbox.timeout)?;
     let interval = queue.options.missed_every;
-    // Frequent enough for a forge that asks for a short pause, as GitLab does after five requests in a
-    // minute.
+    // Tick often enough to honour short retry delays, such as GitLab's after five requests in a minute.
     let mut tick =
         interval_at(Instant::now() + interval / FIRST_CHECK_DIVISOR, interval / FIRST_CHECK_DIVISOR);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -70,7 +71,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
                 || RepoCheck { next: now, pause: interval, due: HashMap::new(), checked_up_to: 0, version };
             let check = checks.entry(*id).or_insert_with(first);
             if check.version != version {
-                // The token may have changed.
+                // Start over, because the new settings may contain a different token.
                 *check = first();
             }
             if check.next > now {
@@ -101,13 +102,13 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 }
 
 enum CheckError {
-    /// Worth trying again after this time.
+    /// The check may succeed if it is retried after the given delay.
     Temporary(String, Duration),
-    /// Fails until somebody changes the settings.
+    /// The check will keep failing until somebody changes the settings.
     Permanent(String),
 }
 
-/// Requests the missed webhooks of a repository again. Returns how many.
+/// Asks the forge to resend a repository's missed webhooks. Returns how many requests the forge accepted.
 async fn resend_missed(
     queue: &QueueContext,
     client: &ForgeClient,
@@ -152,7 +153,7 @@ async fn resend_missed(
                 count += 1;
                 pause
             }
-            // This refusal concerns one webhook only: it is too old or was for another address.
+            // The refusal affects only this webhook, which is too old or was sent to another address.
             Err(CheckError::Permanent(why)) => {
                 tracing::debug!(repository = %repo.name, why, "forge refused to send a webhook again");
                 REFUSED_DELAY
@@ -164,7 +165,7 @@ async fn resend_missed(
     Ok(count)
 }
 
-/// Fetches pages of delivery attempts back to the one with the id `settled`.
+/// Fetches a webhook's delivery history, newest first, until it reaches the attempt with the id `settled`.
 async fn fetch_attempts(
     client: &ForgeClient,
     hooks: &Hooks<'_>,
@@ -184,7 +185,7 @@ async fn fetch_attempts(
     Ok(attempts)
 }
 
-/// The body of the answer and its `Link` header.
+/// Sends a request to the forge. Returns the response body and the `Link` header.
 async fn fetch(
     client: &ForgeClient,
     hooks: &Hooks<'_>,
@@ -196,7 +197,7 @@ async fn fetch(
         RetryDecision::Retry { after_seconds } => {
             Err(CheckError::Temporary(answer.why, Duration::from_secs(after_seconds)))
         }
-        // A server may echo the token.
+        // Mask the token, in case the server echoed it.
         RetryDecision::GiveUp { why } => Err(CheckError::Permanent(why.replace(hooks.token, "***"))),
     }
 }

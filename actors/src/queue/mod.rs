@@ -1,7 +1,7 @@
 //! The job queue. It runs on the leader's node, only while that node leads.
 //!
-//! Effects wake its actors, but all decisions are derived from the state, again and again. A lost effect only
-//! costs time.
+//! Effects only wake the queue's actors. The actors regularly derive all decisions from the replicated state,
+//! so a lost effect causes nothing worse than a delay.
 
 mod decider;
 mod dispatcher;
@@ -35,14 +35,14 @@ pub use timer::next_time;
 pub struct Options {
     /// How long a lease lasts. Nodes stop their containers earlier, by a safety margin.
     pub lease: Duration,
-    /// A node must report a new placement as held within this time. If a heartbeat received later does not
-    /// report it, the placement is taken back.
+    /// Time that a node has to acknowledge a new placement. If a later heartbeat does not list the attempt,
+    /// the placement is revoked.
     pub acknowledge: Duration,
-    /// How often the queue's actors compare the state with what they have done.
+    /// How often the queue's actors recheck the replicated state when no effect wakes them.
     pub reconcile: Duration,
-    /// Changes within this time are covered by one plan.
+    /// How long the scheduler waits before planning, so that one plan covers a burst of changes.
     pub debounce: Duration,
-    /// An expansion that takes longer is taken from its node and tried again later.
+    /// Timeout for expanding a delivery into runs. After it, the delivery is taken back and retried later.
     pub expansion: Duration,
     /// This node's `queue.retention_hours`. Zero keeps finished runs for ever.
     pub retention: Duration,
@@ -50,9 +50,9 @@ pub struct Options {
     pub retention_every: Duration,
     /// How often to ask forges for webhooks that did not arrive.
     pub missed_every: Duration,
-    /// For commit statuses and notifications.
+    /// Settings for sending commit statuses and notifications.
     pub outbox: notify::Settings,
-    /// Where jobs are decided.
+    /// Where the expressions of undecided jobs are evaluated: in child processes, or on a thread in tests.
     pub isolation: Isolation,
 }
 
@@ -94,16 +94,17 @@ impl HeartbeatReceiver {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
     }
 
-    /// Closes the queue of these leases. A later queue may be open by now.
+    /// Stops passing heartbeats to `leases`. Does nothing if a later term's leases have replaced them.
     fn close(&self, leases: &Arc<Leases>) {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         current.take_if(|current| Arc::ptr_eq(current, leases));
     }
 
-    /// Handles a heartbeat: renews the lease and records what the node holds.
+    /// Handles a heartbeat: renews the node's lease and records which attempts the node has.
     ///
     /// # Errors
-    /// [`Rejection::NotLeader`], or [`Rejection::NotRegistered`] when the node is lost or about to be.
+    /// [`Rejection::NotLeader`], or [`Rejection::NotRegistered`] if the node was declared lost or is about to
+    /// be.
     pub fn heartbeat(
         &self,
         replica: &SharedReplica,
@@ -120,8 +121,8 @@ impl HeartbeatReceiver {
             RenewError::Expired => Rejection::NotRegistered,
             RenewError::NotLeader => Rejection::NotLeader,
         })?;
-        // The node may have been lost in the meantime. The next check of leases then drops the one just
-        // granted.
+        // The node may have been declared lost during the renewal. The next lease check then drops the new
+        // lease.
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
@@ -132,20 +133,20 @@ impl HeartbeatReceiver {
         })
     }
 
-    /// Answers which nodes get no jobs now, and why.
+    /// Returns the nodes that currently get no jobs, with the reasons.
     pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
         let (leases, state) = (self.current().ok_or(Rejection::NotLeader)?, replica.state());
         Ok(Answer::Absences(leases.with_table(|table, now| table.absences(&state, now))))
     }
 
-    /// Nodes with a valid lease, as this leader sees it. Empty when this node does not lead.
+    /// Returns the nodes that have a valid lease. Empty if this node is not the leader.
     #[must_use]
     pub fn live(&self) -> BTreeSet<NodeId> {
         self.current().map(|leases| leases.live()).unwrap_or_default()
     }
 }
 
-/// Shared by the queue's actors.
+/// The handles and options that all of the queue's actors share.
 #[derive(Clone)]
 struct QueueContext {
     replica: SharedReplica,
@@ -155,7 +156,7 @@ struct QueueContext {
 }
 
 impl QueueContext {
-    /// For commit statuses and notifications, with the cluster's public URL.
+    /// Returns the settings for commit statuses and notifications, including the cluster's public URL.
     fn notify_settings(&self) -> notify::Settings {
         self.options.outbox.with_cluster_settings(&self.replica.state())
     }

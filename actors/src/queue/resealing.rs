@@ -1,6 +1,5 @@
-//! Reseals secrets with the leader's first key if another key sealed them, so that the old key can be removed
-//! from the key files. This starts only when every node has the first key, so no node meets a secret that it
-//! cannot open.
+//! Rotates keys: re-encrypts secrets with the leader's first key, so that old keys can be removed from the
+//! key files. Rotation starts only once every node has that key, so all nodes can still open every secret.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,10 +17,10 @@ use secrets::{Vault, sealing_key_id};
 
 /// Interval between checks for secrets sealed with another key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of secrets to open before proposing them.
+/// Maximum number of secrets that are re-encrypted before the results are proposed.
 const MAX_BATCH: usize = 64;
 
-/// Secrets that these keys cannot open. They stay as they are.
+/// Remembers secrets that the current keys cannot open, so that they are skipped until the keys change.
 #[derive(Default)]
 struct UnreadableSecrets {
     keys: Arc<[KeyId]>,
@@ -46,7 +45,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-/// Reseals secrets until none is left that can be. Returns how many.
+/// Reseals every readable secret that still uses an old key. Returns the number of resealed secrets.
 async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
     let mut count = 0;
     loop {
@@ -61,7 +60,7 @@ async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Res
     }
 }
 
-/// The next secrets to reseal.
+/// Builds the commands that reseal the next batch of secrets.
 fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut UnreadableSecrets) -> Vec<Command> {
     let keys = vault.ids();
     let Some(first) = keys.first().copied().filter(|first| state.nodes_without_key(*first).is_empty()) else {

@@ -46,7 +46,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-/// How long finished runs are kept: the longest time that any member asks for. None if nothing may be deleted.
+/// Returns how long finished runs are kept: the longest retention of any member. None if no run may be
+/// deleted.
 fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
     let longest = own.max(Duration::from_secs(state.largest_setting(&RETENTION_HOURS).saturating_mul(3600)));
     (!own.is_zero() && state.may_delete_by(&RETENTION_HOURS)).then_some(longest)

@@ -18,7 +18,7 @@ impl RetryState {
         Self { failures: 0, until: now }
     }
 
-    /// The delay after one more failure. `jitter` is 0 to 1.
+    /// Returns the backoff delay for the next failure. `jitter` is between 0 and 1.
     pub(super) fn next_delay(&self, jitter: f64) -> Duration {
         BACKOFF.delay(self.failures).mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
     }

@@ -18,11 +18,13 @@ use crate::metrics::{
 use expansion::clock;
 use faults::Point;
 
-/// The pause after a plan that achieved nothing is this many times its duration, but at least one debounce and at
-/// most [`MAX_PAUSE_DEBOUNCES`] debounces. Jobs that cannot start therefore take little of the leader's time.
+/// After a plan that changed nothing, the scheduler pauses this many times as long as the planning took, so
+/// that unplaceable jobs cost the leader little time. The pause lasts from one to [`MAX_PAUSE_DEBOUNCES`]
+/// debounce intervals.
 const PAUSE_FACTOR: u32 = 19;
 const MAX_PAUSE_DEBOUNCES: u32 = 50;
-/// Counting jobs for the metrics examines every open job, so it is done rarely, and beside the plans.
+/// How often jobs are counted for the metrics. Counting visits every open job, so it runs rarely and in a
+/// separate task.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Scheduler;
@@ -30,7 +32,7 @@ pub(super) struct Scheduler;
 pub(super) enum Message {
     /// Jobs, nodes or leases may have changed, or the reconcile interval has passed.
     Changed,
-    /// A plan was carried out. It was based on a state that includes this entry.
+    /// A planning round has ended. `applied` is the last log entry that the plan is known to cover.
     Planned { applied: LogIndex, planner: Box<Planner>, pause: Duration },
     /// The jobs were counted for the metrics.
     Counted,
@@ -39,13 +41,13 @@ pub(super) enum Message {
 pub(super) struct State {
     queue: QueueContext,
     tasks: Tasks<Message>,
-    /// The last plan included this entry. The scheduler waits for a later one.
+    /// The log index that the last plan covered. A later entry triggers the next plan.
     applied: LogIndex,
     /// None before the first plan, and while a plan is being made.
     planner: Option<Box<Planner>>,
     /// The time to wait before the next plan, so that it covers a burst of changes.
     pause: Duration,
-    /// None while jobs are being counted.
+    /// When jobs were last counted for the metrics. None while a count is in progress.
     counted: Option<Instant>,
 }
 
@@ -63,7 +65,7 @@ impl Actor for Scheduler {
         let (applied, pause) = (LogIndex::default(), queue.options.debounce);
         let mut state = State { queue, tasks, applied, planner: None, pause, counted: None };
         state.update_gauges();
-        state.wait_for_change();
+        state.wait_for_plan_trigger();
         Ok(state)
     }
 
@@ -81,7 +83,7 @@ impl Actor for Scheduler {
                 if state.counted.take_if(|at| at.elapsed() >= COUNT_INTERVAL).is_some() {
                     state.update_gauges();
                 }
-                state.wait_for_change();
+                state.wait_for_plan_trigger();
             }
         }
         Ok(())
@@ -98,7 +100,7 @@ impl Actor for Scheduler {
 }
 
 impl State {
-    fn wait_for_change(&mut self) {
+    fn wait_for_plan_trigger(&mut self) {
         let (queue, seen) = (self.queue.clone(), self.applied);
         self.tasks.spawn(async move {
             let mut applied = queue.replica.applied();
@@ -124,7 +126,8 @@ impl State {
             let (candidates, asked) = queue.leases.with_table(|table, now| {
                 (if state.queue.is_empty() { BTreeSet::new() } else { table.candidates(&state, now) }, now)
             });
-            // The first plan of a leader reads the whole queue, which must not hold up its heartbeats.
+            // Plan on a blocking thread: a new leader's first plan reads the whole queue and must not delay
+            // heartbeats.
             let planning = tokio::task::spawn_blocking(move || {
                 let since = Instant::now();
                 (planner.plan(&state, &candidates, clock::now()), since.elapsed(), planner, state, candidates)
@@ -137,8 +140,8 @@ impl State {
             let is_premature =
                 queue.leases.with_table(|table, _| table.is_premature(&plan, &state, &candidates, asked));
             drop(state);
-            let pause = if !is_premature && carry_out(&queue, plan).await {
-                // Changes have gathered while the plan was committed.
+            let pause = if !is_premature && propose_plan(&queue, plan).await {
+                // No debounce is needed: changes have already accumulated while the plan was being committed.
                 Duration::ZERO
             } else {
                 (took * PAUSE_FACTOR).clamp(debounce, debounce * MAX_PAUSE_DEBOUNCES)
@@ -166,8 +169,9 @@ impl State {
     }
 }
 
-/// Returns whether any job was placed or got a reservation. The next plan makes up for whatever fails.
-async fn carry_out(queue: &QueueContext, Plan { reservations, placements }: Plan) -> bool {
+/// Proposes a plan's reservations and placements, and returns whether any was accepted. The next plan covers
+/// whatever fails.
+async fn propose_plan(queue: &QueueContext, Plan { reservations, placements }: Plan) -> bool {
     let mut has_reserved = false;
     for reservation in reservations {
         if propose(queue, reservation.clone().into()).await.is_some() {

@@ -24,7 +24,7 @@ pub(super) struct QueueSupervisor;
 pub(super) enum Message {
     /// The leader or its term has changed, or there is no leader.
     Leadership(Leadership),
-    /// A quorum confirmed that this node leads. The confirmation started at this time.
+    /// A quorum confirmed that this node is the leader. Holds the time at which the check began.
     Confirmed(Instant),
 }
 
@@ -44,21 +44,21 @@ pub(super) struct State {
     queue: Option<RunningQueue>,
 }
 
-/// A running queue.
+/// The leases and the supervisor of the job queue for the current term.
 struct RunningQueue {
     heartbeats: HeartbeatReceiver,
     leases: Arc<Leases>,
     supervisor: ActorRef<supervisor::Message>,
 }
 
-/// Also runs after a panic, so that nobody uses the leases of a queue that has stopped.
+/// Stops accepting heartbeats, even after a panic, so that a stopped queue grants no leases.
 impl Drop for RunningQueue {
     fn drop(&mut self) {
         self.heartbeats.close(&self.leases);
     }
 }
 
-/// The child that runs the queue while this node leads.
+/// Builds the supervised actor that runs the job queue while this node is the leader.
 #[must_use]
 pub fn child(
     replica: SharedReplica,
@@ -105,7 +105,7 @@ impl Actor for QueueSupervisor {
         Ok(())
     }
 
-    /// The supervisor of the queue has already tried restarts, so its failure is passed on.
+    /// Escalates a failure of the queue's supervisor, which has already tried restarting its children.
     async fn handle_supervisor_evt(
         &self,
         _: ActorRef<Self::Msg>,
@@ -139,8 +139,8 @@ impl Actor for QueueSupervisor {
 }
 
 impl State {
-    /// Waits until leadership changes or, before the queue is started, until it is confirmed. Exactly one
-    /// such task exists at a time: each message is followed by the next wait.
+    /// Spawns a task that reports the next leadership change, or a quorum's confirmation if the queue has not
+    /// started yet. Each message spawns the next such task, so exactly one runs at a time.
     fn watch_leadership(&mut self) {
         let (replica, now) = (Arc::clone(&self.arguments.replica), self.leadership.clone());
         let (is_open, pause) = (self.queue.is_some(), self.arguments.options.reconcile);
@@ -184,15 +184,15 @@ impl State {
         let Some(queue) = self.queue.take() else { return };
         queue.heartbeats.close(&queue.leases);
         queue.supervisor.get_cell().unlink(myself.get_cell());
-        // An error means that it had already ended.
+        // An error only means that the supervisor had already stopped.
         drop(queue.supervisor.stop_and_wait(None, None).await);
         tracing::info!(term = self.leadership.term, "queue stopped");
     }
 }
 
-/// Waits until a quorum confirms that this node leads, and returns when that confirmation started. Until
-/// then, this node's state may lack entries that earlier leaders committed, and a later leader may exist. So
-/// no lease may be granted and no attempt cancelled or taken back.
+/// Waits until a quorum confirms that this node is the leader, and returns when the successful check began.
+/// Before that, the local state may lack committed entries and a later leader may exist, so this node must
+/// not grant leases, cancel attempts or revoke placements.
 async fn confirm(replica: &SharedReplica, pause: std::time::Duration) -> Instant {
     loop {
         let began = Instant::now();

@@ -1,9 +1,9 @@
-//! Starts scheduled workflows, ends the backoff of jobs that wait for a retry, and gives up jobs whose labels no node
-//! has.
+//! Starts scheduled workflows, ends the backoff of jobs that wait for a retry, and expires queued jobs whose
+//! labels no node offers.
 //!
-//! A scheduled time is accepted by the log entry that advances its schedule, so each time starts the workflow
-//! once, whoever leads. If several times were missed (no quorum or no leader), only the last one is made up
-//! for.
+//! One log entry both accepts a scheduled time and advances the schedule, so each time starts the workflow
+//! once, even across leader changes. If several times were missed while there was no leader, only the last
+//! one runs.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -26,7 +26,7 @@ use faults::Point;
 
 /// The longest sleep. A change of the system clock takes effect within this time.
 const MAX_SLEEP: Duration = Duration::from_secs(20);
-/// Maximum number of past times examined to find the last one missed.
+/// Maximum number of missed schedule times to step through while looking for the latest.
 const MAX_MISSED: usize = 100_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,7 +97,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let wait = next.map_or(MAX_SLEEP, |next| {
             Duration::from_millis(next.0.saturating_sub(clock::now().0)).min(MAX_SLEEP)
         });
-        // Do not try again at once: this node may not have applied the answer yet.
+        // Wait at least briefly: this node may not have applied the commands proposed above yet.
         let wait = wait.max(Duration::from_millis(50));
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -110,7 +110,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 
 async fn expire_jobs(queue: &QueueContext, now: Timestamp) {
     let state = queue.replica.state();
-    // The queue may have a million jobs.
+    // Scan on a blocking thread, because the queue may hold a million jobs.
     let jobs = tokio::task::spawn_blocking(move || state.expired_jobs(now)).await.unwrap_or_default();
     if !jobs.is_empty()
         && let Err(error) = queue.replica.propose(ExpireJobs { jobs }.into()).await
@@ -136,7 +136,8 @@ fn scan_schedules(state: &ClusterState, now: Timestamp) -> ScheduleScan {
     let mut found = ScheduleScan::default();
     for (repo, triggers) in state.triggers.iter() {
         for schedule in triggers.schedules.iter() {
-            // `last` is in cluster time, so a clock that was set back starts nothing twice.
+            // `schedule.last` is in cluster time, so setting the local clock back cannot start a workflow
+            // twice.
             let (path, cron, zone) = (schedule.path.clone(), schedule.cron.clone(), schedule.zone.clone());
             let Some((missed, coming)) = missed_and_next_times(&cron, &zone, schedule.last, now) else {
                 found.invalid.insert((*repo, path, cron, zone));
@@ -155,14 +156,14 @@ fn due_backoffs(state: &ClusterState, now: Timestamp) -> (Vec<JobId>, Option<Tim
     (due.into_iter().map(|(id, _)| *id).collect(), waiting.into_iter().map(|(_, until)| *until).min())
 }
 
-/// The first time of a schedule after this one. None if the schedule is invalid, or never comes.
+/// Returns the schedule's first time after `after`. None if the schedule is invalid or has no later time.
 #[must_use]
 pub fn next_time(schedule: &Schedule, after: Timestamp) -> Option<Timestamp> {
     missed_and_next_times(&schedule.cron, &schedule.zone, schedule.last.max(after), after)?.1
 }
 
-/// The last time after `last` that is not after `now`, and the first time after `now`. None if the schedule
-/// is invalid.
+/// Returns the latest scheduled time in `(last, now]`, and the first scheduled time after `now`. None if the
+/// schedule is invalid.
 fn missed_and_next_times(
     cron: &str,
     zone: &str,

@@ -1,4 +1,5 @@
-//! Owns one attempt on this node, from its start or adoption until its end is reported and it is cleaned up.
+//! The actor that owns one attempt on this node, from its start or adoption until its result is reported and
+//! its resources are removed.
 
 use std::sync::Arc;
 
@@ -18,17 +19,17 @@ use crate::mailbox::{Address, Backlog, Mail, Tasks};
 /// runner adopts it.
 pub(super) struct Runner;
 
-/// What the runner does for the attempt.
+/// The work that a runner is started for.
 pub(super) enum Duty {
     Run {
         slot: u16,
         adopted: bool,
     },
-    /// Report this end without running anything.
+    /// Reports this result without running the attempt.
     ReportEnd(AttemptResult),
-    /// Report a result that was stored before a restart.
+    /// Reports a result that was stored on disk before a restart.
     Report(AttemptReport),
-    /// Remove what is left of the attempt.
+    /// Removes the attempt's leftover containers and files.
     Clean,
 }
 
@@ -44,7 +45,7 @@ pub(super) struct Arguments {
 
 pub(super) struct State {
     tasks: Tasks<RunnerMessage>,
-    /// Has the level of errors, so that the id is in the log whatever its level.
+    /// A tracing span at error level, so that log lines carry the attempt's id at every log level.
     span: Span,
     paused: watch::Sender<bool>,
     cancel: CancellationToken,

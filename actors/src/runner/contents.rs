@@ -8,13 +8,14 @@ use ractor::ActorProcessingErr;
 
 use super::context::RunnerContext;
 
-/// The least time between two checks, in heartbeats. Listing images is slow on an engine that has many.
+/// Minimum time between two checks, in heartbeat intervals. Listing images is slow if the container engine
+/// has many.
 const PAUSE_HEARTBEATS: u32 = 5;
 /// An idle node checks this often, to notice images that somebody else has pulled or removed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
-    context.until_announcements_are_accepted().await?;
+    context.wait_until_ready_to_announce().await?;
     loop {
         let is_current = context.options.facts.capacity.slots == 0 || update(&context).await;
         tokio::time::sleep(context.options.heartbeat * PAUSE_HEARTBEATS).await;
@@ -27,7 +28,8 @@ pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessi
     }
 }
 
-/// Announces the contents if they have changed. Returns whether the state has them now.
+/// Announces this node's images and sources if they have changed. Returns whether the cluster's record is now
+/// up to date.
 async fn update(context: &RunnerContext) -> bool {
     let Some(contents) = context.work.contents().await.map(Arc::new) else { return false };
     let node = context.options.facts.node;

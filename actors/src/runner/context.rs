@@ -1,4 +1,4 @@
-//! The state that the runners and their supervisor and tasks share.
+//! State shared by the runners, their supervisor and the background tasks.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,8 +19,8 @@ use super::options::Options;
 use crate::mailbox::{Address, AddressSlot};
 use crate::replica::SharedReplica;
 
-/// A drain deadline counts as reached this long after it by the local clock, because the clock of the node
-/// that timestamps the reports may be slower.
+/// Grace period after a drain deadline, measured on the local clock. The node that timestamps the reports may
+/// have a slower clock.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// State shared by all actors and tasks of this module.
@@ -32,31 +32,33 @@ pub(super) struct RunnerContext {
     pub(super) held: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
     /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
-    /// How much earlier `deadline` is than the end of the lease that the leader granted.
+    /// Calculates how much earlier than the leader this node treats its lease as expired.
     pub(super) margin: Margin,
-    /// Whether this process has registered. The local state then includes the registration.
+    /// Whether this process has registered with the cluster. If so, the local state includes the
+    /// registration.
     pub(super) registered: watch::Sender<bool>,
-    /// Whether this process has ended attempts at its drain deadline.
+    /// Whether this process has cancelled attempts because its drain deadline passed.
     pub(super) drained: Arc<AtomicBool>,
-    /// Wakes the heartbeat task, which can then offer slots.
+    /// Notified once the node's properties are announced, so that the heartbeat task can start offering
+    /// slots.
     pub(super) traits_announced: Arc<Notify>,
     /// Notified when an attempt ends, because it may have pulled an image or fetched sources.
     pub(super) attempt_ended: Arc<Notify>,
     pub(super) supervisor: AddressSlot<SupervisorMessage>,
 }
 
-/// The runner of an attempt, with the orders already sent to it, so that none is sent twice.
+/// An attempt's runner. Remembers which pause and cancel messages it was sent, so that none is sent twice.
 #[derive(Debug)]
 pub(super) struct ActiveRunner {
     pub(super) fence: Fence,
-    /// None if the attempt has ended and has no containers.
+    /// The slot that the attempt occupies. None if the attempt has ended and has no containers.
     pub(super) slot: Option<u16>,
     pub(super) since: Timestamp,
     pub(super) runner: Address<RunnerMessage>,
     pub(super) paused: bool,
     pub(super) cancelled: bool,
-    /// Kills the attempt at once. A message could arrive after this node has a new lease, which must not let the
-    /// attempt go on.
+    /// Kills the attempt immediately. A mailbox message could arrive only after the lease is renewed, which
+    /// would let the attempt keep running.
     pub(super) kill: CancellationToken,
 }
 
@@ -74,7 +76,7 @@ impl ActiveRunner {
     }
 }
 
-/// The state of the attempt's job, if the job's current attempt is this one, on this node, with this fence.
+/// Returns the job's state if this attempt is still placed or running on `node` with this fence.
 pub(super) fn current_job_state(
     state: &ClusterState,
     node: NodeId,
@@ -91,8 +93,8 @@ impl RunnerContext {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Corrects the outcome of an attempt that this node cancelled at its drain deadline: it counts as lost,
-    /// so that its job is queued again, unless the job was cancelled or preempted.
+    /// Changes the outcome to `Lost` if this node cancelled the attempt at its drain deadline, so that the
+    /// job is queued again. Keeps the outcome if the job itself was cancelled or preempted.
     pub(super) fn adjust_for_drain(&self, attempt: AttemptId, finished: AttemptResult) -> AttemptResult {
         let was_drained = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
         match was_drained && !self.replica.state().must_stop(attempt.job) {
@@ -109,7 +111,7 @@ impl RunnerContext {
         state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_drained_by(now))
     }
 
-    pub(super) async fn until_announcements_are_accepted(&self) -> Result<(), ActorProcessingErr> {
+    pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
         let mut applied = self.replica.applied();
         if !self.may_offer_slots() {
@@ -123,23 +125,24 @@ impl RunnerContext {
         Ok(())
     }
 
-    /// Returns whether the announcement was applied.
+    /// Proposes an announcement and returns whether the cluster accepted it.
     pub(super) async fn announce(&self, what: &str, command: Command) -> bool {
         crate::announce::announce(&*self.replica, what, command).await
     }
 
-    /// Whether the planner knows enough about this node.
+    /// Returns whether the replicated state has this node's current properties, which the planner needs to
+    /// place jobs here correctly.
     pub(super) fn may_offer_slots(&self) -> bool {
         let (state, traits) = (self.replica.state(), &self.options.traits);
-        // No job can have requirements yet, so only taints matter.
+        // While the cluster is at release 0.1, jobs cannot require node properties, so only taints matter.
         if state.release < Release::SECOND {
             return traits.taints.is_empty();
         }
         state.node_properties(self.options.facts.node) == traits
     }
 
-    /// Why a job that is placed here must not start. A job that has started may go on.
-    pub(super) fn start_obstacle(&self, state: &ClusterState, job: JobId) -> Option<String> {
+    /// Returns why a job that is placed here must not start. None for a job that has already started.
+    pub(super) fn reason_not_to_start(&self, state: &ClusterState, job: JobId) -> Option<String> {
         state.jobs.get(&job).filter(|job| job.state == JobState::Placed)?;
         if let Some(obstacle) = self.options.fitness.obstacles().first() {
             return Some(obstacle.to_string());

@@ -21,10 +21,11 @@ use super::messages::SupervisorMessage;
 use crate::metrics::ATTEMPTS;
 use crate::supervisor::panic_message;
 
-/// Most output is replicated within this time. Freeing the slot earlier would only cost an extra log entry.
+/// If copying an attempt's output takes longer than this, the slot is freed before the attempt's end is
+/// reported. Most copies finish sooner, so they avoid the extra Raft entry.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
 
-/// Runs an attempt, reports its end and cleans up.
+/// Runs an attempt, reports its result and cleans up.
 pub(super) async fn run_attempt(
     context: RunnerContext,
     task: Task,
@@ -49,7 +50,7 @@ pub(super) async fn run_attempt(
         AttemptResult::new(Outcome::Failed, format!("the runner panicked: {message}"))
     });
     if panicked {
-        // Nothing watches a container that it may have started. Remove that before the end is reported.
+        // After the panic, nothing supervises the attempt's container. Remove it before reporting the result.
         context.work.clean(attempt, fence).await;
     }
     context.attempt_ended.notify_one();
@@ -57,7 +58,7 @@ pub(super) async fn run_attempt(
     report_end(context, attempt, fence, finished).await;
 }
 
-/// Stores an end on disk, reports it and cleans up.
+/// Stores an attempt's result on disk, reports it and cleans up.
 pub(super) async fn report_end(
     context: RunnerContext,
     attempt: AttemptId,
@@ -71,7 +72,8 @@ pub(super) async fn report_end(
     let (root, copy) = (context.options.attempts.clone(), end.clone());
     let written = spawn_blocking(move || store(&root, &copy)).await;
     if !matches!(written, Ok(Ok(()))) {
-        // Report it anyway. If the node crashes before that, it finds the container again when it restarts.
+        // Report the result anyway. If the node crashes first, it finds the container again after the
+        // restart.
         tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
     }
     faults::at(Point::Kept).await;
@@ -81,7 +83,7 @@ pub(super) async fn report_end(
 /// Reports a stored result until it is applied, then cleans up.
 pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
     let (attempt, fence) = (end.attempt, end.fence);
-    let finish = copy_output(&context, &end).await;
+    let finish = replicate_output(&context, &end).await;
     let mut reported = propose(&context.replica, attempt, finish).await;
     if let Some(why) = permanent_rejection(&reported) {
         tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
@@ -109,8 +111,9 @@ pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport)
     }
 }
 
-/// Waits for the copies of an attempt's output, and frees its slot meanwhile. Returns the command that ends it.
-async fn copy_output(context: &RunnerContext, end: &AttemptReport) -> Command {
+/// Waits until an attempt's output is replicated, and frees the slot early if that is slow. Returns the
+/// command that reports the attempt's result.
+async fn replicate_output(context: &RunnerContext, end: &AttemptReport) -> Command {
     let AttemptReport { attempt, fence, node, .. } = *end;
     let mut finish = Box::pin(context.options.storage.finish(end.clone()));
     if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
@@ -123,15 +126,16 @@ async fn copy_output(context: &RunnerContext, end: &AttemptReport) -> Command {
         }
         propose(&context.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
     };
-    // The end must not wait for an engine that hangs. Its cleanup is repeated after the report.
+    // Do not let a hanging container engine delay the report. The cleanup runs again after the report.
     tokio::select! {
         command = &mut finish => command,
         _ = free_slot => finish.await,
     }
 }
 
-/// Why a report will never be accepted although the attempt still belongs to this node. The caller must
-/// report a different end, or the job would never end, or would run again and end in the same way.
+/// Returns why a report can never be accepted, although the attempt still belongs to this node. The caller
+/// must then report a different result. Otherwise the job would never end, or would rerun and be rejected
+/// again.
 fn permanent_rejection(reported: &ReportOutcome) -> Option<String> {
     use Refusal::{NotFound, StaleFence, WrongState};
     match reported {
@@ -143,7 +147,7 @@ fn permanent_rejection(reported: &ReportOutcome) -> Option<String> {
     }
 }
 
-/// Replaces an end that was not accepted with a failure that is small enough to propose.
+/// Builds a small failure report to replace a result that the cluster rejected.
 fn failure_report(end: AttemptReport, why: &str) -> AttemptReport {
     let (was, log_bytes) = match &end.what {
         Progress::Finished { outcome, log_bytes, .. } => (outcome.as_str(), *log_bytes),
@@ -159,8 +163,8 @@ fn final_progress(finished: AttemptResult) -> Progress {
     Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations }
 }
 
-/// Reports progress while the attempt runs. Changes that arrive during a proposal are combined, and only the
-/// latest is sent. If a report is refused because the attempt no longer belongs to this node, kills it.
+/// Reports progress while the attempt runs. If several updates arrive during a proposal, only the latest is
+/// sent. Kills the attempt if a report is refused because the attempt no longer belongs to this node.
 async fn report_progress(
     context: &RunnerContext,
     attempt: AttemptId,
@@ -185,7 +189,8 @@ async fn report_progress(
             let sent = report(&context.replica, AttemptReport { attempt, fence, node, what }).await;
             match sent {
                 ReportOutcome::Applied => continue,
-                // For example too many steps. The attempt's end will say so.
+                // The report is invalid, for example because it has too many steps. The final result will
+                // give the reason.
                 ReportOutcome::Refused(Refusal::Invalid { .. }) => {}
                 ReportOutcome::Refused(_) => kill.cancel(),
                 ReportOutcome::TooLarge(_) | ReportOutcome::Stopped => {}
@@ -194,7 +199,7 @@ async fn report_progress(
         }
         last = now;
         if progress_updates.changed().await.is_err() {
-            // The work has ended and dropped its sender. The caller reports the end.
+            // The attempt has finished and dropped its sender. The caller reports the result.
             std::future::pending::<()>().await;
         }
     }

@@ -1,4 +1,4 @@
-//! Passes orders to this node's runners, and tells what they hold.
+//! The handle that sends requests to this node's runners and lists their attempts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,18 +17,18 @@ use crate::gateway::{Answer, Outcome as Reply, Rejection};
 use crate::mailbox::AddressSlot;
 use crate::replica::SharedReplica;
 
-/// The runner supervisor refuses new orders while this many messages wait for it.
+/// New requests are refused while the runner supervisor's mailbox holds this many messages.
 const MAX_WAITING: usize = 1024;
 
-/// Time between two checks of what still runs.
+/// Delay before retrying when the executor fails to list the remaining attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A runner as operators see it.
+/// A snapshot of one runner, for display to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunnerStatus {
     pub attempt: AttemptId,
     pub since: Timestamp,
-    /// Messages in its mailbox.
+    /// Number of messages in the runner's mailbox.
     pub waiting: usize,
 }
 
@@ -65,7 +65,7 @@ impl Runners {
         Self { context, ready: watch::channel(false).0, busy: watch::channel(0).0 }
     }
 
-    /// Attempts that have a runner here, including those that have ended but are not reported yet.
+    /// Returns the attempts that have a runner here, including finished attempts that are not reported yet.
     #[must_use]
     pub fn holdings(&self) -> Vec<HeldAttempt> {
         let held = self.context.active_runners();
@@ -84,32 +84,34 @@ impl Runners {
         all
     }
 
-    /// Orders the start of an attempt. Returns when the order is accepted, not when it is carried out.
+    /// Asks the runner supervisor to start an attempt. Returns once the request is queued, not when the
+    /// attempt starts.
     ///
     /// # Errors
-    /// [`Rejection::Unavailable`] while this node starts, [`Rejection::Busy`] while too many orders wait.
+    /// [`Rejection::Unavailable`] while this node starts, [`Rejection::Busy`] if too many requests are
+    /// queued.
     pub async fn start(&self, attempt: AttemptId, fence: Fence) -> Reply {
         self.order(fence, SupervisorMessage::Start(attempt, fence)).await
     }
 
-    /// Orders the end of an attempt. Returns when the order is accepted.
+    /// Asks the runner supervisor to cancel an attempt. Returns once the request is queued.
     ///
     /// # Errors
-    /// As [`Runners::start`].
+    /// Fails in the same cases as [`Runners::start`].
     pub async fn cancel(&self, attempt: AttemptId, fence: Fence) -> Reply {
         self.order(fence, SupervisorMessage::Cancel(attempt, fence)).await
     }
 
-    /// Orders the expansion of a delivery. Returns when the order is accepted.
+    /// Asks the runner supervisor to turn a delivery into runs. Returns once the request is queued.
     ///
     /// # Errors
-    /// As [`Runners::start`].
+    /// Fails in the same cases as [`Runners::start`].
     pub async fn expand(&self, delivery: DeliveryId, fence: Fence) -> Reply {
         self.order(fence, SupervisorMessage::Expand(delivery, fence)).await
     }
 
-    /// Waits until the entry at the fence (a log index) is applied here, because only then does the local
-    /// state contain what the order refers to.
+    /// Sends a message to the runner supervisor once this node has applied the log entry at `fence`. Before
+    /// that, the local state lacks the attempt or delivery that the message refers to.
     async fn order(&self, fence: Fence, order: SupervisorMessage) -> Reply {
         if !*self.ready.borrow() {
             return Err(Rejection::Unavailable);
@@ -128,7 +130,7 @@ impl Runners {
         supervisor.send(order).then_some(()).ok_or(Rejection::Unavailable)
     }
 
-    /// Tells every runner what the local state says now. Safe to repeat.
+    /// Kills, cancels, pauses or resumes each attempt as the replicated state requires. Idempotent.
     pub(super) fn sync_with_state(&self) {
         let (state, node) = (self.context.replica.state(), self.context.options.facts.node);
         for (attempt, held) in self.context.active_runners().iter_mut() {
@@ -150,7 +152,7 @@ impl Runners {
         let mut held = self.context.active_runners();
         let mut running = held.values_mut().filter(|held| !held.cancelled).peekable();
         if running.peek().is_some() {
-            // `adjust_for_drain` reads this when they end.
+            // `adjust_for_drain` reads this flag when the cancelled attempts end.
             self.context.drained.store(true, Ordering::Relaxed);
         }
         let ended = running.map(ActiveRunner::cancel).count();
@@ -159,8 +161,8 @@ impl Runners {
         }
     }
 
-    /// Waits until no attempt has a runner here and no job is placed on this node. New ones may come unless
-    /// the node drains.
+    /// Waits until this node has no runners and no placed jobs. Unless the node is draining, new jobs may
+    /// still arrive afterwards.
     pub async fn wait_until_idle(&self) {
         let (mut busy, mut applied) = (self.busy.subscribe(), self.context.replica.applied());
         let node = self.context.options.facts.node;
@@ -170,8 +172,8 @@ impl Runners {
                 return;
             }
             tokio::select! {
-                // The first sender is owned by `self`. The second is dropped with the store, and then no more
-                // jobs come.
+                // `self` owns the sender of `busy`. The sender of `applied` closes only with the store, and
+                // then no more jobs arrive.
                 changed = busy.changed() => if changed.is_err() { return },
                 changed = applied.changed() => if changed.is_err() { return },
             }
@@ -185,8 +187,8 @@ impl Runners {
         self.context.active_runners().clear();
     }
 
-    /// Kills all attempts and removes the networks of all slots, because this node is no longer a member of
-    /// the cluster. Returns when nothing is left. The ends cannot be reported to anyone.
+    /// Kills all attempts and removes all slot networks, after this node has been removed from the cluster.
+    /// Returns when the cleanup is complete. The attempts' results are not reported.
     pub async fn end_all(&self) {
         self.context.deadline.send_replace(Some(Instant::now()));
         loop {

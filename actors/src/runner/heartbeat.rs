@@ -1,9 +1,9 @@
 //! Registers this process with the cluster, then sends heartbeats to the leader that name the attempts it
 //! holds.
 //!
-//! The lease starts when a heartbeat is sent and is shortened by a margin ([`super::margin`]), so that it
-//! ends here before it ends for the leader. Before each heartbeat, attempts that the local state no longer
-//! places on this node are killed, whatever lease the leader then grants.
+//! The lease starts when the heartbeat is sent and is shortened by a safety margin ([`super::margin`]), so it
+//! expires on this node before it expires on the leader. Before each heartbeat, the node kills any attempts
+//! that are no longer placed on it, whatever lease the leader then grants.
 
 use std::time::Duration;
 
@@ -18,16 +18,17 @@ use super::margin::ClockReading;
 use crate::gateway::{Answer, CallError, Gateway, Rejection, Request};
 use crate::replica::{Leadership, ProposeError};
 
-/// After [`HeartbeatOutcome::RetrySoon`] and [`HeartbeatOutcome::NotRegistered`], the pause before the next
-/// heartbeat is divided by this.
+/// Shortens the heartbeat interval by this factor after [`HeartbeatOutcome::RetrySoon`] or
+/// [`HeartbeatOutcome::NotRegistered`].
 const RETRY_DIVISOR: u32 = 8;
 
-/// The result of a heartbeat.
+/// Tells the heartbeat loop what to do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum HeartbeatOutcome {
-    /// The lease was renewed, or there is no leader.
+    /// Wait for the normal interval: the lease was renewed, or there is no leader.
     Done,
-    /// The leader did not answer or has changed, or this was the first lease after a time without one.
+    /// Send the next heartbeat early: the leader did not answer or has changed, or the node has just regained
+    /// its lease and can offer slots again.
     RetrySoon,
     /// The leader does not know this process, which must register again.
     NotRegistered,
@@ -75,14 +76,14 @@ pub(super) async fn run(
     }
 }
 
-/// Registers this node, so that it can get jobs, once its executor answers. `pending_since` is when the first
-/// registration with an unknown result was sent.
+/// Registers this node with the cluster if its executor answers, and returns whether that succeeded.
+/// `pending_since` holds the send time of the first registration whose result is unknown.
 async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> bool {
     if let Err(error) = runners.context.work.survivors().await {
         tracing::warn!(%error, "cannot take jobs yet: the executor does not answer");
         return false;
     }
-    if !runners.context.margin.leaves_half(runners.context.options.first_lease, Instant::now()) {
+    if !runners.context.margin.leaves_half_of_lease(runners.context.options.first_lease, Instant::now()) {
         tracing::warn!("cannot take jobs yet: this machine was stalled recently, or its clock is slow");
         return false;
     }
@@ -95,8 +96,8 @@ async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> boo
         Ok(_) => {
             *pending_since = None;
             runners.context.margin.restart_comparison();
-            // The leader grants a lease with the first registration of a process, and only then. Adopted
-            // attempts run on this lease at first.
+            // Only a process's first registration grants a lease. Adopted attempts run on that lease until a
+            // heartbeat renews it.
             if !*runners.context.registered.borrow() {
                 extend_lease(runners, sent, runners.context.options.first_lease);
             }
@@ -113,13 +114,14 @@ async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> boo
     }
 }
 
-/// Extends the deadline by a lease that was requested at `sent`. The deadline never moves back, because an
-/// earlier grant stays valid.
+/// Extends the deadline for attempts with a lease that was requested at `sent`. Never shortens the deadline,
+/// because earlier leases stay valid.
 fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
     let margin = runners.context.margin.for_lease(lease, Instant::now());
     let left = lease.saturating_sub(margin);
     if left.is_zero() {
-        // Either the leader granted very little, because it may no longer lead, or the margin is too large.
+        // Either the lease is very short, because the leader may have lost its leadership, or the margin is
+        // too large.
         tracing::warn!(
             ?lease,
             ?margin,

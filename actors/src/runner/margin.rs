@@ -1,5 +1,5 @@
-//! Calculates the margin by which this node's lease ends before the leader's record of it. It is the
-//! configured margin, or a longer one if the measurements demand that.
+//! Calculates the safety margin: how much earlier than the leader this node treats its lease as expired. The
+//! configured margin is increased if measurements show that it is too short.
 //!
 //! Two things can make a margin too short. If this node's clock runs slower than the leader's, the lease
 //! lasts longer here than there. If the machine stalls, attempts end too late. The clock is compared with the
@@ -17,7 +17,7 @@ use crate::metrics::{CLOCK_LAG, LEASE_MARGIN, STALL};
 
 /// Length of each sleep that is measured to detect stalls.
 const PROBE_SLEEP: Duration = Duration::from_millis(50);
-/// After this time, a measured stall counts half as much.
+/// A measured stall loses half of its weight in this time.
 const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Clocks are compared over at least this time. Over a shorter time, network delay would hide the difference.
 const BASELINE_MIN: Duration = Duration::from_secs(10);
@@ -25,8 +25,7 @@ const BASELINE_MIN: Duration = Duration::from_secs(10);
 /// synchronization.
 const BASELINE_MAX: Duration = Duration::from_secs(600);
 
-/// The leader's clock in one heartbeat answer, and when the heartbeat was sent and answered by the local
-/// clock.
+/// The leader's clock value from one heartbeat reply, with the local times of the request and the reply.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ClockReading {
     pub(super) term: u64,
@@ -35,7 +34,8 @@ pub(super) struct ClockReading {
     pub(super) received: Instant,
 }
 
-/// The configured margin and the measurements. Clones share the measurements.
+/// Calculates the lease safety margin from its configured minimum and from measured stalls and clock drift.
+/// Clones share the measurements.
 #[derive(Debug, Clone)]
 pub(super) struct Margin {
     configured: Duration,
@@ -44,9 +44,9 @@ pub(super) struct Margin {
 
 #[derive(Debug, Default)]
 struct Measurements {
-    /// The longest stall, already reduced by its age at this time.
+    /// The longest recent stall, decayed up to the instant stored with it.
     stall: Option<(Duration, Instant)>,
-    /// The reading that later ones are compared with.
+    /// The baseline against which later clock readings are compared.
     first: Option<ClockReading>,
     /// A lower bound of how much faster the leader's clock runs: 0.001 means one millisecond per
     /// second.
@@ -58,7 +58,7 @@ impl Margin {
         Self { configured, measurements: Arc::default() }
     }
 
-    /// The margin for a lease of this length.
+    /// Returns the safety margin for a lease of this length.
     pub(super) fn for_lease(&self, lease: Duration, now: Instant) -> Duration {
         let needed = {
             let measurements = self.lock();
@@ -69,13 +69,13 @@ impl Margin {
         margin
     }
 
-    /// Whether the margin leaves at least half of a lease of this length, or is no longer than configured.
-    /// With less, attempts would have to end soon after they start.
-    pub(super) fn leaves_half(&self, lease: Duration, now: Instant) -> bool {
+    /// Returns whether at least half of a lease remains after the margin, or the margin is at its configured
+    /// minimum. With less time, attempts would have to stop soon after they start.
+    pub(super) fn leaves_half_of_lease(&self, lease: Duration, now: Instant) -> bool {
         self.for_lease(lease, now) <= self.configured.max(lease / 2)
     }
 
-    /// Records that a sleep took this much too long.
+    /// Records that a probe sleep woke up `late` after its deadline.
     fn record_stall(&self, late: Duration, now: Instant) {
         let mut measurements = self.lock();
         let longest = measurements.decayed_stall(now).max(late);
@@ -83,7 +83,7 @@ impl Margin {
         gauge!(STALL).set(longest.as_secs_f64());
     }
 
-    /// Compares the leader's clock with this node's.
+    /// Updates the clock drift estimate with a reading of the leader's clock.
     pub(super) fn record_reading(&self, reading: ClockReading) {
         let mut measurements = self.lock();
         match measurements.first {
@@ -97,7 +97,7 @@ impl Margin {
                     measurements.first = Some(reading);
                 }
             }
-            // This is another leader, whose clock must be measured anew.
+            // This is the first reading of a term. The leader may have changed, so start a new measurement.
             _ => (measurements.first, measurements.lag) = (Some(reading), 0.0),
         }
     }
@@ -115,15 +115,15 @@ impl Margin {
 }
 
 impl Measurements {
-    /// The longest stall, reduced by its age.
+    /// Returns the longest recent stall, with exponential decay applied.
     fn decayed_stall(&self, now: Instant) -> Duration {
         let Some((stall, at)) = self.stall else { return Duration::ZERO };
         stall.mul_f64(0.5f64.powf(now.saturating_duration_since(at).as_secs_f64() / HALF_LIFE.as_secs_f64()))
     }
 }
 
-/// A lower bound of the leader's clock drift. The leader reads its clock between request and answer,
-/// so the time between two readings was at most the time here from the first request to the last answer.
+/// Returns a lower bound on how much faster the leader's clock runs. The leader reads its clock between
+/// request and reply, so its two readings lie within the local span from the first request to the last reply.
 fn lag(first: ClockReading, last: ClockReading) -> f64 {
     let here = last.received.saturating_duration_since(first.sent).as_secs_f64();
     let there = last.leader.saturating_sub(first.leader).as_secs_f64();
@@ -160,7 +160,9 @@ mod tests {
         margin.record_stall(Duration::from_secs(24), now);
         margin.record_stall(Duration::from_millis(1), now);
         assert_eq!(margin.for_lease(LEASE, now), Duration::from_secs(24));
-        assert!(!margin.leaves_half(LEASE, now) && margin.leaves_half(LEASE, now + HALF_LIFE));
+        assert!(
+            !margin.leaves_half_of_lease(LEASE, now) && margin.leaves_half_of_lease(LEASE, now + HALF_LIFE)
+        );
         assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE), Duration::from_secs(12));
         assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE * 2), CONFIGURED);
     }

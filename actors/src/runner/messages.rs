@@ -8,15 +8,16 @@ pub(super) enum SupervisorMessage {
     Start(AttemptId, Fence),
     Cancel(AttemptId, Fence),
     Expand(DeliveryId, Fence),
-    /// Remove what is left of an attempt.
+    /// Removes an ended attempt's leftover containers and files.
     Clean(Survivor),
-    /// What was left from before this actor started: unreported results, each with its slot, and attempts.
+    /// Lists what an earlier supervisor left behind: unreported results with their slots, and attempts that
+    /// still exist in the executor.
     Recovered {
         ends: Vec<(Option<u16>, AttemptReport)>,
         survivors: Vec<Survivor>,
     },
     Expanded(DeliveryId),
-    /// The attempt is cleaned up, and only waits for the copies of its output.
+    /// Frees the slot of an attempt that is cleaned up and only waits for its output to be replicated.
     FreeSlot(AttemptId),
     /// The lease was renewed or has expired.
     Lease,
@@ -24,10 +25,10 @@ pub(super) enum SupervisorMessage {
 
 #[derive(Debug)]
 pub(super) enum RunnerMessage {
-    /// Ask the attempt to end, with its grace period.
+    /// Asks the attempt to stop within its grace period.
     Cancel,
-    /// Pause the attempt (true) or resume it (false).
+    /// Pauses (true) or resumes (false) the attempt.
     Pause(bool),
-    /// The duty is done.
+    /// The runner's task has finished, so the runner can stop.
     Done,
 }

@@ -28,7 +28,8 @@ pub use expansion::delivery::WorkflowSources;
 pub use handle::{RunnerStatus, Runners};
 pub use options::Options;
 
-/// The children for this node's supervisor. The heartbeat task starts before the runners, which need its lease.
+/// Builds the supervised actors and tasks that run attempts. The heartbeat task starts before the runners,
+/// because they need its lease.
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowSources) -> Vec<Child> {
     let (heartbeat_arguments, supervisor_arguments) =
         ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));

@@ -1,7 +1,8 @@
 //! Announces this node's pool, attributes, taints, disk and devices, and keeps jobs away that do not suit them.
 //!
-//! The state has the defaults until the first announcement, and the old traits after a restart. The node offers no
-//! slots meanwhile. Jobs may have been placed before that, so it also checks each job before it starts.
+//! The replicated state holds default properties until the first announcement, and possibly stale ones after
+//! a restart. The node offers no slots until they are correct. Jobs may have been placed earlier, so the node
+//! also checks each job before starting it.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use ractor::ActorProcessingErr;
 use super::context::RunnerContext;
 
 pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
-    context.until_announcements_are_accepted().await?;
+    context.wait_until_ready_to_announce().await?;
     let NodeRegistration { node, boot, .. } = context.options.facts;
     let traits = &context.options.traits;
     loop {
@@ -20,8 +21,8 @@ pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessi
                 .announce("traits", AnnounceTraits { node, boot, traits: Arc::clone(traits) }.into())
                 .await
         {
-            // Heartbeats use this node's state, which may be behind the leader's. If that cannot catch up
-            // now, a later heartbeat offers the slots.
+            // Catch up with the leader first, because heartbeats read the local state. If that fails, a later
+            // heartbeat offers the slots.
             drop(context.replica.current().await);
             context.traits_announced.notify_one();
         }

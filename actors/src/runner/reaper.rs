@@ -2,8 +2,8 @@
 //! removed earlier, logs of attempts that the state no longer contains, blobs that this node need not keep,
 //! networks of slots that no longer exist, and mirrors of removed repositories.
 //!
-//! It first lists what is on this node and then waits until the local state is at least that recent. Anything
-//! that the state does not contain then has been deleted, and is not merely too new to be in it.
+//! A sweep first lists the local files, then waits until the local state has caught up with the leader.
+//! Anything that is listed but missing from that state has therefore been deleted, and is not just too new.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +27,7 @@ use crate::replica::ProposeError;
 
 pub use super::options::ReaperOptions as Options;
 
-/// Why a sweep removed nothing, or not everything.
+/// Why a sweep could not finish.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
@@ -75,7 +75,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     let left = context.work.survivors().await?;
     let options = std::sync::Arc::clone(&context.options);
     let mut found = blocking("list what attempts have left", move || {
-        find_old(&options.attempts, &options.storage.parts().blobs, &options.reaper)
+        find_old_files(&options.attempts, &options.storage.parts().blobs, &options.reaper)
     })
     .await?;
     context.replica.current().await?;
@@ -93,7 +93,8 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     .await
 }
 
-/// Asks the runner supervisor to clean up ended attempts. It keeps their slots occupied until that is done.
+/// Asks the runner supervisor to clean up ended attempts. The supervisor keeps their slots occupied
+/// meanwhile.
 async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
     let context = &runners.context;
     for survivor in left {
@@ -113,16 +114,16 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
 
 /// Lists old logs and blobs, except blobs of running attempts and of results that are not reported yet.
 /// Blocking.
-fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<OldFiles> {
+fn find_old_files(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<OldFiles> {
     let mut blobs = store.older_than(options.min_age)?;
-    // Read this before the stored results: an attempt's blobs are removed from here only after its result
-    // names them.
+    // Read the upload records before the stored results. A record is deleted only after the result lists its
+    // blobs, so no blob is missed.
     for digest in recorded_uploads(attempts)? {
         blobs.remove(&digest);
     }
     let (results, unread) = report::read_stored(attempts)?;
     if unread > 0 {
-        // Any blob may belong to a result that cannot be read.
+        // Keep all blobs, because an unreadable result may refer to any of them.
         blobs.clear();
     }
     for result in results {
@@ -150,13 +151,13 @@ fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<Old
     Ok(OldFiles { logs, blobs })
 }
 
-/// Parses the name of an attempt's directory.
+/// Parses an attempt directory's name, `JOB-NUMBER`.
 fn parse_directory_name(name: &str) -> Option<AttemptId> {
     let (job, number) = name.rsplit_once('-')?;
     Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }
 
-/// Removes as much as it can and returns the first error. Blocking.
+/// Removes the listed logs and blobs. Continues after errors and returns the first. Blocking.
 fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &OldFiles) -> io::Result<()> {
     let (mut logs, mut blobs, mut failed) = (0, 0, None);
     for attempt in &found.logs {

@@ -37,7 +37,7 @@ pub(super) struct State {
     expanding: BTreeSet<DeliveryId>,
     /// Attempts that wait for a slot that is still being cleaned up.
     waiting: BTreeMap<AttemptId, Fence>,
-    /// Whether the attempts from before this actor started are known.
+    /// Whether the attempts left by an earlier supervisor have been adopted or handed to cleanup.
     is_recovered: bool,
 }
 
@@ -74,8 +74,8 @@ impl Actor for RunnerSupervisor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let message = mail.open();
-        // The leader and the reaper repeat their orders. Before recovery, an order could end an attempt whose
-        // container is still to be adopted.
+        // Ignore requests until recovery is done, because they could end an attempt whose container is still
+        // to be adopted. The leader and the reaper repeat their requests.
         if !state.is_recovered && !matches!(message, SupervisorMessage::Recovered { .. }) {
             return Ok(());
         }
@@ -88,11 +88,11 @@ impl Actor for RunnerSupervisor {
             }
             SupervisorMessage::Recovered { ends, survivors } => {
                 state.adopt(&myself, ends, survivors).await?;
-                // The state may have changed meanwhile.
+                // The replicated state may have changed during the adoption.
                 state.runners.sync_with_state();
                 state.is_recovered = true;
                 state.runners.ready.send_replace(true);
-                // The lease may have expired in the meantime, which must kill what was adopted.
+                // If the lease expired during recovery, this kills the adopted attempts.
                 state.watch_lease();
             }
             SupervisorMessage::Expanded(delivery) => {
@@ -111,9 +111,9 @@ impl Actor for RunnerSupervisor {
         Ok(())
     }
 
-    /// A runner that has finished its attempt stops without a reason. A panic in the attempt's work fails
-    /// only that attempt. A panic in the runner itself is a bug: this actor then restarts and adopts the
-    /// running attempts.
+    /// Handles the exit of a runner. A runner that has finished its attempt stops without a reason. Any other
+    /// exit is a bug in the runner: this supervisor then restarts and adopts the running attempts. A panic in
+    /// the attempt's work fails only that attempt and does not get here.
     async fn handle_supervisor_evt(
         &self,
         myself: ActorRef<Self::Msg>,
@@ -129,7 +129,7 @@ impl Actor for RunnerSupervisor {
                 state.update_gauges();
                 Ok(())
             }
-            // Stopping, unlike an error, waits for all runners before the restart.
+            // Stop instead of returning an error: only a stop waits for all runners before the restart.
             SupervisionEvent::ActorTerminated(_, _, Some(why)) => {
                 myself.stop(Some(why));
                 Ok(())
@@ -142,7 +142,7 @@ impl Actor for RunnerSupervisor {
         }
     }
 
-    /// Leaves the containers running. This actor adopts them when it starts again.
+    /// Stops the runners but leaves their containers running, to be adopted after the restart.
     async fn post_stop(
         &self,
         myself: ActorRef<Self::Msg>,
@@ -155,7 +155,7 @@ impl Actor for RunnerSupervisor {
     }
 }
 
-/// Finds what was left from before this actor started: results to report, and containers to adopt or remove.
+/// Finds what an earlier supervisor left behind: results to report, and containers to adopt or remove.
 async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
     context.registered.subscribe().wait_for(|registered| *registered).await?;
     let root = context.options.attempts.clone();
@@ -172,7 +172,8 @@ async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProce
         survivors.iter().find(same).and_then(|s| s.slot)
     };
     let ends = ends.into_iter().map(|end| (slot_of(&end), end)).collect();
-    // Attempts that have a slot come first. They must keep it, because their network belongs to it.
+    // Adopt attempts that already have a slot first. They must keep that slot, because their network belongs
+    // to it.
     survivors.sort_by_key(|survivor| survivor.slot.is_none());
     Ok(SupervisorMessage::Recovered { ends, survivors })
 }
@@ -197,9 +198,9 @@ impl State {
                 continue;
             }
             let is_mine = current_job_state(&state, context.options.facts.node, attempt, fence).is_some();
-            if is_mine && context.start_obstacle(&state, attempt.job).is_none() {
+            if is_mine && context.reason_not_to_start(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
-                // Any number will do: the node may have fewer slots than when the attempt started.
+                // Allow any slot number, because the node may have fewer slots than when the attempt started.
                 let slot = slot.or_else(|| self.free_slot(u16::MAX)).ok_or("no slot number is free")?;
                 self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: true }).await?;
             } else {
@@ -239,8 +240,9 @@ impl State {
                 tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
             }
             Some(_) => {
-                if let Some(why) = context.start_obstacle(&state, attempt.job) {
-                    // The leader takes the placement back. Unlike a loss, that uses none of the job's retries.
+                if let Some(why) = context.reason_not_to_start(&state, attempt.job) {
+                    // Do nothing, so that the leader revokes the placement. Unlike a lost attempt, that uses
+                    // up no retry.
                     tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
                 } else if let Some(slot) = self.free_slot(context.options.facts.capacity.slots) {
                     tracing::info!(%attempt, %fence, slot, "starting an attempt");
@@ -255,7 +257,8 @@ impl State {
         Ok(())
     }
 
-    /// Starts a runner, unless the attempt has one. Only an attempt that runs or has containers takes a slot.
+    /// Spawns a runner unless the attempt already has one. `slot` is None if the attempt neither runs nor has
+    /// containers.
     async fn spawn(
         &mut self,
         myself: &Myself,
@@ -352,7 +355,7 @@ impl State {
 
     /// Kills all attempts if the lease has expired. They must be gone before their jobs may run elsewhere.
     fn kill_if_lease_expired(&self) {
-        // The lease may have been renewed since this message was sent.
+        // Check the deadline again, because the lease may have been renewed since the timer fired.
         let now = Instant::now();
         let expired = |deadline: &mut Option<Instant>| {
             let expired = deadline.is_some_and(|deadline| deadline <= now);

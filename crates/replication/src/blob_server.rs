@@ -1,4 +1,4 @@
-//! Answers what other nodes ask of this node's storage.
+//! Handles other nodes' requests to read logs and blobs, and to store blob copies.
 
 use std::io;
 
@@ -12,9 +12,9 @@ use storage::traced::blocking;
 use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, BulkService, COPIED, FetchError};
 
-/// A node accepts a copy only if this multiple of the reserve stays free above the reserve, where it stops taking
-/// work.
-const HEADROOM: u64 = 3;
+/// A node accepts a blob copy only if this many times its disk reserve stays free, in addition to the reserve
+/// itself. A node stops taking jobs when only the reserve is left.
+const HEADROOM_FACTOR: u64 = 3;
 
 impl BulkService for ClusterStorage {
     fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
@@ -23,7 +23,7 @@ impl BulkService for ClusterStorage {
                 BulkRequest::Log(request) => self.serve_log(request).await,
                 BulkRequest::Whole { digest } => self.serve_whole(digest).await,
                 BulkRequest::Range { blob, start, end } => self.read_local(blob, start..end).await,
-                BulkRequest::Copy { blob, from } => self.take_copy(blob, from).await,
+                BulkRequest::Copy { blob, from } => self.accept_blob_copy(blob, from).await,
             };
             served.map_err(|error| match error.kind() {
                 io::ErrorKind::NotFound => FetchError::NotFound,
@@ -41,11 +41,12 @@ impl ClusterStorage {
         self.parts.blobs.read(Blob { digest, size }, 0..size).await
     }
 
-    /// Refuses at once if there is no room. Otherwise the result follows when the copy is made.
-    async fn take_copy(&self, blob: Blob, from: NodeId) -> io::Result<ByteStream> {
+    /// Fetches and stores a copy of a blob from the node `from`. Fails immediately if the disk is too full.
+    /// Otherwise returns a stream that yields the result once the transfer has ended.
+    async fn accept_blob_copy(&self, blob: Blob, from: NodeId) -> io::Result<ByteStream> {
         let (blobs, storage) = (self.parts.blobs.clone(), self.clone());
         blocking(move || {
-            blobs.check_free_space(blobs.reserve().saturating_mul(HEADROOM).saturating_add(blob.size))
+            blobs.check_free_space(blobs.reserve().saturating_mul(HEADROOM_FACTOR).saturating_add(blob.size))
         })
         .await?;
         let result = async move {

@@ -1,4 +1,4 @@
-//! Blobs in the bucket: `blobs/SHA256`, with its checksums in `blobs/SHA256.sums`.
+//! Stores blobs in the bucket as `blobs/SHA256`, with their checksums in `blobs/SHA256.sums`.
 //!
 //! The object `cluster` names the cluster that may write and delete. Without it, a cluster restored from a backup
 //! and the original would each delete the other's blobs as garbage.
@@ -35,8 +35,9 @@ impl ClusterStorage {
         self.parts.bucket.as_ref().ok_or_else(|| io::Error::other("storage.bucket is not set on this node"))
     }
 
-    /// The bucket, if it belongs to this cluster. Claims one that belongs to none.
-    async fn own_bucket(&self) -> io::Result<&Bucket> {
+    /// Returns the bucket, and claims it for this cluster if it has no owner. Fails if another cluster owns
+    /// it.
+    async fn claim_bucket(&self) -> io::Result<&Bucket> {
         let cluster = self.parts.replica.state().cluster.map(|id| id.to_string()).unwrap_or_default();
         let bucket = self.bucket()?;
         match bucket.get(OWNER).await {
@@ -53,7 +54,7 @@ impl ClusterStorage {
 
     /// Copies a blob from this node to the bucket.
     pub(crate) async fn upload(&self, blob: Blob) -> io::Result<()> {
-        let (bucket, blobs) = (self.own_bucket().await?, self.parts.blobs.clone());
+        let (bucket, blobs) = (self.claim_bucket().await?, self.parts.blobs.clone());
         let bytes = self.read_local(blob, 0..blob.size).await?;
         bucket.put_stream(&object_name(blob), blob.size, bytes).await?;
         if Checksums::for_single_block(blob).is_none() {
@@ -91,14 +92,14 @@ impl ClusterStorage {
     /// Checks that the bucket has a blob, without reading it.
     pub(crate) async fn check_bucket(&self, blob: Blob) -> io::Result<()> {
         self.sums_in_bucket(blob).await?;
-        let object = self.own_bucket().await?.head(&object_name(blob)).await?;
+        let object = self.claim_bucket().await?.head(&object_name(blob)).await?;
         if object.size == blob.size { Ok(()) } else { Err(damaged_blob_error(blob)) }
     }
 
-    /// Deletes the blobs in the bucket that nothing uses and that are older than `min_age`. Returns the number of
-    /// deleted objects.
+    /// Deletes the bucket's unreferenced blobs that are older than `min_age`. Returns the number of deleted
+    /// objects.
     pub async fn collect_bucket(&self, min_age: Duration) -> io::Result<u64> {
-        let (bucket, replica) = (self.own_bucket().await?, &self.parts.replica);
+        let (bucket, replica) = (self.claim_bucket().await?, &self.parts.replica);
         let is_garbage = |object: &Object| {
             object.written_at.elapsed().is_ok_and(|age| age >= min_age)
                 && parse_digest(object).is_some_and(|digest| !replica.state().copies.contains(&digest))
@@ -108,7 +109,7 @@ impl ClusterStorage {
             if !is_garbage(&object) {
                 continue;
             }
-            // A job may have produced the same bytes again since the list was made.
+            // Check again with fresh data: a job may have uploaded the same blob since the bucket was listed.
             replica.current().await.map_err(io::Error::other)?;
             if is_garbage(&bucket.head(&object.name).await?) {
                 bucket.delete(&object.name).await?;

@@ -1,4 +1,4 @@
-//! Copies the output of an attempt before its end is reported.
+//! Replicates an attempt's log, artifacts and caches before its result is reported.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::ClusterStorage;
 use crate::metrics::FINISHED_WITHOUT_COPIES;
 use crate::replicate::{MAX_CONCURRENT_COPIES, ReplicationResult};
 
-/// Pause before nodes that failed are asked again.
+/// Delay before a failed replication is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl ClusterStorage {
-    /// Seals the log of an attempt and waits for the copies of all its output. Returns the command that reports
-    /// the end, with a warning if copies are still missing after `copy_timeout`.
+    /// Seals an attempt's log and waits until all its output is replicated. Returns the command that reports
+    /// the result, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, end: AttemptReport) -> Command {
         let Some(mut blobs) = self.output_blobs(&end) else { return Command::Report(end) };
         let deadline = Instant::now() + self.copy_timeout();
@@ -38,7 +38,8 @@ impl ClusterStorage {
         FinishAttempt { report: Box::new(end), log, copies, warning }.into()
     }
 
-    /// The artifacts and caches of an attempt. None if its end does not wait for copies.
+    /// Returns the blobs of an attempt's artifacts and caches. None if the report need not wait for
+    /// replication.
     fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
@@ -47,7 +48,8 @@ impl ClusterStorage {
             .get(&end.attempt)
             .filter(|one| state.replicates_blobs() && one.outcome.is_none())?;
         let packs = state.artifacts_of(end.attempt).flat_map(|(_, entry)| entry.pack.blobs());
-        // A cache does not name its attempt, so this includes those of the repository's other jobs on this node.
+        // Cache entries do not record their attempt, so this also includes caches that the repository's other
+        // jobs saved on this node meanwhile.
         let repo = state.runs.get(&end.attempt.job.run).and_then(|run| run.repo);
         let caches = repo.into_iter().flat_map(|repo| state.caches_of(repo)).map(|(_, cache)| cache);
         let caches = caches.filter(|cache| cache.node == end.node && cache.created_at >= attempt.placed_at);
@@ -61,7 +63,8 @@ impl ClusterStorage {
         )
     }
 
-    /// The result has failures only if copies are missing.
+    /// Retries replicating a blob until it would survive the loss of a node, or until `deadline`. The result
+    /// lists failures only if copies are still missing.
     async fn replicate_until(&self, blob: Blob, deadline: Instant) -> ReplicationResult {
         let mut last = ReplicationResult::default();
         loop {

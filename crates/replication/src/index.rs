@@ -7,9 +7,9 @@ use raft_store::ProposeError;
 
 use crate::ClusterStorage;
 
-/// How long a change waits for a leader.
+/// How long an index update waits for the cluster to have a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause before a change is proposed again.
+/// Delay before a failed proposal is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
@@ -44,8 +44,8 @@ impl ClusterStorage {
         Ok(())
     }
 
-    /// Proposes a command, again if the leader changes, and waits until this node has applied it. Applying the
-    /// command twice must be harmless.
+    /// Proposes a command and waits until this node has applied it. Retries if the leader changes, so the
+    /// command must be idempotent.
     pub async fn change(&self, command: Command) -> Result<(), IndexError> {
         let replica = &self.parts.replica;
         let change = async {

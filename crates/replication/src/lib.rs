@@ -32,7 +32,8 @@ pub use survey::{AtRisk, Health};
 
 /// The next replica is tried if one has not begun to answer after this long.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A place that did not answer is asked last for this long. By then the cluster knows whether a node is lost.
+/// After a node or the bucket fails to answer, it is tried last for this long. By then the cluster knows
+/// whether the node is lost.
 const SUSPECT_DURATION: Duration = Duration::from_secs(30);
 
 /// The stores and settings of one node's storage.
@@ -40,12 +41,12 @@ pub struct StorageParts {
     pub node: NodeId,
     pub replica: SharedReplica,
     pub blobs: Blobs,
-    /// The logs of the attempts that run here.
+    /// The logs of the attempts that run on this node.
     pub logs: LogStore,
-    /// This node's copies of logs that grow on other nodes.
+    /// This node's replicas of logs that other nodes are still writing.
     pub log_copies: LogStore,
     pub peers: Arc<dyn bulk::Peers>,
-    /// If set, blobs are moved there.
+    /// The object store to which blobs are moved, if one is configured.
     pub bucket: Option<Bucket>,
     /// This node's `storage.replicas`. At least 1.
     pub replicas: u8,
@@ -53,7 +54,7 @@ pub struct StorageParts {
     pub copy_timeout: Duration,
 }
 
-/// The storage of the whole cluster, as one node uses it. Clones share their state.
+/// One node's access to the logs and blobs of the whole cluster. Clones share their state.
 #[derive(Clone)]
 pub struct ClusterStorage {
     parts: Arc<StorageParts>,
@@ -62,23 +63,25 @@ pub struct ClusterStorage {
 
 #[derive(Default)]
 struct Activity {
-    /// When each place last failed to answer.
+    /// When each node or the bucket last failed to answer.
     failures: Mutex<BTreeMap<CopyLocation, Instant>>,
-    /// The blob size that each node refused for lack of disk space, since the last survey began.
+    /// For each node, the size of the last blob that it refused for lack of disk space. Cleared at each
+    /// survey.
     refused: Mutex<BTreeMap<NodeId, u64>>,
-    /// Blobs that are being fetched, and blobs that are being given to others.
+    /// Per-blob locks: `fetching` guards downloads to this node, and `spreading` guards copies to other
+    /// locations.
     fetching: locks::Locks,
     spreading: locks::Locks,
-    /// New blobs, which get their copies without waiting for the next survey.
+    /// New blobs, which are replicated without waiting for the next periodic survey.
     fresh: Inbox<Blob>,
-    /// Damaged copies without a good one to replace them. Surveys need not read them again.
+    /// Damaged local blobs for which no good copy exists. Surveys skip them instead of reading them again.
     beyond_repair: Mutex<BTreeSet<Blob>>,
     /// Copies that a read found damaged or missing.
     bad: Inbox<(Blob, CopyLocation)>,
     surveyed: Mutex<Health>,
 }
 
-/// Work for a background task, each item once.
+/// A work queue for a background task. Duplicate items are merged.
 struct Inbox<T> {
     items: Mutex<BTreeSet<T>>,
     added: Notify,
@@ -119,36 +122,38 @@ impl ClusterStorage {
         &self.parts
     }
 
-    /// How many copies each blob should have on nodes.
+    /// Returns how many nodes should have a copy of each blob.
     #[must_use]
     pub fn replicas(&self, state: &ClusterState) -> u8 {
         state.agreed_setting(&settings::REPLICAS).map_or(self.parts.replicas, |agreed| agreed as u8)
     }
 
-    /// How many copies must remain when this node gives up its own. None if it may give up none.
+    /// Returns how many copies of a blob must remain when this node drops its own. None if it may not drop
+    /// any.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
         let may_delete = state.may_delete_by(&settings::REPLICAS) && self.uses_agreed_bucket(state);
         may_delete.then(|| self.parts.replicas.max(state.largest_setting(&settings::REPLICAS) as u8))
     }
 
-    /// Also true if neither this node nor the cluster has a bucket.
+    /// Returns whether this node's bucket setting matches the cluster's. Also true if neither has a bucket.
     fn uses_agreed_bucket(&self, state: &ClusterState) -> bool {
         state.may_delete_by(&settings::BUCKET) && !state.deviates(self.parts.node, &settings::BUCKET)
     }
 
-    /// Whether this node moves blobs to its bucket. Other nodes could not read them from one that only it has.
+    /// Returns whether this node moves blobs to its bucket. It does not if only this node has that bucket
+    /// configured, because other nodes could not read the blobs.
     #[must_use]
     pub fn uses_bucket(&self, state: &ClusterState) -> bool {
         self.parts.bucket.is_some() && (state.release < Release::THIRD || self.uses_agreed_bucket(state))
     }
 
-    /// How long the end of an attempt waits for the copies of its output.
+    /// Returns how long the report of a finished attempt waits for its output to be replicated.
     fn copy_timeout(&self) -> Duration {
         let agreed = self.parts.replica.state().agreed_setting(&settings::COPY_TIMEOUT_MS);
         agreed.map_or(self.parts.copy_timeout, Duration::from_millis)
     }
 
-    /// The result of the last survey, which is some seconds old.
+    /// Returns the replication health from the last periodic survey, which may be several seconds old.
     #[must_use]
     pub fn surveyed_health(&self) -> Health {
         *lock(&self.activity.surveyed)
@@ -166,7 +171,7 @@ impl ClusterStorage {
         lock(&self.activity.failures).get(&place).is_some_and(|at| at.elapsed() < SUSPECT_DURATION)
     }
 
-    /// The name of a place in messages.
+    /// Returns the name of a node or the bucket, for use in messages.
     fn name(&self, place: CopyLocation) -> String {
         let CopyLocation::Node(node) = place else { return "the bucket".to_owned() };
         self.parts

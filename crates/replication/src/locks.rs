@@ -1,4 +1,4 @@
-//! Lets one task at a time transfer a blob, so that the others can use its result.
+//! Per-blob locks. Only one task transfers a blob at a time, so waiting tasks can reuse its result.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

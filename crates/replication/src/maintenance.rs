@@ -15,33 +15,35 @@ use crate::ClusterStorage;
 use crate::metrics::{BAD_COPIES, BLOBS, STORED_BYTES};
 use crate::replicate::MAX_CONCURRENT_COPIES;
 
-/// Time between two surveys while the nodes stay the same.
+/// Time between two surveys of the blob copies. A change of nodes or settings starts a survey earlier.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
-/// The state is checked for changes of nodes this often. Waking for each entry would slow down a busy node.
+/// How often to poll for changed nodes or settings. Waking on every Raft entry would slow down a busy node.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// No further copy begins after this long, so that the next survey sees what has changed. It finds the rest.
+/// A replication pass starts no new copies after this long, so that the next survey can react to changes.
+/// That survey also finds the remaining blobs.
 const MAX_REPLICATION_TIME: Duration = Duration::from_secs(60);
-/// Copies in one command.
+/// Maximum number of blob copies recorded or dropped by one Raft command.
 const BATCH_SIZE: usize = 1024;
-/// A node keeps what it uploaded for this long. That outlasts a deletion of the same object as garbage.
-const KEEP_UPLOADED: Duration = Duration::from_secs(600);
-/// Time between two collections of garbage in the bucket, and the age from which an unused object is garbage.
+/// A node keeps its copy of an uploaded blob for this long, in case a concurrent garbage collection deletes
+/// the object from the bucket.
+const KEEP_AFTER_UPLOAD: Duration = Duration::from_secs(600);
+/// Time between two garbage collections in the bucket. Also the minimum age of the objects that they delete.
 const COLLECTION_INTERVAL: Duration = Duration::from_secs(3600);
-/// Pause between two checks of all copies on this disk.
+/// Time between two scrubs, which verify every blob copy on this node's disk.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The average speed of a scrub. Each blob counts as at least `SCRUB_MIN_BYTES`.
 const SCRUB_BYTES_PER_SECOND: f64 = 16e6;
 const SCRUB_MIN_BYTES: u64 = 64 * 1024;
 
 impl ClusterStorage {
-    /// Does the background work for blobs until the future is dropped.
+    /// Replicates, repairs, scrubs and garbage-collects blobs, until the future is dropped.
     pub async fn maintain_blobs(&self) -> Infallible {
         tokio::select! {
             never = self.survey_regularly() => never,
             never = self.replicate_new() => never,
             never = self.repair_bad_copies() => never,
             never = self.scrub_regularly() => never,
-            never = self.collect_regularly() => never,
+            never = self.collect_bucket_regularly() => never,
         }
     }
 
@@ -64,7 +66,8 @@ impl ClusterStorage {
         }
     }
 
-    /// Does this node's part to give each blob the right number of copies.
+    /// Checks the replication of all blobs once: makes the missing copies that this node is responsible for,
+    /// and drops its surplus copies.
     pub async fn survey(&self) -> io::Result<()> {
         // Catch up first: a node that has just started has stale state.
         if !self.parts.replica.state().copies.is_empty() {
@@ -75,10 +78,10 @@ impl ClusterStorage {
         let (health, duties) = blocking(move || {
             let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
             let mut duties = storage.duties(&state);
-            duties.unavailable.retain(|blob| storage.has_unlisted(*blob));
+            duties.unavailable.retain(|blob| storage.has_unlisted_copy(*blob));
             duties.surplus.retain(|blob| {
                 !state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)
-                    || is_old(&blobs.path(&blob.digest), KEEP_UPLOADED).unwrap_or(false)
+                    || is_old(&blobs.path(&blob.digest), KEEP_AFTER_UPLOAD).unwrap_or(false)
             });
             Ok((storage.health(&state), duties))
         })
@@ -102,8 +105,9 @@ impl ClusterStorage {
         Ok(())
     }
 
+    /// Returns whether this node's disk has a good copy of a blob that the state does not list here.
     /// Blocking.
-    fn has_unlisted(&self, blob: Blob) -> bool {
+    fn has_unlisted_copy(&self, blob: Blob) -> bool {
         let (blobs, beyond_repair) = (&self.parts.blobs, &self.activity.beyond_repair);
         if crate::lock(beyond_repair).contains(&blob) || !blobs.path(&blob.digest).exists() {
             return false;
@@ -171,13 +175,14 @@ impl ClusterStorage {
             Ok(()) if place == CopyLocation::Bucket => self.upload(blob).await,
             fetched => fetched,
         };
-        // The fetch may have found the same copy bad again.
+        // Remove any duplicate report: the fetch may have read the same bad copy again.
         crate::lock(&self.activity.bad.items).remove(&(blob, place));
         let Err(error) = repaired else {
             return tracing::warn!(blob = name, at, "replaced a damaged or missing copy");
         };
         tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy; `troupe cluster forget-lost` lists what has no other");
-        // The bucket stays listed: a wrong setting on this node also makes its objects look missing.
+        // Never unlist the bucket's copy, because a wrong setting on this node also makes objects look
+        // missing.
         if place != CopyLocation::Bucket
             && let Err(error) = self
                 .record(DropCopies { node: self.parts.node, digests: vec![blob.digest], keep: None })
@@ -187,12 +192,13 @@ impl ClusterStorage {
         }
     }
 
-    /// Finds damage in copies that nobody reads, while there still is a good one.
+    /// Periodically verifies all local blobs, to repair damage in unread copies while a good copy still
+    /// exists.
     async fn scrub_regularly(&self) -> Infallible {
         loop {
             sleep(SURVEY_INTERVAL).await;
             let storage = self.clone();
-            let own = blocking(move || Ok(storage.own_blobs(&storage.parts.replica.state()))).await;
+            let own = blocking(move || Ok(storage.local_blobs(&storage.parts.replica.state()))).await;
             for blob in own.unwrap_or_default() {
                 self.repair(blob, self.local_place()).await;
                 sleep(Duration::from_secs_f64(
@@ -204,7 +210,7 @@ impl ClusterStorage {
         }
     }
 
-    async fn collect_regularly(&self) -> Infallible {
+    async fn collect_bucket_regularly(&self) -> Infallible {
         loop {
             sleep(COLLECTION_INTERVAL).await;
             if !self.uses_bucket(&self.parts.replica.state())

@@ -1,4 +1,4 @@
-//! Names and descriptions of the metrics of copies.
+//! Names and descriptions of the replication metrics.
 
 use metrics::{counter, describe_counter, describe_gauge};
 

@@ -1,4 +1,4 @@
-//! Reads a blob from whichever place has it. If a copy fails, the next one continues at the same byte.
+//! Reads a blob from any node or bucket that has it. If one copy fails, the next continues at the same byte.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -31,14 +31,15 @@ impl Source for ClusterStorage {
 }
 
 impl ClusterStorage {
-    /// Makes sure that an undamaged copy of a blob is on this node, and opens it.
+    /// Opens a blob's local file, first fetching the blob if it is missing or damaged on this node.
     pub async fn obtain(&self, blob: Blob) -> io::Result<File> {
         self.fetch(blob, None).await?;
         let path = self.parts.blobs.path(&blob.digest);
         blocking(move || File::open(path)).await
     }
 
-    /// Copies a blob to this node unless it is here and undamaged. Asks `first` before the listed places.
+    /// Copies a blob to this node unless a good copy is already here. Tries the node `first` before other
+    /// locations.
     pub(crate) async fn fetch(&self, blob: Blob, first: Option<NodeId>) -> io::Result<()> {
         let _guard = self.activity.fetching.acquire(blob.digest).await;
         if self.has(blob).await {
@@ -53,13 +54,13 @@ impl ClusterStorage {
         self.parts.blobs.receive(blob, bytes).await
     }
 
-    /// Whether this node's copy is there, readable and undamaged.
+    /// Returns whether this node has a readable, undamaged copy of the blob.
     pub(crate) async fn has(&self, blob: Blob) -> bool {
         let blobs = self.parts.blobs.clone();
         blocking(move || blobs.has(blob)).await.unwrap_or(false)
     }
 
-    /// The other places to ask for a blob, best first.
+    /// Returns the other nodes and the bucket to ask for a blob, best first.
     fn remote_places(&self, blob: Blob) -> VecDeque<CopyLocation> {
         let state = self.parts.replica.state();
         let mut places = state.copy_locations(&blob.digest).to_vec();
@@ -69,7 +70,8 @@ impl ClusterStorage {
             places.extend(created.map(|(_, node)| CopyLocation::Node(node)));
         }
         if places.is_empty() {
-            // After a reseed or a restore, any node may have the disk of a removed one.
+            // Ask every node: after a reseed or restore, any of them may have inherited a removed node's
+            // disk.
             places.extend(state.nodes.iter().map(|(id, _)| CopyLocation::Node(*id)));
         }
         places.retain(|place| *place != self.local_place());
@@ -78,7 +80,7 @@ impl ClusterStorage {
         places.into()
     }
 
-    /// Reads this node's copy, and has it mended if it is bad.
+    /// Reads this node's copy of a blob, and schedules a repair if the copy is damaged or missing.
     pub(crate) async fn read_local(&self, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
         self.track_failures(blob, self.local_place(), self.parts.blobs.read(blob, range).await)
     }
@@ -99,7 +101,7 @@ impl ClusterStorage {
                 storage.activity.bad.add((blob, place));
             }
         };
-        Ok(yielding(read.inspect_err(&failed)?.inspect_err(failed)))
+        Ok(yield_after_each(read.inspect_err(&failed)?.inspect_err(failed)))
     }
 
     async fn read_at(&self, place: CopyLocation, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
@@ -115,7 +117,7 @@ impl ClusterStorage {
                 .ask(node, BulkRequest::Range { blob, start: range.start, end: range.end })
                 .await?);
         }
-        // Nodes of the first release serve only whole blobs.
+        // Nodes of release 0.1 serve only whole blobs.
         let (whole, mut offset) = (self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?, 0);
         let cut = whole.map_ok(move |piece| {
             let part = storage::blobs::slice_to_range(&piece, offset, &range);
@@ -125,7 +127,7 @@ impl ClusterStorage {
         Ok(cut.boxed())
     }
 
-    /// Fetches from another node, and remembers if it does not answer.
+    /// Sends a request to another node. If the node fails, it is tried last for a while.
     pub(crate) async fn ask(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
         let answer = self.parts.peers.fetch(node, wanted).await;
         if answer.as_ref().is_err_and(|error| !matches!(error, FetchError::NotFound | FetchError::DiskFull)) {
@@ -135,22 +137,22 @@ impl ClusterStorage {
     }
 }
 
-/// Lets other tasks run after each piece. A stream that is always ready would keep its thread for many megabytes,
-/// and a few of them would delay Raft's heartbeats until an election begins.
-pub(crate) fn yielding(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ByteStream {
+/// Wraps a stream so that it yields to other tasks after each chunk. Streams that are always ready would
+/// otherwise occupy the runtime's threads, and delay Raft heartbeats long enough to cause an election.
+pub(crate) fn yield_after_each(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ByteStream {
     pieces.then(|piece| tokio::task::yield_now().map(|()| piece)).boxed()
 }
 
 struct BlobReader {
     storage: ClusterStorage,
     blob: Blob,
-    /// What is not read yet.
+    /// The byte range that has not been read yet.
     rest: Range<u64>,
-    /// The place being read, followed by those not asked yet.
+    /// The location being read, followed by the locations still to try.
     places: VecDeque<CopyLocation>,
     open: Option<ByteStream>,
     digest: Option<Sha256>,
-    /// What went wrong at places that may have the blob.
+    /// Error messages from locations that may have the blob.
     failures: Vec<String>,
 }
 
@@ -164,7 +166,7 @@ impl BlobReader {
         let rest = stream::try_unfold(self, |mut reader| async move {
             Ok(reader.next().await?.map(|piece| (piece, reader)))
         });
-        Ok(yielding(stream::iter(first.map(Ok)).chain(rest)))
+        Ok(yield_after_each(stream::iter(first.map(Ok)).chain(rest)))
     }
 
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
@@ -195,7 +197,8 @@ impl BlobReader {
         Ok(piece)
     }
 
-    /// A node that hangs is asked again after the others, and then gets the full time.
+    /// Starts reading from one location. If it is slow to answer and there are alternatives, it moves to the
+    /// end of the list, and gets the full timeout on its second try.
     async fn open_at(&mut self, place: CopyLocation) -> io::Result<ByteStream> {
         let can_fail_over =
             self.places.len() > 1 && place != self.storage.local_place() && !self.storage.is_suspect(place);
@@ -209,7 +212,7 @@ impl BlobReader {
         }
     }
 
-    /// An error replaces the last piece if the digest is wrong.
+    /// Advances past a chunk and adds it to the digest. Fails on the last chunk if the digest does not match.
     async fn accept(&mut self, piece: Bytes) -> io::Result<Bytes> {
         self.rest.start += piece.len() as u64;
         if let Some(digest) = self.digest.take() {

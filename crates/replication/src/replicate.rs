@@ -10,27 +10,30 @@ use crate::bulk::{BulkRequest, COPIED, FetchError};
 use crate::metrics::COPIED_BYTES;
 use crate::{ClusterStorage, FAILOVER_TIMEOUT, lock};
 
-/// A copy may take this long, plus its size at this speed. A node whose disk hangs still answers pings.
+/// Base timeout for copying a blob; the transfer time at `MIN_BYTES_PER_SECOND` is added. Pings are not
+/// enough, because a node with a hanging disk still answers them.
 const COPY_BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_BYTES_PER_SECOND: u64 = 250_000;
-/// Blobs that one task copies at the same time.
+/// Maximum number of blobs that one task replicates concurrently.
 pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
 
-/// The result of one try.
+/// The result of one try to replicate a blob.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicationResult {
-    /// The places that have the blob now.
+    /// All locations that have the blob now.
     pub(crate) places: Vec<CopyLocation>,
-    /// Those of them that got it in this try.
+    /// The copies that this try created.
     pub(crate) created: Vec<(Digest, CopyLocation)>,
-    /// Why the others did not take it.
+    /// Error messages from the locations that failed to store a copy.
     pub(crate) failures: Vec<String>,
-    /// Whether one of them may take it soon. A full disk takes longer than a job should wait.
+    /// Whether a prompt retry may succeed. A full disk does not count, because it lasts longer than a job
+    /// should wait.
     pub(crate) is_transient: bool,
 }
 
 impl ClusterStorage {
-    /// Makes the copies of a blob, and records them if the state lists the blob already.
+    /// Makes a blob's missing copies. Records them in the replicated state if the blob is already listed
+    /// there.
     pub(crate) async fn spread(&self, blob: Blob) -> ReplicationResult {
         let _guard = self.activity.spreading.acquire(blob.digest).await;
         let spread = self.make_copies(blob).await;
@@ -43,7 +46,7 @@ impl ClusterStorage {
         spread
     }
 
-    /// While the bucket fails, nodes take the copies.
+    /// Uploads a blob to the bucket, or copies it to other nodes if there is no working bucket.
     async fn make_copies(&self, blob: Blob) -> ReplicationResult {
         let places = self.parts.replica.state().copy_locations(&blob.digest).to_vec();
         let mut spread = ReplicationResult { places, ..ReplicationResult::default() };
@@ -70,7 +73,7 @@ impl ClusterStorage {
         spread
     }
 
-    /// Empty if the places are enough.
+    /// Returns the nodes to ask for another copy, best first. Empty if the blob has enough copies.
     fn candidates(&self, blob: Blob, places: &[CopyLocation], asked: &[NodeId]) -> Vec<NodeId> {
         let state = self.parts.replica.state();
         let replicas = ReplicaPolicy::new(&state, self.replicas(&state));

@@ -1,4 +1,5 @@
-//! Compares the copies in the state with those that there should be. Pure; each function costs O(blobs).
+//! Compares the blob copies in the replicated state with the replication policy. Pure; each function is
+//! O(blobs).
 
 use std::collections::BTreeSet;
 
@@ -6,39 +7,40 @@ use domain::{Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, ReplicaPo
 
 use crate::ClusterStorage;
 
-/// How well the blobs of the cluster are protected.
+/// Cluster-wide counts of blobs, by how well they are replicated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Health {
     pub blobs: u64,
-    /// Size of one copy of each.
+    /// Total size of all blobs, counting each blob once.
     pub bytes: u64,
-    /// Readable, but with too few copies.
+    /// Number of blobs that are readable but have too few copies.
     pub under_replicated: u64,
-    /// All copies are on lost nodes, or gone.
+    /// Number of blobs with no copy on a live node or in the bucket.
     pub unavailable: u64,
-    /// Logs of ended attempts that a member has yet to seal.
+    /// Number of ended attempts whose logs still have to be sealed.
     pub unsealed_logs: u64,
 }
 
-/// What depends on one node.
+/// Counts the data that would be lost or under-replicated without one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AtRisk {
-    /// What can be read nowhere else.
+    /// Number of logs that exist only on this node. `artifacts` and `caches` are counted in the same way.
     pub logs: u64,
     pub artifacts: u64,
     pub caches: u64,
-    /// Blobs and logs of the node that other nodes have yet to take.
+    /// Number of the node's blobs and logs that still have to be copied elsewhere.
     pub to_copy: u64,
 }
 
-/// What one node must do.
+/// The replication work that a survey found for this node.
 #[derive(Debug, Default)]
 pub(crate) struct SurveyTasks {
-    /// Blobs that lack copies. The first node that has one makes the others.
+    /// Under-replicated blobs for which this node is the first live holder, and so must make the missing
+    /// copies.
     pub(crate) spread: Vec<Blob>,
-    /// Copies here that are not needed.
+    /// Blobs whose copy on this node is no longer needed.
     pub(crate) surplus: Vec<Blob>,
-    /// Blobs without a known copy. This disk may have one all the same.
+    /// Blobs with no known live copy. This node's disk may still have an unlisted one.
     pub(crate) unavailable: Vec<Blob>,
     pub(crate) stored_bytes: u64,
 }
@@ -82,7 +84,7 @@ impl ClusterStorage {
             let is_unsealed = attempt.node == node && (second.is_some() || !state.replicates_blobs());
             let is_copied = second
                 .flatten()
-                .is_some_and(|second| self.copies_logs() && is_other(&CopyLocation::Node(second)));
+                .is_some_and(|second| self.replicates_logs() && is_other(&CopyLocation::Node(second)));
             let sealed = state.logs.get(id);
             risk.logs +=
                 u64::from(sealed.map_or(is_unsealed && !is_copied, |log| only_there(log.blob, None)));
@@ -102,12 +104,13 @@ impl ClusterStorage {
         risk
     }
 
-    /// Whether second nodes copy growing logs.
-    pub(crate) fn copies_logs(&self) -> bool {
+    /// Returns whether the logs of running attempts are replicated to a second node.
+    pub(crate) fn replicates_logs(&self) -> bool {
         self.replicas(&self.parts.replica.state()) > 1 || self.parts.bucket.is_some()
     }
 
-    /// Takes out of `garbage` what this node must keep: its listed copies, and any blob that has too few.
+    /// Removes from `garbage` the blobs that this node must keep: its listed copies, and under-replicated
+    /// blobs.
     pub fn exclude_used(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
         let replicas = ReplicaPolicy::new(state, self.replicas(state));
         for blob in state.used_blobs() {
@@ -139,8 +142,8 @@ impl ClusterStorage {
         duties
     }
 
-    /// The copies that the state lists on this node.
-    pub(crate) fn own_blobs(&self, state: &ClusterState) -> Vec<Blob> {
+    /// Returns the blobs that the replicated state lists as stored on this node.
+    pub(crate) fn local_blobs(&self, state: &ClusterState) -> Vec<Blob> {
         blobs(state)
             .filter(|(_, places)| places.contains(&self.local_place()))
             .map(|(blob, _)| blob)

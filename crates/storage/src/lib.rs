@@ -1,4 +1,4 @@
-//! What jobs produce, on this node's disk: logs, artifacts, caches, and the blobs that hold the files of both.
+//! Stores job output on this node's disk: logs, artifacts, caches, and the blobs that hold their contents.
 
 pub mod artifacts;
 pub mod blobs;

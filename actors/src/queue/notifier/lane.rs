@@ -1,4 +1,4 @@
-//! Decides which message of a rule is sent next, and when. Kept in the leader's memory. Pure.
+//! Decides which notification of a rule to send next, and when. Kept in the leader's memory. Pure.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::queue::retry::RetryState;
 
 pub(super) type PendingNotification<'a> = (&'a NotificationId, &'a Notification);
 
-/// Sends one message at a time.
+/// The sending state of one notification rule. A rule sends one message at a time.
 #[derive(Debug)]
 pub(super) struct Lane {
-    /// The target that the pause is for.
+    /// The rule's current target. The backoff is reset when the target changes.
     target: NotificationTarget,
     pause: RetryState,
     is_sending: bool,
@@ -32,8 +32,9 @@ impl Lane {
         }
     }
 
-    /// Chooses among the pending messages, which come oldest first. Those about one workflow and ref keep their
-    /// order. The others take turns, so that a message that is always refused does not block them.
+    /// Picks the next message to send from `pending`, which is ordered oldest first. Messages about the same
+    /// workflow and ref keep their order. Other messages take turns, so a message that always fails cannot
+    /// block them.
     pub(super) fn take_next<'a>(
         &mut self,
         target: &NotificationTarget,
@@ -62,12 +63,13 @@ impl Lane {
         self.is_sending
     }
 
-    /// The message was accepted, or given up.
+    /// Records that the message was accepted or abandoned, and resets the backoff.
     pub(super) fn record_done(&mut self, now: Instant) {
         (self.is_sending, self.pause) = (false, RetryState::new(now));
     }
 
-    /// `retry_after` is the minimum delay that the receiver requested. `jitter` is 0 to 1.
+    /// Records a failed send and starts the backoff. `retry_after` is the minimum delay that the receiver
+    /// asked for. `jitter` is between 0 and 1.
     pub(super) fn failed(
         &mut self,
         id: NotificationId,

@@ -1,7 +1,7 @@
 //! Sends the pending notifications while this node leads.
 //!
-//! A message leaves the state only after its receiver has answered, so it arrives at least once. No rule
-//! waits for another.
+//! A message is removed from the replicated state only after it has been sent, so delivery is at least once.
+//! Each rule sends independently of the others.
 
 mod lane;
 
@@ -26,14 +26,14 @@ use super::QueueContext;
 use crate::metrics::{NOTIFICATIONS_OLDEST, NOTIFICATIONS_PENDING, NOTIFICATIONS_SENT, age_seconds};
 use expansion::clock;
 
-/// Replaces [`NOTIFICATION_MILLIS`] for a mail that some addresses already have, because their next mails wait
-/// behind it. Long enough for greylisting.
+/// Retry period for a mail that some recipients already have. It is shorter than [`NOTIFICATION_MILLIS`],
+/// because their later mails wait behind this one, but long enough for greylisting.
 const PARTLY_SENT_MILLIS: u64 = 30 * 60 * 1000;
 
 struct SendOutcome {
     id: NotificationId,
     reached: DeliveredAddresses,
-    /// None if the message has left the state.
+    /// Minimum delay before a retry. None if the message was sent or abandoned.
     retry_after: Option<Duration>,
 }
 
@@ -82,7 +82,7 @@ fn record_result(lanes: &mut HashMap<Arc<str>, Lane>, SendOutcome { id, reached,
     }
 }
 
-/// Tries one message, and records the result in the state.
+/// Tries once to send a notification, and records the result in the replicated state.
 async fn send(
     queue: QueueContext,
     id: NotificationId,

@@ -1,7 +1,7 @@
-//! Decides when the outbox sends what: one request at a time for each repository, a few at a time to each
-//! server, with growing pauses after failures. An error answer may concern only one commit, so it delays only
-//! statuses of that commit. A server that does not answer, or asks for a pause, delays the whole repository.
-//! Kept in the leader's memory; a new leader starts afresh. Pure.
+//! Rate-limits commit statuses: one request at a time per repository, a few at a time per server, and backoff
+//! after failures. An error response may concern only one commit, so it mainly delays that commit's statuses.
+//! If the server does not answer or asks for a pause, the whole repository waits. This state is kept in the
+//! leader's memory and is lost when the leader changes. Pure.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ const MAX_REQUESTS_PER_SERVER: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct QueuedStatus {
     pub(super) run: RunId,
-    /// The index of the job that it is about. None for the whole run.
+    /// Index of the job that the status describes. None for the status of the whole run.
     pub(super) job: Option<u16>,
     pub(super) repo: RepoId,
     pub(super) commit: String,
@@ -28,7 +28,7 @@ pub(super) struct QueuedStatus {
     pub(super) server: String,
 }
 
-/// Requests in flight, and the pauses of repositories and runs.
+/// Tracks in-flight status requests, and the backoff of each repository and run.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     in_flight: HashMap<RepoId, String>,
@@ -41,7 +41,7 @@ pub(super) struct Lanes {
 pub(super) enum Failure {
     /// The server answered with an error that may concern only this commit.
     Answered,
-    /// The server did not answer, or asked for a pause of this length.
+    /// The server did not answer, or asked for a pause. Holds the minimum delay before a retry.
     Unanswered(Duration),
 }
 
@@ -53,8 +53,8 @@ impl Lanes {
         now: Instant,
     ) -> Vec<QueuedStatus> {
         let mut taken = Vec::new();
-        // For one commit and name, the forge shows the last status received. So statuses of one commit are
-        // sent in order.
+        // A forge shows the last status that it received for a commit and name, so each commit's statuses
+        // must be sent in order.
         let mut behind = HashSet::new();
         for one in waiting {
             if self.in_flight.len() >= MAX_REQUESTS {
@@ -80,15 +80,15 @@ impl Lanes {
         taken
     }
 
-    /// The status was accepted, or never will be.
+    /// Records that a status was accepted or permanently refused, and resets the backoff.
     pub(super) fn record_done(&mut self, repo: RepoId, run: RunId) {
         self.in_flight.remove(&repo);
         self.repos.remove(&repo);
         self.runs.remove(&run);
     }
 
-    /// The request failed, so its run and repository pause. Returns for how long. `jitter` is 0 to 1, so that
-    /// not all retries come at the same time.
+    /// Records a failed request, starts the backoff and returns the delay. `jitter` is between 0 and 1, and
+    /// spreads retries over time.
     pub(super) fn record_failure(
         &mut self,
         repo: RepoId,
@@ -109,8 +109,8 @@ impl Lanes {
             }
             Failure::Answered => {
                 let run_retry = self.runs.entry(run).or_insert_with(|| RetryState::new(now));
-                // One run that always fails does not lengthen the pauses of the others. Many runs that fail
-                // do.
+                // Count only a run's first failure against the repository, so that one failing run cannot
+                // keep increasing the backoff for other runs.
                 repo_retry.failures += u32::from(run_retry.failures == 0);
                 repo_retry.until = now + pause;
                 let pause = run_retry.next_delay(jitter);
@@ -121,7 +121,7 @@ impl Lanes {
         }
     }
 
-    /// Forgets runs that have nothing to send any more.
+    /// Drops the backoff state of runs that have no statuses left to send.
     pub(super) fn retain_runs(&mut self, waits: impl Fn(RunId) -> bool) {
         self.runs.retain(|run, _| waits(*run));
     }

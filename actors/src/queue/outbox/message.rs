@@ -1,4 +1,4 @@
-//! Builds the commit status of a run or a job from the state at that moment. Pure.
+//! Builds the commit status of a run or job from the current replicated state. Pure.
 
 use common::duration;
 use domain::{
@@ -9,14 +9,14 @@ use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
 use forge::status::State;
 
-/// A commit status and its destination. The token is still sealed.
+/// A commit status and its destination. The forge token is still encrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Message {
     pub(super) forge: Forge,
     pub(super) api_url: String,
-    /// The repository's name in this cluster, for which the token was sealed.
+    /// The repository's name in this cluster, which is needed to decrypt the token.
     pub(super) name: String,
-    /// The name that the forge uses.
+    /// The repository's name on the forge.
     pub(super) repository: String,
     pub(super) commit: String,
     pub(super) state: State,
@@ -25,7 +25,8 @@ pub(super) struct Message {
     pub(super) token: Sealed,
 }
 
-/// The message about a run, or about its job with this index. None when no forge is to be told.
+/// Builds the commit status of a run, or of its job with the index `job`. None if there is no commit, or the
+/// repository does not report statuses.
 pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
     let run = state.runs.get(&id)?;
     let repo = state.repos.get(&run.repo?)?;
@@ -56,9 +57,9 @@ pub(super) fn has_started(state: &ClusterState, id: RunId) -> bool {
     state.jobs_of(id).any(|(_, job)| job.started_at.0 > 0)
 }
 
-/// Named after the workflow, or its path if another workflow of the same delivery has that name. Includes the
-/// event unless it is a push, because runs of both events may concern one commit. A job is named by its key, which
-/// unlike its name is unique and known from the start.
+/// Returns the name under which the forge shows a status. It is the workflow's name, or its path if another
+/// workflow of the same delivery has the same name. Events other than a push are appended, because several
+/// events may run on one commit. Jobs are identified by key, which is unique and known from the start.
 fn status_name(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> String {
     let delivery = run.delivery.and_then(|id| state.deliveries.get(&id));
     let others = match delivery.map(|delivery| &delivery.state) {
@@ -73,7 +74,8 @@ fn status_name(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) 
     let name = job.map_or_else(|| name.to_string(), |job| format!("{name} / {}", job.key));
     match run.event.kind {
         EventKind::Push => format!("troupe / {name}"),
-        // A forge has one list of required statuses for pull requests and their merge queue.
+        // Reuse the pull request's status name: a forge has one list of required statuses for both pull
+        // requests and the merge queue.
         EventKind::MergeGroup if job.is_some() || repo.checks.shares_status_names => {
             format!("troupe / {name} ({})", EventKind::PullRequest.as_str())
         }
@@ -81,7 +83,7 @@ fn status_name(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) 
     }
 }
 
-/// As on GitHub, a skipped job counts as passed.
+/// Returns a job's state and description for the forge. As on GitHub, a skipped job counts as passed.
 fn job_status(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
     let Some(outcome) = job.outcome() else { return (State::Pending, "waiting or running".to_owned()) };
     let status = match job.result().unwrap_or(outcome) {
@@ -133,7 +135,7 @@ fn run_status(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
     }
 }
 
-/// The first jobs with this outcome, and how many more there are.
+/// Lists the names of the first three jobs with this outcome, followed by the number of further jobs.
 fn job_names_with_outcome(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     let all: Vec<&Job> = state
         .jobs_of(id)

@@ -1,8 +1,8 @@
 //! Sends commit statuses to forges: drains the replicated outbox while this node leads.
 //!
-//! Delivers at least once, and the last state wins. A status is read from the state when it is sent, and its
-//! notice leaves the outbox when the forge has accepted it. Nothing waits for a forge, and no forge waits for
-//! another.
+//! Delivery is at least once. The outbox holds only notices that a status has changed; the status itself is
+//! built when it is sent, so the latest one wins. A notice is removed once the forge has accepted the status.
+//! A slow forge delays neither builds nor other forges.
 
 mod lanes;
 mod message;
@@ -30,10 +30,10 @@ use secrets::Purpose;
 
 /// Maximum number of obsolete notices removed in one round.
 const MAX_OBSOLETE_PER_ROUND: usize = 64;
-/// Pause of a repository whose token cannot be opened. Somebody has to fix the key file.
+/// Retry delay for a repository whose token cannot be decrypted. An operator has to fix the key file first.
 const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
 
-/// The result of a request.
+/// The result of sending one commit status.
 struct StatusResult {
     run: RunId,
     repo: RepoId,
@@ -43,10 +43,9 @@ struct StatusResult {
 enum SendOutcome {
     /// The status was accepted, or refused for good.
     Done {
-        /// The status does not say that the run has started, so that is still to be reported.
+        /// True if the status did not report the run as started, so the start may still have to be reported.
         waits: bool,
     },
-    /// The request must be repeated.
     Retry { failure: Failure, why: String },
 }
 
@@ -83,7 +82,7 @@ async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), Act
             _ = tick.tick() => {
                 let state = queue.replica.state();
                 update_gauges(&state);
-                drop_unwanted(queue, &state, stop).await;
+                remove_obsolete_notices(queue, &state, stop).await;
             }
         }
         let state = queue.replica.state();
@@ -107,29 +106,30 @@ async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), Act
     }
 }
 
-/// Whether the forge of a run distinguishes waiting from running.
+/// Returns whether the run's forge has separate statuses for waiting and running. Only GitLab does.
 fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
     let repo = state.runs.get(&run).and_then(|run| state.repos.get(&run.repo?));
     let to = repo.and_then(|repo| repo.access.status.as_ref());
     to.is_some_and(|to| to.forge == Forge::GitLab.as_str())
 }
 
-/// The indices of a run's jobs whose statuses wait.
+/// Returns the indices of the run's jobs that have an unsent status.
 fn jobs_with_pending_status(state: &ClusterState, run: RunId) -> impl Iterator<Item = u16> {
     let from = state.job_outbox.range(JobId { run, index: 0 }..);
     from.take_while(move |(job, _)| job.run == run).map(|(job, _)| job.index)
 }
 
-/// The command that takes a status out of the outbox.
-fn sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
+/// Builds the command that removes a status from the outbox.
+fn mark_sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
     match job {
         None => Command::from(domain::NoticeSent { run, fence }),
         Some(index) => JobStatusSent { job: JobId { run, index }, fence }.into(),
     }
 }
 
-/// What to send, oldest first: notices in the outbox, and runs that have started since their last status. Then the
-/// first job of each run, because a repository has one request at a time.
+/// Returns the statuses to send, oldest first: runs in the outbox, then runs that have started since their
+/// last status, then jobs. Only each run's first job is listed, because a repository sends one request at a
+/// time.
 fn pending_statuses<'a>(
     state: &'a ClusterState,
     started: &'a BTreeSet<RunId>,
@@ -151,14 +151,14 @@ fn pending_statuses<'a>(
     })
 }
 
-/// Removes notices that nobody needs, because the repository is gone or no longer has commit statuses.
-async fn drop_unwanted(queue: &QueueContext, state: &ClusterState, stop: &CancellationToken) {
+/// Removes outbox entries whose repository was deleted or no longer reports commit statuses.
+async fn remove_obsolete_notices(queue: &QueueContext, state: &ClusterState, stop: &CancellationToken) {
     let runs = state.outbox.iter().map(|(run, notice)| (*run, None, notice.fence));
     let all = runs.chain(state.job_outbox.iter().map(|(job, fence)| (job.run, Some(job.index), *fence)));
     let unwanted = all.filter(|(run, job, _)| message::build(state, *run, *job).is_none());
     let unwanted: Vec<_> = unwanted.take(MAX_OBSOLETE_PER_ROUND).collect();
     for (run, job, fence) in unwanted {
-        let drop = sent_command(run, job, fence);
+        let drop = mark_sent_command(run, job, fence);
         match stop.run_until_cancelled(queue.replica.propose(drop)).await {
             Some(Ok(_)) => {}
             Some(Err(error)) => return tracing::debug!(%error, "failed to remove obsolete notices"),
@@ -187,7 +187,8 @@ fn update_gauges(state: &ClusterState) {
     gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
 }
 
-/// Sends one message, and removes the notice when nothing is left to say.
+/// Sends one commit status, and removes its outbox entry once the forge has accepted or permanently refused
+/// it.
 async fn send(
     queue: QueueContext,
     client: ForgeClient,
@@ -241,7 +242,7 @@ async fn send(
             return sent(SendOutcome::Retry { failure, why });
         }
         RetryDecision::GiveUp { why } => {
-            // A server may echo the token.
+            // Mask the token, in case the server echoed it.
             let why = why.replace(&token, "***");
             tracing::warn!(%run, repository = message.name, why, "forge refused a commit status; giving up");
             Some(why)
@@ -250,9 +251,9 @@ async fn send(
     count_outcome(message.forge, if refusal.is_some() { "never" } else { "told" });
     report_refusal(&queue, repo, refusal).await;
     if let Some(fence) = at
-        && let Err(error) = queue.replica.propose(sent_command(run, job, fence)).await
+        && let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await
     {
-        // The status is sent again, by this leader or the next.
+        // The entry stays in the outbox, so this leader or the next will send the status again.
         return sent(SendOutcome::Retry {
             failure: Failure::Unanswered(Duration::ZERO),
             why: error.to_string(),

@@ -1,4 +1,4 @@
-//! Makes the client for a bucket from its URL and options.
+//! Builds a bucket's client from its URL and options.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use url::Url;
 
 use crate::buckets::{Bucket, describe};
 
-/// Options that become headers or signatures. The library panics if a header has a line break.
-const ONE_LINE: [&str; 6] =
+/// Options that end up in HTTP headers or signatures. `object_store` panics if a header contains a line
+/// break.
+const SINGLE_LINE_OPTIONS: [&str; 6] =
     ["access_key_id", "secret_access_key", "account_key", "account_name", "token", "region"];
 
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +34,7 @@ pub enum InvalidBucket {
     Options(object_store::Error),
 }
 
-// Not `#[from]`: the message contains the cause already.
+// `#[from]` would print the cause twice, because the error message already includes it.
 impl From<object_store::Error> for InvalidBucket {
     fn from(error: object_store::Error) -> Self {
         Self::Options(error)
@@ -52,9 +53,9 @@ macro_rules! build {
         }
         let given = builder.clone();
         let value_of = |key: &str| given.get_config_value(&key.parse().ok()?);
-        for key in ONE_LINE {
+        for key in SINGLE_LINE_OPTIONS {
             if let Some(value) = value_of(key) {
-                builder = builder.with_config(key.parse()?, one_line(key, &value)?);
+                builder = builder.with_config(key.parse()?, check_single_line(key, &value)?);
             }
         }
         let endpoint = value_of($endpoint).or_else(|| value_of("endpoint"));
@@ -74,9 +75,9 @@ macro_rules! build {
 }
 
 impl Bucket {
-    /// Sends no request yet. `options` override the provider's usual environment variables.
+    /// Creates a client without sending any request. `options` override the provider's environment variables.
     pub fn connect(url: &str, options: &BTreeMap<String, String>) -> Result<Self, InvalidBucket> {
-        // An error means that a provider is installed already.
+        // An error only means that a TLS crypto provider is already installed.
         drop(rustls::crypto::ring::default_provider().install_default());
         let url = Url::parse(url).map_err(|_| InvalidBucket::Url)?;
         let name = url.host_str().filter(|name| *name == url.authority() && url.query().is_none());
@@ -85,7 +86,8 @@ impl Bucket {
         let folder = Path::from_url_path(url.path()).map_err(|_| InvalidBucket::Url)?;
         let store: Arc<dyn ObjectStore> = match url.scheme() {
             "s3" => {
-                // Objects are deleted one by one, and not every server that imitates S3 has bulk deletes.
+                // Disable bulk deletes: objects are deleted one at a time, and some S3-compatible servers
+                // lack that API.
                 let s3 = AmazonS3Builder::from_env().with_disable_bulk_delete(true);
                 build!(s3.with_bucket_name(name), options, "aws_endpoint_url_s3")
             }
@@ -97,19 +99,22 @@ impl Bucket {
     }
 }
 
-/// Gives up early: the end of a job waits for an upload, and nodes can keep the copies meanwhile.
+/// Returns a retry policy that gives up early. A job's end waits for the upload, and nodes can store the
+/// copies while the bucket is unavailable.
 fn retry() -> RetryConfig {
     RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(20), ..RetryConfig::default() }
 }
 
-/// A value that was read from a file often ends with a line break.
-fn one_line<'a>(key: &'static str, value: &'a str) -> Result<&'a str, InvalidBucket> {
+/// Trims an option's value and rejects control characters. Values read from a file often end with a line
+/// break.
+fn check_single_line<'a>(key: &'static str, value: &'a str) -> Result<&'a str, InvalidBucket> {
     Some(value.trim())
         .filter(|value| !value.contains(char::is_control))
         .ok_or(InvalidBucket::ControlCharacter(key))
 }
 
-/// The library accepts any text, and panics at the first request if it is no URL.
+/// Checks that an endpoint is an HTTP or HTTPS URL. `object_store` accepts any text, and then panics at the
+/// first request.
 fn parse_endpoint(text: &str) -> Result<Url, InvalidBucket> {
     Url::parse(text)
         .ok()

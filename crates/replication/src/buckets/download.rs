@@ -1,7 +1,7 @@
-//! Downloads that take longer than one request may.
+//! Downloads an object from a bucket, resuming with a new request whenever one times out or breaks.
 //!
-//! The library ends each request after 30 seconds, including its body, and resumes only within its retry limits.
-//! A large object or a slow reader needs more.
+//! `object_store` limits each request to 30 seconds, including the body, and resumes only within its retry
+//! limits. That is too short for a large object or a slow reader.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use object_store::{GetOptions, ObjectStore, Result};
 pub(crate) struct Download {
     store: Arc<dyn ObjectStore>,
     path: Path,
-    /// What has not arrived yet.
+    /// The byte range that has not been received yet.
     rest: Range<u64>,
     body: BoxStream<'static, Result<Bytes>>,
 }
@@ -26,7 +26,8 @@ impl Download {
         Ok(Self { store, path, rest: answer.range.clone(), body: answer.into_stream() })
     }
 
-    /// Fails only if a new request brings no bytes either.
+    /// Returns the next chunk. After a read error, resumes with a new request and fails only if that fails
+    /// too.
     pub(crate) async fn next(mut self) -> Result<Option<(Bytes, Self)>> {
         let piece = match self.body.try_next().await {
             Ok(piece) => piece,

@@ -18,15 +18,15 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, WriteMul
 pub use connect::InvalidBucket;
 use download::Download;
 
-/// Size of the parts of an upload. S3 takes none below 5 MiB, and no more than `MAX_PARTS`.
+/// Part size for multipart uploads. S3 requires at least 5 MiB per part, and at most `MAX_PARTS` parts.
 const PART_BYTES: u64 = 5 << 20;
 const MAX_PARTS: u64 = 10_000;
-/// Parts of one upload that are sent at the same time.
+/// Maximum number of parts of one upload that are sent concurrently.
 const PARTS_AT_ONCE: usize = 2;
 
 type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
-/// A folder in a bucket. An object that does not exist gives an error of the kind `NotFound`.
+/// A folder in a bucket. Reading a missing object fails with the error kind `NotFound`.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
@@ -36,7 +36,7 @@ pub struct Bucket {
 pub struct Object {
     pub name: String,
     pub size: u64,
-    /// By the clock of the object store.
+    /// When the object was last modified, by the object store's clock.
     pub written_at: SystemTime,
 }
 
@@ -47,7 +47,7 @@ impl From<ObjectMeta> for Object {
 }
 
 impl Bucket {
-    /// A bucket in this process, for tests. Clones share it.
+    /// Creates an in-memory bucket for tests. Clones share its objects.
     #[must_use]
     pub fn in_memory() -> Self {
         Self { store: Arc::new(object_store::memory::InMemory::new()) }
@@ -76,7 +76,7 @@ impl Bucket {
             Ok(())
         };
         if let Err(error) = sent.await {
-            // The first error says more than one of the abort would.
+            // Ignore a failure of the abort, because the original error is more useful.
             drop(upload.abort().await);
             return Err(error);
         }
@@ -89,7 +89,7 @@ impl Bucket {
         self.store.get(&name.into()).await.map_err(failure)?.bytes().await.map_err(failure)
     }
 
-    /// Streams a range, which must not be empty. The object must not change meanwhile.
+    /// Streams a non-empty byte range of an object. The object must not change during the download.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> io::Result<ByteStream> {
         let download = Download::start(Arc::clone(&self.store), name.into(), range).await.map_err(failure)?;
         Ok(futures::stream::try_unfold(download, Download::next).map_err(failure).boxed())
@@ -104,7 +104,7 @@ impl Bucket {
         self.store.list(Some(&Path::from(folder))).map_ok(Object::from).map_err(failure).boxed()
     }
 
-    /// Succeeds also if the object does not exist.
+    /// Deletes an object. A missing object is not an error.
     pub async fn delete(&self, name: &str) -> io::Result<()> {
         match self.store.delete(&name.into()).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -118,7 +118,7 @@ fn failure(error: object_store::Error) -> io::Error {
     io::Error::new(io::Error::from(error).kind(), message)
 }
 
-/// The library's messages leave out the root cause, such as a refused connection or an unknown certificate.
+/// Formats an error with its root cause, such as a refused connection, which `object_store` omits.
 fn describe(error: &object_store::Error) -> String {
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     let (message, cause) = (error.to_string(), cause.map(ToString::to_string).unwrap_or_default());

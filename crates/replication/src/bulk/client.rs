@@ -19,10 +19,10 @@ use transport::{Dialer, PeerName, Protocol};
 
 use super::{BulkRequest, Peers};
 
-/// Largest HTTP/2 frame. The default of 16 KiB costs a wake-up for each.
+/// Maximum HTTP/2 frame size. Each frame wakes the reader, which is costly at the default of 16 KiB.
 const FRAME_BYTES: u32 = 256 * 1024;
 
-/// The caller adds the node's name.
+/// Why a fetch from another node failed. The messages omit the node's name, which the caller adds.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("it is not a member of the cluster")]
@@ -33,7 +33,7 @@ pub enum FetchError {
     DiskFull,
     #[error(transparent)]
     Unreachable(transport::Error),
-    /// The library's error, or the node's own words.
+    /// Any other failure. Holds the HTTP library's error or the other node's error message.
     #[error("{0}")]
     Broken(String),
     #[error("timed out waiting {} for its answer", common::duration::format(.0.as_millis() as u64))]
@@ -67,7 +67,7 @@ impl Peers for Client {
 }
 
 impl Client {
-    /// A client that waits at most `timeout` for a link, and again for the start of an answer.
+    /// Creates a client. `timeout` applies separately to connecting and to waiting for the response to start.
     #[must_use]
     pub fn new(dialer: Dialer, replica: SharedReplica, timeout: Duration) -> Self {
         Self { dialer, replica, timeout }

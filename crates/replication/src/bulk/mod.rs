@@ -14,7 +14,7 @@ use crate::logs::LogRequest;
 pub use client::{Client, FetchError};
 pub use server::serve;
 
-/// The answer to [`BulkRequest::Copy`] once the copy is synced. Any other text is an error.
+/// The response body of a [`BulkRequest::Copy`] once the copy is on disk. Any other body is an error message.
 pub(crate) const COPIED: &str = "copied";
 
 /// Serves this node's logs and blobs to other nodes.
@@ -24,16 +24,16 @@ pub trait BulkService: Send + Sync + 'static {
 
 /// Fetches logs and blobs from other nodes.
 pub trait Peers: Send + Sync + 'static {
-    /// If the node is lost during the transfer, the stream ends with an error.
+    /// Streams data from a node. If the node fails during the transfer, the stream ends with an error.
     fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
 }
 
-/// What to ask of another node.
+/// A request to another node's log and blob storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BulkRequest {
-    /// A log that is not sealed.
+    /// Reads a log that has not been sealed into a blob yet.
     Log(LogRequest),
-    /// A blob, as the first release asks for it.
+    /// Reads a whole blob. Nodes of release 0.1 support no ranges and use this request.
     Whole {
         digest: Digest,
     },
@@ -42,7 +42,7 @@ pub enum BulkRequest {
         start: u64,
         end: u64,
     },
-    /// Fetch this blob and keep it.
+    /// Asks the receiver to fetch a blob from the node `from` and keep a copy.
     Copy {
         blob: Blob,
         from: NodeId,

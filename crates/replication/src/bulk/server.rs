@@ -1,4 +1,4 @@
-//! Serves a shelf over one link.
+//! Serves log and blob requests from another node over one HTTP/2 connection.
 
 use std::convert::Infallible;
 use std::io;
@@ -19,7 +19,8 @@ use super::{BulkRequest, BulkService, FetchError};
 
 type Body = StreamBody<futures::stream::BoxStream<'static, io::Result<Frame<bytes::Bytes>>>>;
 
-/// Returns when the link is closed. A link that is silent for `keep_alive` gets a ping, and as long to answer.
+/// Serves requests until the link closes. Pings the peer after `keep_alive` of silence, and closes the link
+/// if no answer comes within the same time.
 pub async fn serve(link: Link, shelf: Arc<dyn BulkService>, keep_alive: Duration) {
     let peer = link.peer.clone();
     let service = service_fn(move |request| {

@@ -1,4 +1,4 @@
-//! Decides whom to ask for a log, and in which order.
+//! Decides where to look for an attempt's log, and in which order.
 
 use domain::{AttemptId, Blob, ClusterState, CopyLocation, NodeId};
 
@@ -7,17 +7,17 @@ pub(super) enum Holder {
     Sealed(Blob),
     /// The node that ran the attempt.
     First(NodeId),
-    /// A node that may have a copy, or the disk of a removed node.
+    /// Another node that may have a replica, or may have inherited a removed node's disk.
     Other(NodeId),
 }
 
-/// What the state says about a log. The default is that of a forgotten attempt.
+/// Where a log may be found, according to the replicated state. The default describes a deleted attempt.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Holders {
-    /// Best first.
+    /// The locations to try, best first.
     pub(super) order: Vec<Holder>,
     pub(super) is_running: bool,
-    /// The size of the output, if the attempt has reported it. Otherwise 0.
+    /// Size of the attempt's output, or 0 if the attempt has not reported it.
     pub(super) log_bytes: u64,
 }
 
@@ -30,7 +30,8 @@ impl Holders {
         let (is_running, is_removed) = (attempt.outcome.is_none(), !state.nodes.contains(&first));
         let mut nodes: Vec<_> =
             [first].into_iter().chain(second).filter(|node| state.nodes.contains(node)).collect();
-        // The state names neither earlier second nodes, nor who has a removed node's disk after a reseed or a restore.
+        // Try the other nodes too. The state does not record earlier replica nodes, or which node inherited a
+        // removed node's disk in a reseed or restore.
         if is_removed || !is_running && (sealed.is_some() || open.is_some()) {
             let others = state.nodes.iter().map(|(node, _)| *node).filter(|node| !nodes.contains(node));
             let mut others: Vec<_> =

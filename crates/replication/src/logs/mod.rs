@@ -1,5 +1,5 @@
-//! Keeps the logs of attempts readable when a node fails. A second node copies each log while it grows. After
-//! the attempt, the log is sealed into a blob, which gets its copies like any other.
+//! Keeps attempt logs readable when a node fails. A second node replicates each log while it is written. When
+//! the attempt ends, the log is sealed into a blob and replicated like any other blob.
 
 mod holders;
 mod pull;
@@ -14,7 +14,7 @@ pub use serve::LogRequest;
 use crate::ClusterStorage;
 
 impl ClusterStorage {
-    /// Does the background work for logs until the future is dropped.
+    /// Replicates growing logs and seals finished ones, until the future is dropped.
     pub async fn maintain_logs(&self) -> Infallible {
         let pulling = pull::ActivePulls::default();
         tokio::select! {

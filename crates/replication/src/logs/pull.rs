@@ -1,4 +1,4 @@
-//! Copies the growing logs for which this node is the second node.
+//! Replicates running attempts' logs from other nodes, when this node is assigned as their replica.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -17,19 +17,19 @@ use tokio::time::{sleep, timeout};
 use super::serve::{LogRequest, Mode};
 use crate::{ClusterStorage, lock};
 
-/// The state is checked this often. Waking for each entry would slow down a busy node.
+/// How often the replicated state is polled. Waking on every Raft entry would slow down a busy node.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Pause after this node's disk has failed or was full.
+/// Retry delay after a write to this node's disk has failed, or the disk was full.
 const DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A copy begins or resumes only with this much room, which is more than one write takes.
+/// Free disk space needed to start or resume a log replica. It exceeds the size of one write.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
-/// The attempts whose copies have a writer.
+/// The attempts whose logs this node is currently replicating.
 pub(super) type ActivePulls = Mutex<BTreeSet<AttemptId>>;
 
 impl ClusterStorage {
     pub(super) async fn pull_logs(&self, pulling: &ActivePulls) -> Infallible {
-        if !self.copies_logs() {
+        if !self.replicates_logs() {
             return std::future::pending().await;
         }
         let (mut pulls, mut seen) = (JoinSet::new(), None);
@@ -47,7 +47,7 @@ impl ClusterStorage {
             if seen.replace(hash) != Some(hash) {
                 for ((first, job), ()) in state.held.iter() {
                     if let Some(attempt) = state.jobs.get(job).map(|record| record.attempt_id(*job))
-                        && self.is_second_node(&state, attempt)
+                        && self.is_log_replica(&state, attempt)
                         && lock(pulling).insert(attempt)
                     {
                         pulls.spawn(Pull { storage: self.clone(), attempt, first: *first }.run());
@@ -59,7 +59,7 @@ impl ClusterStorage {
         }
     }
 
-    fn is_second_node(&self, state: &ClusterState, attempt: AttemptId) -> bool {
+    fn is_log_replica(&self, state: &ClusterState, attempt: AttemptId) -> bool {
         state.open_logs.get(&attempt) == Some(&Some(self.parts.node))
             && state.attempts.get(&attempt).is_some_and(|attempt| attempt.outcome.is_none())
     }
@@ -86,10 +86,11 @@ impl Pull {
     }
 
     fn is_wanted(&self) -> bool {
-        self.storage.is_second_node(&self.storage.parts.replica.state(), self.attempt)
+        self.storage.is_log_replica(&self.storage.parts.replica.state(), self.attempt)
     }
 
-    /// Copies as long as that is wanted. An error comes from this node's disk.
+    /// Appends the log's new frames to the local replica while the attempt runs and this node is its replica.
+    /// Fails only on local disk errors.
     async fn copy(&self) -> io::Result<()> {
         let (parts, attempt) = (self.storage.parts.clone(), self.attempt);
         let (mut writer, mut cursor) = blocking(move || {
@@ -112,7 +113,7 @@ impl Pull {
                     is_synced = false;
                 }
             }
-            // If the stream ended because the log is sealed, this node knows that after the pause.
+            // If the stream ended because the log was sealed, this pause lets the local state catch up.
             sleep(STATE_POLL_INTERVAL).await;
             if !is_synced && !self.storage.is_safely_sealed(&self.storage.parts.replica.state(), attempt) {
                 writer = blocking(move || writer.sync().map(|()| writer)).await?;
@@ -122,7 +123,8 @@ impl Pull {
         Ok(())
     }
 
-    /// None if the first node fails, or is silent while the copy is no longer wanted.
+    /// Waits for a response from the attempt's node. Returns None on an error, or if the node is silent and
+    /// the replica is no longer needed.
     async fn wait_for<T>(&self, answer: impl Future<Output = io::Result<T>>) -> Option<T> {
         let mut answer = std::pin::pin!(answer);
         loop {

@@ -1,7 +1,8 @@
-//! Reads the log of any attempt. If one holder fails, the next continues at the same frame.
+//! Reads the log of any attempt. If a holder (a node or the sealed blob) fails, the next holder continues at
+//! the same frame.
 //!
-//! A round asks the holders in order until one has given all that it can. A follower repeats rounds, and its
-//! last one begins after the end of the attempt.
+//! One round tries the holders in order until one has sent everything it has. When following a log, rounds
+//! repeat, and the last round starts after the attempt has ended.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -17,25 +18,26 @@ use tokio::time::{Instant, sleep, timeout};
 use super::holders::{Holder, Holders};
 use super::serve::{LogRequest, Mode, encoded_offset, single_chunk};
 use crate::ClusterStorage;
-use crate::read::yielding;
+use crate::read::yield_after_each;
 
 /// A node that does not answer within this time is retried after the others.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause between two rounds of a follower, unless the holders change.
+/// Delay between two rounds when following a log. A change of the log's holders ends the delay early.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// During that pause, the state is checked this often.
+/// How often the log's holders are checked for changes between two rounds.
 const STATE_POLL: Duration = Duration::from_millis(10);
-/// A follower fails after this long without any holder, because another node may reach them.
+/// Following a log fails after this long without reaching any holder, so that the client can try another
+/// node.
 const NO_HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl ClusterStorage {
-    /// [`ClusterStorage::select_log`] for everything from an offset of the output.
+    /// Streams a log from the output offset `from`. Shorthand for [`ClusterStorage::select_log`].
     pub async fn log(&self, attempt: AttemptId, from: u64, follow: bool) -> io::Result<ByteStream> {
         self.select_log(attempt, Selection::from_offset(from), follow).await
     }
 
-    /// The selected frames of a log: those so far, or with `follow` all until the attempt ends. Each piece is
-    /// whole frames. The error has the kind `NotFound` if no node has the log.
+    /// Streams the selected frames of a log. With `follow`, continues until the attempt ends. Each chunk
+    /// contains only whole frames. Fails with `NotFound` if no node has the log.
     pub async fn select_log(
         &self,
         attempt: AttemptId,
@@ -48,10 +50,10 @@ impl ClusterStorage {
         let pieces = stream::try_unfold((reader, open), |(mut reader, mut open)| async move {
             Ok(reader.next(&mut open).await?.map(|piece| (piece, (reader, open))))
         });
-        Ok(yielding(pieces))
+        Ok(yield_after_each(pieces))
     }
 
-    /// The offset of the last `lines` lines of a selection.
+    /// Returns the output offset at which the last `lines` lines of a selection begin.
     pub async fn log_tail(&self, attempt: AttemptId, selection: Selection, lines: u64) -> io::Result<u64> {
         let decode = |answer: &[u8]| {
             answer
@@ -59,16 +61,17 @@ impl ClusterStorage {
                 .map(u64::from_le_bytes)
                 .map_err(|_| io::Error::other("its answer is not an offset"))
         };
-        self.first_answer(LogRequest { attempt, selection, mode: Mode::Tail(lines) }, decode).await
+        self.ask_until_answered(LogRequest { attempt, selection, mode: Mode::Tail(lines) }, decode).await
     }
 
-    /// The outline of a log so far. The error has the kind `NotFound` if no node has the log.
+    /// Returns the log's current outline (its table of contents). Fails with `NotFound` if no node has the
+    /// log.
     pub async fn log_outline(&self, attempt: AttemptId) -> io::Result<Outline> {
         if self.parts.replica.state().replicates_blobs() {
             let request = LogRequest { attempt, selection: Selection::default(), mode: Mode::Outline };
-            return self.first_answer(request, Outline::decode).await;
+            return self.ask_until_answered(request, Outline::decode).await;
         }
-        // Nodes of the first release serve only frames.
+        // Nodes of release 0.1 cannot serve outlines, so build the outline from the frames.
         let (mut pieces, mut outliner) = (self.log(attempt, 0, false).await?, OutlineBuilder::default());
         while let Some(piece) = pieces.try_next().await? {
             FrameRef::all(&piece).for_each(|frame| outliner.push(&frame));
@@ -76,7 +79,7 @@ impl ClusterStorage {
         Ok(outliner.outline())
     }
 
-    async fn first_answer<T>(
+    async fn ask_until_answered<T>(
         &self,
         request: LogRequest,
         decode: fn(&[u8]) -> io::Result<T>,
@@ -105,16 +108,16 @@ impl ClusterStorage {
 }
 
 #[derive(Clone, Copy)]
-struct HolderAttempt {
+struct HolderTurn {
     holder: Holder,
-    /// How long the holder may be silent. The link has its own limit.
+    /// Timeout for each response from this holder. The connection has its own timeout as well.
     limit: Duration,
 }
 
 struct OpenHolder {
-    turn: HolderAttempt,
+    turn: HolderTurn,
     pieces: ByteStream,
-    /// Whether the holder waits for new frames, so that no timeout applies.
+    /// Whether the holder keeps the stream open for new frames. If so, no timeout applies.
     follows: bool,
     progressed: bool,
 }
@@ -122,8 +125,8 @@ struct OpenHolder {
 #[derive(Default)]
 struct Round {
     holders: Holders,
-    turns: VecDeque<HolderAttempt>,
-    /// What went wrong at holders that may have the log.
+    turns: VecDeque<HolderTurn>,
+    /// Error messages from holders that may have the log.
     failures: Vec<String>,
     /// Whether some holder was read to its end.
     was_read: bool,
@@ -135,9 +138,9 @@ struct LogReader {
     mode: Mode,
     cursor: Cursor,
     round: Round,
-    /// When a holder was last connected. None before the first.
+    /// When the last connection to a holder ended. None until one has.
     connected_at: Option<Instant>,
-    /// When the log was last followed, or had new frames.
+    /// When a live stream was last open, or new frames last arrived.
     heard_at: Instant,
 }
 
@@ -173,18 +176,19 @@ impl LogReader {
         let (holders, local_place) = (self.holders(), self.storage.parts.node);
         let turn = |&holder| match holder {
             Holder::First(node) | Holder::Other(node) if node != local_place && holders.order.len() > 1 => {
-                HolderAttempt { holder, limit: FAILOVER_TIMEOUT }
+                HolderTurn { holder, limit: FAILOVER_TIMEOUT }
             }
-            _ => HolderAttempt { holder, limit: Duration::MAX },
+            _ => HolderTurn { holder, limit: Duration::MAX },
         };
         self.round = Round { turns: holders.order.iter().map(turn).collect(), holders, ..Round::default() };
     }
 
-    /// Connects to the next holder. None at the end of the log.
+    /// Connects to the next holder. Returns None at the end of the log.
     async fn open(&mut self) -> io::Result<Option<OpenHolder>> {
         loop {
             while let Some(turn) = self.round.turns.pop_front() {
-                // A copy is not followed: it may stop growing while the log goes on.
+                // Follow only the original log, because a replica may stop growing while the attempt
+                // continues.
                 let follows = self.follows() && matches!(turn.holder, Holder::First(_));
                 let mode = if self.mode == Mode::Follow && !follows { Mode::Present } else { self.mode };
                 let request = LogRequest { attempt: self.attempt, selection: self.cursor.resume(), mode };
@@ -208,7 +212,7 @@ impl LogReader {
         if self.follows()
             && (failures.is_empty() || self.connected_at.is_some_and(|at| at.elapsed() < NO_HOLDER_TIMEOUT))
         {
-            self.check_contact().await?;
+            self.check_leader_contact().await?;
             let until = Instant::now() + RETRY_DELAY;
             while !self.is_outdated() && Instant::now() < until {
                 sleep(STATE_POLL).await;
@@ -218,7 +222,8 @@ impl LogReader {
         if *was_read && failures.is_empty() {
             return Ok(false);
         }
-        // Others may know already that the log is sealed, and have removed their files.
+        // Catch up with the leader: other nodes may already know that the log is sealed, and have removed
+        // their files.
         let _maybe_behind = timeout(FAILOVER_TIMEOUT, self.storage.parts.replica.current()).await;
         let had_no_log = self.mode == Mode::Follow && self.connected_at.is_some() && failures.is_empty();
         match self.is_outdated() {
@@ -228,8 +233,9 @@ impl LogReader {
         }
     }
 
-    /// A node that is cut off can read its own copy forever, but never learns of the attempt's end.
-    async fn check_contact(&self) -> io::Result<()> {
+    /// Fails if the log has long been silent and the leader is unreachable. A partitioned node would
+    /// otherwise follow its own replica forever, without learning that the attempt has ended.
+    async fn check_leader_contact(&self) -> io::Result<()> {
         if self.heard_at.elapsed() < NO_HOLDER_TIMEOUT {
             return Ok(());
         }
@@ -243,7 +249,8 @@ impl LogReader {
             match self.next_from(present).await {
                 Ok(Some(frames)) => return Ok(Some(frames)),
                 Ok(None) => {}
-                // The link also breaks if the reader pauses for long.
+                // Retry the same holder, because the connection also breaks when the client pauses for a long
+                // time.
                 Err(_) if present.progressed => self.round.turns.push_front(present.turn),
                 Err(error) => self.failed(present.turn.holder, &error),
             }
@@ -256,7 +263,7 @@ impl LogReader {
         Ok(None)
     }
 
-    /// None when this holder's turn is over.
+    /// Returns the holder's next frames, or None when it is time to move on to another holder.
     async fn next_from(&mut self, open: &mut OpenHolder) -> io::Result<Option<Bytes>> {
         loop {
             match timeout(if open.follows { RETRY_DELAY } else { open.turn.limit }, open.pieces.next()).await
@@ -278,7 +285,8 @@ impl LogReader {
         }
     }
 
-    /// Ends the round, unless the log is known to be longer than this holder's file.
+    /// Handles the end of a holder's stream. Ends the round, unless the log is known to be longer than what
+    /// was read.
     fn ended(&mut self, holder: Holder) -> io::Result<()> {
         self.cursor.finish()?;
         self.round.was_read = true;
@@ -292,7 +300,7 @@ impl LogReader {
     }
 
     fn postpone(&mut self, holder: Holder) {
-        self.round.turns.push_back(HolderAttempt { holder, limit: Duration::MAX });
+        self.round.turns.push_back(HolderTurn { holder, limit: Duration::MAX });
     }
 
     fn failed(&mut self, holder: Holder, error: &io::Error) {

@@ -1,5 +1,5 @@
-//! Seals the logs that were not sealed with the end of their attempts, and removes the log files that a sealed
-//! log replaces.
+//! Seals logs that were left unsealed when their attempts ended, and removes log files once a sealed blob
+//! replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -16,19 +16,19 @@ use crate::{ClusterStorage, lock};
 
 /// Shortest pause between two sweeps.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause grows by this for each log, because a sweep looks at all of them.
+/// Extra pause between sweeps for each log, because every sweep examines all logs.
 const PAUSE_PER_LOG: Duration = Duration::from_micros(50);
-/// Pause before a file that failed is tried again.
+/// Retry delay after sealing or removing a log file has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// A batch ends after this many logs or this much time.
+/// Maximum number of logs sealed in one batch. `BATCH_TIME` limits the batch's duration.
 const BATCH_SIZE: usize = 256;
 const BATCH_TIME: Duration = Duration::from_secs(1);
-/// A sweep ends after this long, so that a new log need not wait for all old ones.
+/// Time limit for one sweep, so that a new log does not have to wait for all older ones.
 const SWEEP_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    /// Written on this disk, or restored to it.
+    /// The log was written on this node's disk, or restored to it from a backup.
     Original,
     Copy,
 }
@@ -42,16 +42,17 @@ enum LogTask {
     Remove,
 }
 
-/// What earlier sweeps found out.
+/// Remembers which log files earlier sweeps have sealed or failed on.
 #[derive(Clone, Default)]
 struct SweepHistory {
-    /// The size of each sealed file, and the sealed log made from it, which is shorter if the last frame was torn.
+    /// For each sealed file: its size, and the resulting sealed log. The log is shorter than the file if the
+    /// last frame was incomplete.
     sealed: BTreeMap<Key, (u64, SealedLog)>,
     failed_at: BTreeMap<Key, Instant>,
 }
 
 impl ClusterStorage {
-    /// Seals the complete log of an attempt that ran here. None if it has no log.
+    /// Seals the log of an attempt that ran on this node. Returns None if the attempt has no log.
     pub(crate) async fn seal_own_log(&self, attempt: AttemptId) -> io::Result<Option<SealedLog>> {
         self.seal_file((attempt, Kind::Original)).await
     }
@@ -72,7 +73,7 @@ impl ClusterStorage {
         }
     }
 
-    /// Returns the number of logs that it looked at.
+    /// Seals or removes the local log files that need it. Returns the number of logs examined.
     async fn sweep(&self, pulling: &ActivePulls, history: &mut SweepHistory) -> io::Result<usize> {
         if !self.parts.replica.state().replicates_blobs() {
             return Ok(0);
@@ -80,15 +81,17 @@ impl ClusterStorage {
         history.failed_at.retain(|_, at| at.elapsed() < RETRY_AFTER);
         let (storage, pulling, known) = (self.clone(), lock(pulling).clone(), history.clone());
         let (files, mut duties) = blocking(move || {
-            // The state is older than the list, so the files of attempts that have ended in it are listed.
+            // Read the state before listing the files, so that the list covers every attempt that has ended
+            // in that state.
             let (state, files) = (storage.parts.replica.state(), storage.log_files(&pulling)?);
-            let duties = storage.log_duties(&state, &files, &known);
+            let duties = storage.plan_log_tasks(&state, &files, &known);
             Ok((files, duties))
         })
         .await?;
         history.sealed.retain(|key, _| files.contains_key(key));
         if !duties.is_empty() {
-            // An old state lacks new attempts, and lists copies that are gone.
+            // Catch up with the leader first: a stale state lacks new attempts and lists copies that are
+            // gone.
             self.parts.replica.current().await.map_err(io::Error::other)?;
         }
         let began = Instant::now();
@@ -98,7 +101,7 @@ impl ClusterStorage {
         Ok(files.len().max(self.parts.replica.state().open_logs.len()))
     }
 
-    /// Does one batch of duties, newest first.
+    /// Seals or removes one batch of log files, newest first.
     async fn process_batch(
         &self,
         duties: &mut BTreeMap<Key, LogTask>,
@@ -138,7 +141,8 @@ impl ClusterStorage {
     async fn report_sealed(&self, logs: Vec<(AttemptId, Option<SealedLog>)>) -> io::Result<()> {
         let blobs: Vec<_> = logs.iter().filter_map(|(_, log)| log.map(|log| log.blob)).collect();
         self.change(SealLogs { node: self.parts.node, logs }.into()).await.map_err(io::Error::other)?;
-        // If another node has sealed the same frames, this node has one more copy of its blob.
+        // If another node sealed the same frames first, record this node's identical blob as an additional
+        // copy.
         let (state, local_place) = (self.parts.replica.state(), self.local_place());
         let mut copies: Vec<_> = blobs.iter().map(|blob| (blob.digest, local_place)).collect();
         copies.retain(|(digest, _)| {
@@ -151,7 +155,7 @@ impl ClusterStorage {
         Ok(())
     }
 
-    fn log_duties(
+    fn plan_log_tasks(
         &self,
         state: &ClusterState,
         files: &Files,
@@ -178,7 +182,8 @@ impl ClusterStorage {
         let id = file.attempt;
         let first = match state.attempts.get(&id) {
             _ if file.is_growing => return None,
-            // The reaper removes the original, with all else that the attempt has left.
+            // The attempt was deleted. Remove only a replica; the reaper removes the original with the
+            // attempt's directory.
             None => return (kind == Kind::Copy).then_some(LogTask::Remove),
             Some(attempt) => attempt.outcome.map(|_| attempt.node)?,
         };
@@ -198,12 +203,12 @@ impl ClusterStorage {
         if self.is_safely_sealed(state, id) {
             return (!file.has_replay_log).then_some(LogTask::Remove);
         }
-        // Equal frames give the same blob again.
+        // If the sealed blob has no live copy, seal the file again: the same frames produce the same blob.
         let is_gone = !state.copy_locations(&sealed.blob.digest).iter().any(|place| state.is_live(*place));
         (is_gone && sealed_as.is_none() && sealed.frame_bytes == frame_bytes).then_some(LogTask::Seal)
     }
 
-    /// Blocking.
+    /// Lists this node's original logs and log replicas. Blocking.
     fn log_files(&self, pulling: &BTreeSet<AttemptId>) -> io::Result<Files> {
         let mut files = Files::new();
         for kind in [Kind::Original, Kind::Copy] {

@@ -1,4 +1,4 @@
-//! Serves the log files on this node: its own, and its copies.
+//! Serves the log files on this node, both originals and replicas.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use storage::logs::{LogStore, Selection};
 use crate::ClusterStorage;
 use crate::bulk::BulkRequest;
 
-/// A follower of a log that has not begun checks this often for it.
-const BEGIN_POLL: Duration = Duration::from_millis(20);
+/// How often to check for a followed log that the attempt has not started writing yet.
+const LOG_START_POLL: Duration = Duration::from_millis(20);
 
-/// A request for a log that is not sealed.
+/// A request for a log that has not been sealed into a blob yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRequest {
     pub(super) attempt: AttemptId,
@@ -26,18 +26,18 @@ pub struct LogRequest {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// The frames so far.
+    /// Returns the frames written so far.
     Present,
-    /// The frames until the attempt ends. A node of the first release may end the stream earlier.
+    /// Streams frames until the attempt ends. A node of release 0.1 may end the stream earlier.
     Follow,
-    /// The offset of this many last lines, as a little-endian u64.
+    /// Returns the offset at which the last N lines begin, as a little-endian `u64`.
     Tail(u64),
-    /// The encoded outline.
+    /// Returns the log's encoded outline (its table of contents).
     Outline,
 }
 
 impl LogRequest {
-    /// The first release knows only `/logs/JOB/NUMBER/FROM/0` and `.../1`.
+    /// Returns the request's URL path. Release 0.1 understands only `/logs/JOB/NUMBER/FROM/0` and `.../1`.
     pub(crate) fn path(&self) -> String {
         let (AttemptId { job, number }, Selection { from, step, since }) = (self.attempt, self.selection);
         let mode = match self.mode {
@@ -75,7 +75,8 @@ impl LogRequest {
 }
 
 impl ClusterStorage {
-    /// Asks any node, including this one. The answer may have more frames than were selected.
+    /// Requests a log from any node, including this one. The response may contain frames that were not
+    /// selected.
     pub(super) async fn request_log(&self, node: NodeId, mut request: LogRequest) -> io::Result<ByteStream> {
         if node == self.parts.node {
             return self.serve_log(request).await;
@@ -113,12 +114,13 @@ impl ClusterStorage {
         }
     }
 
-    /// Waits here for a log to begin, which saves the follower a link for each try.
+    /// Waits for the attempt to start its log, then serves it. Waiting here saves the reader a new connection
+    /// for each retry.
     fn serve_when_started(&self, request: LogRequest) -> ByteStream {
         let (storage, runs_here) = (self.clone(), self.runs_here(request.attempt));
         let begun = async move {
             while runs_here() && !storage.parts.logs.is_growing(request.attempt) {
-                tokio::time::sleep(BEGIN_POLL).await;
+                tokio::time::sleep(LOG_START_POLL).await;
             }
             match storage.serve_file(&storage.parts.logs, request).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(stream::empty().boxed()),
@@ -128,7 +130,8 @@ impl ClusterStorage {
         stream::once(begun).try_flatten().boxed()
     }
 
-    /// Tells whether an attempt is open on this node. Its log can grow then, even if it has no writer now.
+    /// Returns a closure that tells whether the attempt is still unfinished on this node. If it is, the log
+    /// may grow even while it has no writer.
     fn runs_here(&self, attempt: AttemptId) -> impl Fn() -> bool + Send + Sync + use<> {
         let (replica, node) = (Arc::clone(&self.parts.replica), self.parts.node);
         move || {
@@ -141,7 +144,7 @@ impl ClusterStorage {
     }
 }
 
-/// The answer to [`Mode::Tail`].
+/// Encodes the response to a [`Mode::Tail`] request.
 pub(super) fn encoded_offset(offset: u64) -> ByteStream {
     single_chunk(offset.to_le_bytes().into())
 }

@@ -1,4 +1,5 @@
-//! Lists the artifacts of attempts and runs, however they are stored. Pure.
+//! Lists the artifacts of attempts and runs, whether packed or stored as loose files (one blob per file).
+//! Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ pub struct ListedArtifact {
     pub attempt: AttemptId,
     pub name: String,
     pub contents: Contents,
-    /// None for loose files.
+    /// The artifact's record in the replicated index. None if it is stored as one blob per file.
     pub entry: Option<ArtifactEntry>,
 }
 
@@ -22,7 +23,8 @@ impl ListedArtifact {
         Self { attempt, name: name.to_owned(), contents: Contents::Packed(entry.pack), entry: Some(*entry) }
     }
 
-    /// Groups loose files, in which those of one artifact follow each other.
+    /// Groups individually stored files into artifacts. The files of each artifact must be adjacent in
+    /// `files`.
     pub fn loose(attempt: AttemptId, files: &[Artifact]) -> impl Iterator<Item = Self> {
         files.chunk_by(|a, b| a.name == b.name).map(move |files| Self {
             attempt,
@@ -32,14 +34,15 @@ impl ListedArtifact {
         })
     }
 
-    /// The output `artifact-id` of the upload.
+    /// Returns the id that the upload step reports as its `artifact-id` output.
     #[must_use]
     pub fn id(&self) -> String {
         self.entry.map_or_else(|| format!("{}/{}", self.attempt, self.name), |entry| entry.id.to_string())
     }
 }
 
-/// The files of `x-troupe.artifacts`, then the uploads in their order, then the summaries.
+/// Lists an attempt's artifacts: first the `x-troupe.artifacts` files, then uploads in order, then step
+/// summaries.
 #[must_use]
 pub fn attempt_artifacts(state: &ClusterState, id: AttemptId) -> Vec<ListedArtifact> {
     let loose =
@@ -51,14 +54,14 @@ pub fn attempt_artifacts(state: &ClusterState, id: AttemptId) -> Vec<ListedArtif
     all
 }
 
-/// The last attempt of each job of a run.
+/// Returns the latest attempt of each job in a run.
 pub fn last_attempts(state: &ClusterState, run: RunId) -> impl Iterator<Item = AttemptId> {
     let jobs = state.jobs.range(JobId { run, index: 0 }..=JobId { run, index: u16::MAX });
     jobs.map(|(id, job)| job.attempt_id(*id))
 }
 
-/// The artifacts that the jobs of a run can download, by name. `unreported` are the loose uploads of the attempt
-/// that asks. Of loose uploads with one name, the one from the last job to finish wins.
+/// Returns the artifacts that a run's jobs can download, by name. `unreported` holds the calling attempt's
+/// own loose uploads. If several loose uploads share a name, the job that finished last wins.
 pub fn run_artifacts(
     state: &ClusterState,
     run: RunId,

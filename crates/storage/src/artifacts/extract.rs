@@ -16,7 +16,8 @@ use super::{Entry, Reader};
 use crate::caches::unpack::open_parent_directory;
 
 impl Reader {
-    /// Passes each file to `write`, which must read all of it. Call on a blocking thread of the runtime.
+    /// Calls `write` for each file in the artifact. `write` must read the whole file. Must run on one of
+    /// tokio's blocking threads.
     pub fn extract(
         &self,
         cancel: &CancellationToken,

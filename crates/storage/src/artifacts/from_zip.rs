@@ -13,16 +13,19 @@ use super::pack::{Packer, ProgressCallback};
 use super::{Error, Limits, bad_name, named};
 use crate::blobs::Blobs;
 
-/// Bounds the memory for the zip's directory, whose entries can have long comments and extra fields.
+/// Allowed size of the zip's central directory, per file. Bounds memory use, because entries can have long
+/// comments and extra fields.
 const DIRECTORY_BYTES_PER_FILE: u64 = 512;
 const MIN_DIRECTORY_BYTES: u64 = 1 << 20;
-/// Small, because the reader seeks for each entry, which empties the buffer.
+/// The read buffer is small, because the reader seeks for each entry and every seek discards the buffer.
 const BUFFER_BYTES: usize = 512;
 
-/// Keeps paths and modes. Directories are not kept, and a link becomes a file that contains its target's name.
+/// Converts a zip into a stored artifact, keeping paths and modes. Directory entries are dropped, and a
+/// symlink becomes a file that contains the link's target.
 ///
 /// # Errors
-/// [`Error::Io`] if this node cannot store the files. All others are faults of the zip.
+/// [`Error::Io`] if this node cannot store the files. Any other error means that the zip is invalid or too
+/// large.
 pub fn pack_zip(zip: File, limits: Limits, blobs: &Blobs, watcher: ProgressCallback) -> Result<Pack, Error> {
     let mut zip = BufReader::with_capacity(BUFFER_BYTES, zip);
     let files = list(&mut zip, limits)?;

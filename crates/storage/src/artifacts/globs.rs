@@ -7,15 +7,15 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
 use super::Error;
 
-/// Each pattern becomes regular expressions, which take some hundred times its size.
+/// Maximum number of patterns in a list. A compiled pattern takes several hundred times its size in memory.
 const MAX_PATTERNS: usize = 2000;
 const MAX_TOTAL_BYTES: usize = 128 * 1024;
-/// The longest path that Linux takes.
+/// Equal to the maximum path length on Linux.
 const MAX_PATTERN_BYTES: usize = 4096;
-/// `globset` recurses for each level of braces.
+/// Limits stack depth, because `globset` recurses for each level of braces.
 const MAX_BRACES: usize = 32;
 
-/// Counts the patterns of one list.
+/// Enforces the limits on the number and size of the patterns in one list.
 #[derive(Debug, Default)]
 pub struct PatternBudget {
     patterns: usize,
@@ -23,10 +23,10 @@ pub struct PatternBudget {
 }
 
 impl PatternBudget {
-    /// Call this before a pattern is compiled.
+    /// Counts a pattern against the limits. Call this before compiling the pattern.
     ///
     /// # Errors
-    /// The limit that it exceeds, in words.
+    /// Returns a message that names the exceeded limit.
     pub fn take(&mut self, pattern: &str) -> Result<(), String> {
         self.patterns += 1;
         self.bytes += pattern.len();
@@ -42,7 +42,8 @@ impl PatternBudget {
     }
 }
 
-/// All globs are relative to the same directory, or all are absolute.
+/// A compiled list of include and exclude globs. They are either all absolute, or all relative to one
+/// directory.
 #[derive(Debug)]
 pub(crate) struct Globs {
     rules: Vec<Rule>,
@@ -55,7 +56,7 @@ struct Rule {
     set: GlobSet,
     /// The directories in the pattern before its first wildcard.
     head: Vec<String>,
-    /// The most parts that the pattern can match.
+    /// Maximum number of path components that the pattern can match.
     depth: usize,
 }
 
@@ -105,7 +106,7 @@ impl Globs {
         last_match.is_some_and(|rule| rule.includes)
     }
 
-    /// Whether anything below this directory could match. Other directories are not even listed.
+    /// Returns whether any path below this directory could match. If not, the search skips the directory.
     pub(crate) fn may_match_below(&self, directory: &Path) -> bool {
         self.rules.iter().any(|rule| rule.includes && rule.shares_prefix_with(directory))
     }
@@ -119,13 +120,13 @@ impl Globs {
         last_match.is_some_and(|rule| rule.includes)
     }
 
-    /// The directories where a search has to start. None is below another.
+    /// Returns the directories in which a search must start. None of them is inside another.
     pub(crate) fn search_roots(&self) -> Vec<&[String]> {
         self.heads.iter().map(Vec::as_slice).collect()
     }
 
-    /// Whether a file or one of its parents has a name with a leading dot, seen from the directory where the
-    /// search started.
+    /// Returns whether a path has a component that starts with a dot. Components above the search root are
+    /// ignored.
     pub(crate) fn is_hidden(&self, path: &Path) -> bool {
         let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
         let seen_from = |head: &Vec<String>| {
@@ -158,7 +159,7 @@ fn compile_glob_set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
     set.build().map_err(bad)
 }
 
-/// The lines without blank lines and comments. The flag says whether a line includes or excludes.
+/// Returns the patterns in a text, skipping blank lines and comments. The flag is false for `!` exclusions.
 pub(crate) fn pattern_lines(text: &str) -> impl Iterator<Item = (bool, &str)> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| match line.strip_prefix('!') {

@@ -1,6 +1,7 @@
 //! Opens a job's files by the paths that the job sees. Blocking.
 //!
-//! Links are resolved here and never by the kernel, which would look up their targets on the node's machine.
+//! This module resolves symlinks itself. The kernel would resolve them on the host instead of in the job's
+//! container.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -14,21 +15,21 @@ use rustix::io::Errno;
 
 use super::{Error, Layout, StagingDirectory, io_error};
 
-/// The most links to follow for one path, as in Linux.
+/// Maximum number of symlinks to follow for one path, the same as in Linux.
 pub(super) const MAX_LINKS: usize = 40;
 
 pub struct JobFileSystem {
     pub(super) layout: Layout,
     pub(super) stage: Option<StagingDirectory>,
-    /// The shared directories by their paths in the job.
+    /// The directories shared with the job: each one's path in the job, and an open handle.
     shared: Vec<(PathBuf, OwnedFd)>,
 }
 
-/// Where a path leads.
+/// The result of resolving the symlinks in a path.
 pub(super) enum Target {
-    /// The path has no links in it.
+    /// The file exists. Holds its path with all symlinks resolved.
     Found(PathBuf, Stat),
-    /// The flag says whether a link led there.
+    /// The path does not exist. The flag is true if a symlink was followed on the way.
     Missing(PathBuf, bool),
     Outside,
     Loop,
@@ -49,15 +50,15 @@ impl JobFileSystem {
         shared.chain(staged).find_map(|(at, root)| Some((root, path.strip_prefix(at).ok()?)))
     }
 
-    /// Fails if a part of the path is a link.
+    /// Opens a path as the job sees it. Fails if any component is a symlink.
     pub(super) fn open_path(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
         let (root, rest) = self.locate(path).ok_or(Errno::XDEV)?;
         safe_fs::open_beneath(root, if rest.as_os_str().is_empty() { Path::new(".") } else { rest }, flags)
     }
 
-    /// Fails if something else has taken the file's place since it was listed.
+    /// Opens a file for reading. Fails if it is no longer a regular file.
     pub(super) fn open_file(&self, path: &Path) -> io::Result<File> {
-        // Opening must not wait for the other end of a FIFO.
+        // Use `NONBLOCK`, so that opening a FIFO does not wait for a writer.
         let file = File::from(self.open_path(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?);
         match file.metadata()?.is_file() {
             true => Ok(file),
@@ -65,7 +66,8 @@ impl JobFileSystem {
         }
     }
 
-    /// Follows the links in an absolute path. A link in a shared directory must lead to a shared directory.
+    /// Resolves the symlinks in an absolute path. A link inside a directory shared with the job must not lead
+    /// out of the shared directories.
     pub(super) fn resolve(&self, path: &Path) -> io::Result<Target> {
         let (mut at, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
         let (mut found, mut may_leave) = (None, self.stage.is_some());
@@ -101,7 +103,7 @@ impl JobFileSystem {
         }
     }
 
-    /// What is at a path, and its target if it is a link.
+    /// Returns a path's metadata, and its target if it is a symlink.
     fn stat_and_read_link(&self, path: &Path) -> io::Result<(Stat, Option<PathBuf>)> {
         let it = self.open_path(path, OFlags::PATH | OFlags::NOFOLLOW)?;
         let stat = statat(&it, "", AtFlags::EMPTY_PATH | AtFlags::SYMLINK_NOFOLLOW)?;

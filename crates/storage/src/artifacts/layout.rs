@@ -1,4 +1,4 @@
-//! Translates paths as a job writes them. Pure.
+//! Maps the paths that a job uses to locations on the node or in the job's container. Pure.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -7,39 +7,40 @@ use super::Error;
 /// Directories of a container that belong to the kernel or to the node.
 const SYSTEM_DIRECTORIES: [&str; 6] = ["/proc", "/sys", "/dev", "/troupe", "/troupe-init", "/troupe-objects"];
 
-/// A directory of this machine that the job sees.
+/// A directory on the node that the job can also access, possibly under a different path.
 #[derive(Debug, Clone)]
 pub struct SharedDirectory {
     pub on_node: PathBuf,
     pub in_job: PathBuf,
 }
 
-/// Where the files of a job are. All paths are absolute.
+/// The locations of a job's files. All paths are absolute.
 #[derive(Debug, Clone)]
 pub struct Layout {
     pub workspace: SharedDirectory,
-    /// `runner.temp`.
+    /// The directory that workflows know as `runner.temp`.
     pub temp: SharedDirectory,
-    /// The event's payload as the job sees it. Workflows upload it for those that follow them.
+    /// Path of the event payload file, as the job sees it. Workflows upload this file for follow-up
+    /// workflows.
     pub event: PathBuf,
     /// The home directory in the job's container. None if the job has no container.
     pub home: Option<PathBuf>,
 }
 
 impl Layout {
-    /// Whether one of these lines names a path that only the job's container has.
+    /// Returns whether any line of `paths` names a path that exists only inside the job's container.
     #[must_use]
     pub fn needs_container(&self, paths: &str) -> bool {
         super::globs::pattern_lines(paths).any(|(_, line)| self.split_shared(line).is_none())
     }
 
-    /// The absolute path of a directory to download into.
+    /// Returns the absolute path, as the job sees it, of a download's target directory.
     pub fn destination(&self, path: &str) -> Result<PathBuf, Error> {
         let (base, rest) = self.split(path)?;
         Ok(base.join(rest).components().collect())
     }
 
-    /// The shared directory that has this absolute path, and the path within it.
+    /// Returns the shared directory that contains an absolute path, and the path relative to that directory.
     #[must_use]
     pub fn shared<'a>(&self, path: &'a Path) -> Option<(&SharedDirectory, &'a Path)> {
         [&self.workspace, &self.temp]
@@ -82,7 +83,7 @@ impl Layout {
         Some((&shared.in_job, rest.to_str()?))
     }
 
-    /// Whether an absolute path may be taken from the container.
+    /// Returns whether files at an absolute path may be copied out of the container.
     pub(super) fn is_container_path(&self, path: &Path) -> bool {
         let is_plain = path.parent().is_some() && path.components().all(|part| part != Component::ParentDir);
         let is_of_job = path == self.event || !SYSTEM_DIRECTORIES.iter().any(|other| path.starts_with(other));

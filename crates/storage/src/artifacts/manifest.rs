@@ -1,11 +1,11 @@
 //! The stored format of an artifact. Pure.
 //!
-//! The data blob has the bytes of all files in the order of their paths, cut into blocks. Each block is a zstd
-//! frame, or is stored as it is if that is no longer.
+//! The data blob holds the contents of all files in path order, split into blocks. Each block is a zstd
+//! frame, or is stored uncompressed if compression does not make it smaller.
 //!
-//! The manifest has `TRA1`, the length of the index, the index, and pages of files. The index and each page are
-//! zstd frames, so finding one file takes one page. Numbers are little endian. A path is its length (2 bytes)
-//! and UTF-8.
+//! The manifest holds the magic `TRA1`, the index length, the index, and pages of file entries. The index and
+//! each page are separate zstd frames, so looking up a file reads only one page. Numbers are little endian. A
+//! path is stored as a 2-byte length followed by UTF-8.
 //!
 //! - Index: the number of blocks (4) and the length of each (4); for each page its length (4) and first path.
 //! - Page: for each file its path, size (8), position (8), mode (4), CRC-32 (4) and SHA-256.
@@ -24,7 +24,7 @@ const PAGE_FILES: usize = 1000;
 /// Digests do not compress, so a higher level gains little.
 const ZSTD_LEVEL: i32 = 1;
 
-/// A file of an artifact.
+/// The metadata of one file in an artifact.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub path: String,
@@ -32,17 +32,17 @@ pub struct Entry {
     /// Permissions, at most 0o777.
     pub mode: u32,
     pub digest: Digest,
-    /// A zip needs it before the file's bytes.
+    /// The file's CRC-32. Stored because a zip needs it in the header before the file's contents.
     pub(super) crc: u32,
-    /// Where the file starts in the data before compression.
+    /// The file's offset in the uncompressed data.
     pub(super) position: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct Index {
-    /// Where each block starts in the data blob, and where the last ends.
+    /// The offset of each block in the data blob, followed by the end of the last block.
     pub(super) blocks: Vec<u64>,
-    /// The first path of each page, and the page's place in the manifest.
+    /// Each page's first path, and the page's byte range in the manifest.
     pub(super) pages: Vec<(String, Range<u64>)>,
 }
 
@@ -50,12 +50,12 @@ pub(super) fn malformed() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the artifact does not match its manifest")
 }
 
-/// Compresses each page as soon as it is full.
+/// Builds a manifest, compressing each page of file entries as soon as it is full.
 #[derive(Default)]
 pub(super) struct Encoder {
     pub(super) files: usize,
     page: Vec<u8>,
-    /// The first path and the stored bytes of each full page.
+    /// Each full page's first path and compressed bytes.
     pages: Vec<(String, Box<[u8]>)>,
 }
 
@@ -80,7 +80,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// `blocks` has the stored length of each block.
+    /// Writes the manifest to `to`. `blocks` holds the stored length of each data block.
     pub(super) fn finish(mut self, blocks: &[u32], to: &mut impl io::Write) -> io::Result<()> {
         self.end_page()?;
         let mut index = Vec::new();
@@ -97,7 +97,7 @@ impl Encoder {
 }
 
 impl Index {
-    /// Where the index is in a manifest that starts with these bytes.
+    /// Parses the header at the start of a manifest and returns the byte range of the index.
     pub(super) fn byte_range(start: &[u8]) -> io::Result<Range<u64>> {
         let unknown = || io::Error::other("the artifact was stored by a later release");
         let length = start.strip_prefix(MAGIC).ok_or_else(unknown)?.try_get_u32_le()?;

@@ -1,6 +1,7 @@
 //! Artifacts: files of a job, selected by globs and stored as a manifest and one blob of data.
 //!
-//! The job may change its files at any time, so no path of it is ever given to the kernel to follow links.
+//! A job can change its files at any time, so the kernel is never allowed to follow symlinks in a job's
+//! paths.
 
 pub mod catalog;
 mod extract;
@@ -43,10 +44,10 @@ pub enum Error {
     BadPattern { pattern: String, why: String },
     #[error("cannot use the path {path:?}: {why}")]
     BadPath { path: String, why: &'static str },
-    /// A name that could lead to another directory, or that has control characters for a terminal.
+    /// The name could escape its directory, or contains forbidden characters such as terminal control codes.
     #[error("invalid artifact {name:?}: {why}")]
     BadName {
-        /// The start of the name.
+        /// The name, truncated to 100 characters.
         name: String,
         why: &'static str,
     },
@@ -108,16 +109,16 @@ fn io_error(path: impl AsRef<Path>, action: &'static str, source: io::Error) -> 
     Error::Io { path: path.as_ref().display().to_string().replace(char::is_control, "?"), action, source }
 }
 
-/// Checks patterns early, before there are any files.
+/// Validates glob patterns without searching for files.
 ///
 /// # Errors
-/// [`Error::BadPattern`].
+/// [`Error::BadPattern`] if a pattern is invalid or the list is too large.
 pub fn check(patterns: &[String]) -> Result<(), Error> {
     globs::Globs::new(patterns.iter().map(|pattern| (true, pattern.as_str()))).map(drop)
 }
 
-/// What is wrong with a path, if anything. It must stay in its directory, also when
-/// percent-encoded characters are decoded.
+/// Checks a path for use in an artifact, and returns the reason if it is invalid. A path must stay inside its
+/// directory even after percent-decoding.
 fn path_problem(name: &str) -> Option<&'static str> {
     let decoded = name.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/").replace("%5c", "\\");
     if name.len() > MAX_PATH_BYTES {

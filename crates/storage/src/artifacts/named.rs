@@ -17,7 +17,7 @@ const FORBIDDEN_CHARS: [char; 7] = ['"', ':', '<', '>', '|', '*', '?'];
 pub const SUMMARY: &str = ".summary";
 
 /// # Errors
-/// [`Error::BadName`].
+/// [`Error::BadName`] if the name is empty, too long, reserved, or contains a forbidden character.
 pub fn check_name(name: &str) -> Result<(), Error> {
     let bad =
         |why| Err(Error::BadName { name: name.chars().filter(|c| !c.is_control()).take(100).collect(), why });
@@ -75,14 +75,14 @@ pub fn select(
     Ok(Selection::new(view, limits, files.collect::<Result<_, Error>>()?, left_out))
 }
 
-/// The directory to which the paths in the artifact are relative.
+/// Returns the directory that the artifact's paths are relative to.
 fn common_root(heads: &[&[String]], files: &[MatchedFile]) -> PathBuf {
     let common = heads.iter().copied().reduce(|a, b| {
         let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
         &a[..same]
     });
     let mut top: PathBuf = common.unwrap_or_default().iter().collect();
-    // A single file named by its full path.
+    // If the pattern names a single file, use that file's directory as the root.
     if files.len() == 1 && *files[0].path == top {
         top.pop();
     }

@@ -1,4 +1,4 @@
-//! Writes the two blobs of an artifact in one pass over its files. Blocking.
+//! Writes an artifact's data blob and manifest blob in one pass over its files. Blocking.
 
 use std::io::{self, Read, Write};
 
@@ -11,16 +11,16 @@ use super::threads::WriteBehind;
 use super::{Error, Limits, io_error};
 use crate::blobs::{BlobWriter, Blobs};
 
-/// zstd's default.
+/// zstd's default compression level.
 const ZSTD_LEVEL: i32 = 3;
 const READ_BYTES: usize = 256 * 1024;
-/// After a block that did not compress, only this much of the next is tried first.
+/// After an incompressible block, a sample of this size is tested before the next block is compressed.
 const SAMPLE_BYTES: usize = 16 * 1024;
 
-/// Gets the size of the data blob as it grows. An error ends the upload.
+/// Called with the data blob's size as it grows. Returning an error aborts the upload.
 pub type ProgressCallback = Box<dyn Fn(u64) -> io::Result<()> + Send>;
 
-/// Dropping it leaves nothing behind.
+/// Writes files into an artifact's blobs. If it is dropped before it finishes, nothing is stored.
 pub(super) struct Packer<'a> {
     blobs: &'a Blobs,
     limits: Limits,
@@ -37,7 +37,7 @@ impl<'a> Packer<'a> {
         Ok(Self { blobs, limits, data, manifest: Encoder::default(), bytes: 0, buffer: vec![0; READ_BYTES] })
     }
 
-    /// Files must come in the order of their paths. `unreadable` describes an error of `from`.
+    /// Appends a file. Files must be added in path order. `unreadable` converts a read error from `from`.
     pub(super) fn add(
         &mut self,
         path: &str,
@@ -95,7 +95,7 @@ impl BlockWriter {
         Ok(Self { put, watcher, compressor, compressed, lengths: Vec::new(), stored: 0 })
     }
 
-    fn shrinks(&mut self, bytes: &[u8]) -> io::Result<bool> {
+    fn try_compress(&mut self, bytes: &[u8]) -> io::Result<bool> {
         Ok(self.compressor.compress_to_buffer(bytes, &mut self.compressed)? < bytes.len())
     }
 }
@@ -103,8 +103,8 @@ impl BlockWriter {
 impl Write for BlockWriter {
     fn write(&mut self, block: &[u8]) -> io::Result<usize> {
         let is_promising = self.lengths.last() != Some(&(BLOCK_BYTES as u32))
-            || self.shrinks(&block[block.len().saturating_sub(SAMPLE_BYTES)..])?;
-        let stored = if is_promising && self.shrinks(block)? { &self.compressed } else { block };
+            || self.try_compress(&block[block.len().saturating_sub(SAMPLE_BYTES)..])?;
+        let stored = if is_promising && self.try_compress(block)? { &self.compressed } else { block };
         self.stored += stored.len() as u64;
         (self.watcher)(self.stored)?;
         self.put.write_all(stored)?;

@@ -8,19 +8,19 @@ use super::{Error, PatternBudget};
 pub struct NamePattern {
     regex: Regex,
     is_negated: bool,
-    /// Wildcards do not match a dot at the start.
+    /// Whether the pattern starts with a dot. Only such patterns match names that start with a dot.
     matches_leading_dot: bool,
 }
 
 impl NamePattern {
     /// # Errors
-    /// [`Error::BadPattern`].
+    /// [`Error::BadPattern`] if the pattern is invalid, unsupported or too large.
     pub fn new(pattern: &str) -> Result<Self, Error> {
         let bad = |why: String| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
         PatternBudget::default().take(pattern).map_err(bad)?;
         let glob = pattern.trim_start_matches('!');
         let is_negated = (pattern.len() - glob.len()) % 2 == 1;
-        // Names have no directories.
+        // Artifact names contain no slashes, so a leading `**/` has no effect.
         let glob = glob.trim_start_matches("**/");
         let regex = Regex::new(&format!("^(?:{})$", glob_to_regex(glob).map_err(|why| bad(why.to_owned()))?));
         let regex = regex.map_err(|_| bad("a bracket is not closed, or a range is wrong".to_owned()))?;
@@ -34,7 +34,7 @@ impl NamePattern {
 }
 
 fn glob_to_regex(glob: &str) -> Result<String, &'static str> {
-    // For each open group: what separates its choices, what closes it, and how often it may repeat.
+    // A stack of open groups: each one's separator, closing character and regex quantifier.
     let mut groups: Vec<(char, char, &str)> = Vec::new();
     let (mut regex, mut chars) = (String::new(), glob.chars().peekable());
     let literal = |c: char| regex::escape(c.encode_utf8(&mut [0; 4]));

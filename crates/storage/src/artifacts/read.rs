@@ -13,7 +13,7 @@ use super::manifest::{BLOCK_BYTES, Entry, Index, decode_page, malformed};
 use crate::blobs::{self, ByteStream, Source};
 use crate::traced::blocking;
 
-/// Pieces that are decompressed while the reader is busy.
+/// Maximum number of chunks that are decompressed ahead of the reader.
 const READ_AHEAD_PIECES: usize = 3;
 /// The mode of files that were stored without one.
 const DEFAULT_MODE: u32 = 0o644;
@@ -22,12 +22,12 @@ const DEFAULT_MODE: u32 = 0o644;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Contents {
     Packed(Pack),
-    /// Each file is a blob, listed in the attempt.
+    /// Each file is a separate blob, listed in the attempt's record.
     Loose(Vec<Artifact>),
 }
 
 impl Contents {
-    /// The number of files, and their size before compression.
+    /// Returns the number of files and their total uncompressed size.
     #[must_use]
     pub fn totals(&self) -> (u64, u64) {
         match self {
@@ -50,7 +50,7 @@ enum StoredLayout {
 
 struct Manifest {
     pack: Pack,
-    /// The first bytes. For most artifacts that is all.
+    /// The start of the manifest, kept in memory. For most artifacts this is the whole manifest.
     start: Bytes,
 }
 
@@ -87,7 +87,7 @@ impl Reader {
         Ok(Self { source, form: Arc::new(form) })
     }
 
-    /// The files from this path on, or all if it is empty.
+    /// Streams the file entries, starting at the path `from`. An empty `from` lists all files.
     #[must_use]
     pub fn files(&self, from: &str) -> BoxStream<'static, io::Result<Entry>> {
         let (Self { source, form }, from) = (self.clone(), from.to_owned());
@@ -115,7 +115,7 @@ impl Reader {
         Ok(self.files(path).try_next().await?.filter(|file| file.path == path))
     }
 
-    /// Streams a range of a file. The range is cut to the file's size.
+    /// Streams a byte range of a file. The range is clamped to the file's size.
     pub async fn read(&self, file: &Entry, range: Range<u64>) -> io::Result<ByteStream> {
         let at = |offset: u64| file.position + offset.min(file.size);
         match &*self.form {
@@ -128,7 +128,7 @@ impl Reader {
         }
     }
 
-    /// The bytes of all files, in the order of [`Self::files`].
+    /// Streams the concatenated contents of all files, in the order of [`Self::files`].
     pub(super) async fn read_all(&self) -> io::Result<ByteStream> {
         if let StoredLayout::Packed(Manifest { pack, .. }, index) = &*self.form {
             return self.data(*pack, index, 0..pack.bytes).await;
@@ -155,7 +155,7 @@ impl Reader {
         Ok(Self { form: Arc::new(StoredLayout::Loose(files)), ..self })
     }
 
-    /// Streams a range of the data as it was before compression.
+    /// Streams a byte range of the artifact's uncompressed data.
     async fn data(&self, pack: Pack, index: &Index, wanted: Range<u64>) -> io::Result<ByteStream> {
         if wanted.is_empty() {
             return Ok(stream::empty().boxed());
@@ -187,10 +187,10 @@ impl Reader {
     }
 }
 
-/// A compressed block, or a part of a block that is stored as it is.
+/// A whole compressed block, or a part of an uncompressed block.
 struct Piece {
     stored: Bytes,
-    /// Position and size before compression.
+    /// The piece's offset in the uncompressed data. `size` is its uncompressed length.
     start: u64,
     size: usize,
 }
@@ -209,7 +209,7 @@ impl Piece {
     }
 }
 
-/// Cuts a stream into parts of known lengths. The end of the stream is an error.
+/// Reads parts of known lengths from a byte stream. Reading past the end is an error.
 pub struct StreamSplitter {
     pieces: ByteStream,
     rest: Bytes,
@@ -221,7 +221,7 @@ impl StreamSplitter {
         Self { pieces, rest: Bytes::new() }
     }
 
-    /// The next 1 to `length` bytes, without copying them.
+    /// Returns between 1 and `length` bytes, without copying them.
     pub async fn read_up_to(&mut self, length: u64) -> io::Result<Bytes> {
         while self.rest.is_empty() {
             self.rest = self.pieces.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;

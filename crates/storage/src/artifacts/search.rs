@@ -1,4 +1,4 @@
-//! Finds the files that globs select, also behind links. Blocking.
+//! Finds a job's files that match a list of globs, following symlinks. Blocking.
 
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
@@ -11,18 +11,19 @@ use super::globs::Globs;
 use super::job_files::{JobFileSystem, MAX_LINKS, Target};
 use super::{Error, Limits, io_error};
 
-/// Maximum number of left-out paths to name.
+/// Maximum number of skipped paths that are named in warnings.
 const MAX_REPORTED_PATHS: usize = 10;
-/// A few links to directories can multiply a tree without any loop. So links and what is behind them may add
-/// only this many entries to a search for each file of the limit.
-const LINKED_PER_FILE: u64 = 5;
-/// Maximum number of links in the container whose targets are fetched. Each takes a request to the engine.
-const MAX_FETCHED: usize = 100;
+/// Limits the entries that a search visits through symlinks, as a multiple of the file limit. A few directory
+/// links can multiply the size of a tree even without a loop.
+const LINK_BUDGET_PER_FILE: u64 = 5;
+/// Maximum number of symlink targets to fetch from the container. Each costs a request to the container
+/// engine.
+const MAX_FETCHED_LINKS: usize = 100;
 
 const LINK_LOOP: &str = "the link is a loop";
 const TOO_MANY_LINKS: &str = "there are too many links to follow";
 
-/// What a search skips although the globs select it.
+/// Which files a search skips even though they match the globs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Skip {
     Nothing,
@@ -70,14 +71,14 @@ impl SkippedPaths {
 /// A path where the search starts, or a link that it follows.
 struct SearchRoot {
     path: PathBuf,
-    /// Where the link itself is.
+    /// The path to resolve: the link's real location, or the starting path.
     link: PathBuf,
     /// The search root below which this link was found. None for an initial root.
     parent: Option<Rc<SearchRoot>>,
 }
 
 impl SearchRoot {
-    /// The links that were followed, last first.
+    /// Returns the symlinks that were followed to reach this root, innermost first.
     fn links(&self) -> impl Iterator<Item = &Path> {
         let ways = std::iter::successors(Some(self), |origin| origin.parent.as_deref());
         ways.filter(|origin| origin.parent.is_some()).map(|origin| origin.link.as_path())
@@ -110,16 +111,17 @@ struct Search<'a> {
     rules: Rules<'a>,
     limits: Limits,
     pending_roots: VecDeque<SearchRoot>,
-    /// Entries that links may still add.
+    /// How many more entries the search may visit through symlinks.
     link_budget: u64,
-    /// Links, and their targets that were copied from the container.
+    /// The symlinks whose targets were already copied from the container, as (link, target).
     fetched: Vec<(PathBuf, PathBuf)>,
     found: Vec<MatchedFile>,
     bytes: u64,
     left_out: SkippedPaths,
 }
 
-/// The globs are absolute. Checks the limits before any file of a shared directory is read.
+/// Returns the files that match the absolute `globs`, and the paths that had to be skipped. Checks the limits
+/// before any file in a shared directory is read.
 pub(super) fn search(
     view: &mut JobFileSystem,
     globs: &Globs,
@@ -133,7 +135,7 @@ pub(super) fn search(
         }
         ways.push_back(SearchRoot { link: path.clone(), path, parent: None });
     }
-    let linked = limits.files.saturating_mul(LINKED_PER_FILE);
+    let linked = limits.files.saturating_mul(LINK_BUDGET_PER_FILE);
     let (fetched, found, left_out) = Default::default();
     let mut search = Search {
         view,
@@ -152,7 +154,7 @@ pub(super) fn search(
     Ok((search.found, search.left_out))
 }
 
-/// A path below the target of a link, as it is seen through the link.
+/// Rewrites a path below a symlink's `target` as the equivalent path below the `link`.
 fn path_through_link(link: &Path, target: &Path, path: &Path) -> Option<PathBuf> {
     Some(link.iter().chain(path.strip_prefix(target).ok()?).collect())
 }
@@ -193,7 +195,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Whether the container may have more of this path than was copied.
+    /// Returns whether a symlink's target still has to be copied from the container.
     fn needs_fetch(&self, origin: &SearchRoot, path: &Path) -> bool {
         let covers = |(link, target): &(PathBuf, PathBuf)| {
             path_through_link(link, target, path)
@@ -205,7 +207,7 @@ impl Search<'_> {
     }
 
     fn fetch(&mut self, origin: Rc<SearchRoot>, target: PathBuf) -> Result<(), Error> {
-        let Some(stage) = self.view.stage.as_mut().filter(|_| self.fetched.len() < MAX_FETCHED) else {
+        let Some(stage) = self.view.stage.as_mut().filter(|_| self.fetched.len() < MAX_FETCHED_LINKS) else {
             self.left_out.add(self.view, &origin.path, TOO_MANY_LINKS);
             return Ok(());
         };

@@ -1,4 +1,4 @@
-//! The files chosen for an artifact, and the two ways to store them. Blocking.
+//! The files selected for an artifact. Stores them either packed, or loose as one blob per file. Blocking.
 
 use std::io::Read;
 use std::path::Path;
@@ -11,8 +11,8 @@ use super::search::{MatchedFile, Skip, SkippedPaths, search};
 use super::{Error, JobFileSystem, Limits, bad_name, io_error, path_problem};
 use crate::blobs::Blobs;
 
-/// Limits for the loose files of an attempt, because its report is one command. The list counts names and
-/// paths, and [`ENTRY_BYTES`] for each file.
+/// Limits for an attempt's loose files, because their list must fit into one Raft command. The list's size
+/// counts each file's name and path, plus [`ENTRY_BYTES`].
 pub(super) const MAX_LOOSE_FILES: usize = 1000;
 pub(super) const MAX_LIST_BYTES: usize = 256 * 1024;
 pub(super) const ENTRY_BYTES: usize = 56;
@@ -61,12 +61,13 @@ impl Selection {
         Ok(Self::new(view, limits, files, left_out))
     }
 
-    /// The paths of the files in the artifact.
+    /// Returns the path that each file will have in the artifact.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.files.iter().map(|(path, _)| path.as_str())
     }
 
-    /// Drops the directories from the paths. Only for a single file, or paths would collide.
+    /// Strips the directories from the paths. Use it only for a single file, because several paths could
+    /// collide.
     #[must_use]
     pub fn without_directories(mut self) -> Self {
         self.files.iter_mut().for_each(|(path, _)| _ = path.drain(..path.rfind('/').map_or(0, |at| at + 1)));
@@ -86,7 +87,8 @@ impl Selection {
         packer.finish()
     }
 
-    /// Stores each file as a blob, which nodes of release 0.1 can read. `earlier` are the attempt's loose files.
+    /// Stores each file as its own blob, the format that release 0.1 can read. `earlier` lists the loose
+    /// files that the attempt has already stored, which count towards the limits.
     pub fn store_loose(
         &self,
         name: &str,
@@ -109,7 +111,7 @@ impl Selection {
         self.files.iter().map(store).collect()
     }
 
-    /// A file that still grows is read up to the size that it had in the search.
+    /// Opens a selected file. Reads stop at the size that the search saw, even if the file has grown since.
     fn open(&self, file: &MatchedFile) -> Result<impl Read, Error> {
         let opened = self.view.open_file(file.real.as_ref().unwrap_or(&file.path));
         Ok(opened.map_err(|e| io_error(&file.path, "open", e))?.take(file.size))

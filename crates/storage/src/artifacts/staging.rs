@@ -13,15 +13,16 @@ use crate::blobs::Blobs;
 use crate::caches::CHUNK_BYTES;
 use crate::caches::unpack::open_parent_directory;
 
-/// Returns a tar archive of an absolute path in the container. None if the path does not exist.
+/// A callback that returns a tar archive of an absolute path in the container, or None if the path does not
+/// exist.
 pub type FetchArchive = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
 
-/// A directory that stands for the container's root. Dropping it removes the directory.
+/// A temporary directory that holds copies of container files under their container paths. Removed on drop.
 pub struct StagingDirectory {
     directory: PathBuf,
     root: OwnedFd,
     fetch: FetchArchive,
-    /// On the same disk.
+    /// Used only to check free space, because the blobs are on the same disk.
     blobs: Blobs,
     limits: Limits,
     files: usize,
@@ -40,8 +41,8 @@ impl StagingDirectory {
         self.root.as_fd()
     }
 
-    /// Copies the selected files at and below a path. The flag for `wanted` is false for files, and
-    /// true for what may have files below it.
+    /// Copies the wanted files at and below `path` from the container. The second argument of `wanted` is
+    /// true for directories and symlinks, and false for files.
     pub(super) fn copy(&mut self, path: &Path, wanted: &dyn Fn(&Path, bool) -> bool) -> Result<(), Error> {
         for hard_link in self.copy_archive(path, wanted)? {
             self.copy_archive(&hard_link, wanted)?;
@@ -49,7 +50,8 @@ impl StagingDirectory {
         Ok(())
     }
 
-    /// Returns the hard links whose targets were not selected. They must be fetched separately.
+    /// Copies the wanted entries of one archive. Returns the hard links whose targets were not copied, which
+    /// the caller must fetch separately.
     fn copy_archive(
         &mut self,
         top: &Path,
@@ -57,7 +59,7 @@ impl StagingDirectory {
     ) -> Result<Vec<PathBuf>, Error> {
         let failed = |source| io_error(top, "copy the container's", source);
         let Some(tar) = (self.fetch)(top).map_err(failed)? else { return Ok(Vec::new()) };
-        // The engine's entry names start with the last part of the requested path.
+        // The container engine's entry names start with the last component of the requested path.
         let absolute = |name: &Path| top.iter().chain(name.iter().skip(1)).collect::<PathBuf>();
         let (mut tar, mut missing) = (tar::Archive::new(tar), Vec::new());
         for entry in tar.entries().map_err(failed)? {
@@ -85,7 +87,7 @@ impl StagingDirectory {
                 missing.push(path);
             }
         }
-        // These are counted when they are fetched.
+        // The missing hard links are counted again when they are fetched.
         self.files -= missing.len();
         Ok(missing)
     }

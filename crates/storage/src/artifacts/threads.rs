@@ -1,18 +1,18 @@
-//! A writer and a reader that work on threads of their own, so that compression overlaps with the work on files,
-//! as in a pipeline of the shell. Blocking.
+//! A writer and a reader that each run on their own thread, so that compression overlaps with file I/O.
+//! Blocking.
 
 use std::io::{self, Cursor, Read, Write};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread::{Builder, JoinHandle, Scope};
 
-/// Chunks that may wait between two threads.
+/// Maximum number of chunks queued between two threads.
 const QUEUED_CHUNKS: usize = 2;
 
-/// Passes on chunks of exactly one size. Only the last can be shorter.
+/// Writes to `W` on a background thread, in chunks of a fixed size. Only the last chunk can be shorter.
 pub(crate) struct WriteBehind<W> {
     chunk: Vec<u8>,
     chunk_bytes: usize,
-    /// Written chunks come back, because new memory costs page faults.
+    /// Returns written buffers for reuse, because fresh memory causes page faults.
     spare: Receiver<Vec<u8>>,
     worker: Option<Worker<W>>,
 }
@@ -89,7 +89,7 @@ pub(crate) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// The thread ends when this is dropped.
+    /// Spawns a thread that reads ahead from `from`. The thread ends when the returned reader is dropped.
     pub(crate) fn new<'a>(
         scope: &'a Scope<'a, '_>,
         mut from: impl Read + Send + 'a,

@@ -1,8 +1,8 @@
 //! Streams an artifact as a zip.
 //!
-//! Files are not compressed, so size and checksum stand before each file's bytes. Readers of a stream would
-//! otherwise have to search for a file's end. The crate `zip` writes them there only if it can seek, and keeps
-//! the whole directory in memory.
+//! Files are stored uncompressed, so each file's size and checksum must precede its contents. Otherwise a
+//! streaming reader would have to search for the file's end. The `zip` crate writes these fields up front
+//! only if it can seek, and it keeps the whole central directory in memory.
 
 use std::io;
 use std::sync::Arc;
@@ -20,19 +20,20 @@ const END: &[u8; 4] = b"PK\x05\x06";
 const END_64: &[u8; 4] = b"PK\x06\x06";
 const LOCATOR_64: &[u8; 4] = b"PK\x06\x07";
 const FILE_HEADER_BYTES: u64 = 30;
-/// In a field of 4 bytes: the value is in the zip64 field.
+/// Written to a 4-byte size or offset field when the real value is in the zip64 extra field.
 const ZIP64_MARKER: u64 = u32::MAX as u64;
 const VERSION: u16 = 20;
 const VERSION_64: u16 = 45;
 const MADE_ON_UNIX: u16 = (3 << 8) | VERSION_64;
 const UTF8_NAMES: u16 = 1 << 11;
 const REGULAR_FILE: u32 = 0o100_000;
-/// Artifacts keep no times. 1980-02-01 is within the range of a zip in every time zone.
+/// The date of every file, because artifacts store no timestamps. 1980-02-01 is a valid zip date in every
+/// time zone.
 const DATE: u16 = (2 << 5) | 1;
 /// Headers and small files are sent in pieces of about this size.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// The zip of an artifact. The same files always give the same bytes.
+/// Streams an artifact as a zip. The same files always produce the same bytes.
 #[must_use]
 pub fn stream_zip(source: Arc<dyn Source>, pack: Pack) -> ByteStream {
     Reader::open(source, Contents::Packed(pack)).and_then(Reader::zip).try_flatten_stream().boxed()
@@ -77,8 +78,8 @@ impl Reader {
     }
 }
 
-/// Reads the path and size of the next file in a zip that [`stream_zip`] made. Its bytes follow. None if no such
-/// file comes next.
+/// Reads the next file header of a zip made by [`stream_zip`], and returns the path and size. The file's
+/// contents follow in the stream. Returns None after the last file.
 pub async fn read_zip_entry_header(zip: &mut StreamSplitter) -> io::Result<Option<(String, u64)>> {
     let header = zip.read_exact(FILE_HEADER_BYTES).await?;
     if !header.starts_with(FILE) {
@@ -94,13 +95,13 @@ pub async fn read_zip_entry_header(zip: &mut StreamSplitter) -> io::Result<Optio
 
 fn file_header(file: &Entry) -> Vec<u8> {
     let (mut out, extra) = (FILE.to_vec(), zip64_field(&[file.size, file.size]));
-    put_description(&mut out, file, &extra);
+    put_common_fields(&mut out, file, &extra);
     out.put_slice(file.path.as_bytes());
     out.put_slice(&extra);
     out
 }
 
-/// Has all the values if one of them is large. Otherwise empty.
+/// Encodes `values` as a zip64 extra field. Returns no bytes if they all fit into 32-bit fields.
 fn zip64_field(values: &[u64]) -> Vec<u8> {
     let mut field = Vec::new();
     if values.iter().any(|value| *value >= ZIP64_MARKER) {
@@ -111,12 +112,12 @@ fn zip64_field(values: &[u64]) -> Vec<u8> {
     field
 }
 
-/// The fields that a file's header shares with its entry in the directory.
-fn put_description(out: &mut impl BufMut, file: &Entry, extra: &[u8]) {
+/// Writes the fields that a file's local header shares with its central directory entry.
+fn put_common_fields(out: &mut impl BufMut, file: &Entry, extra: &[u8]) {
     let (version, size) = if extra.is_empty() { (VERSION, file.size) } else { (VERSION_64, ZIP64_MARKER) };
     out.put_u16_le(version);
     out.put_u16_le(UTF8_NAMES);
-    // No compression, at midnight.
+    // Compression method 0 (stored) and modification time 00:00.
     out.put_bytes(0, 4);
     out.put_u16_le(DATE);
     out.put_u32_le(file.crc);
@@ -139,8 +140,8 @@ impl Directory {
         let (before, extra) = (out.len(), zip64_field(&[file.size, file.size, self.offset]));
         out.put_slice(DIRECTORY_ENTRY);
         out.put_u16_le(MADE_ON_UNIX);
-        put_description(out, file, &extra);
-        // No comment, first disk, no internal attributes.
+        put_common_fields(out, file, &extra);
+        // Comment length, disk number and internal attributes are all zero.
         out.put_bytes(0, 6);
         out.put_u32_le((REGULAR_FILE | file.mode) << 16);
         out.put_u32_le(if extra.is_empty() { self.offset } else { ZIP64_MARKER } as u32);
@@ -151,7 +152,8 @@ impl Directory {
         self.offset += file_header(file).len() as u64 + file.size;
     }
 
-    /// The zeros are numbers of disks, and the length of the comment.
+    /// Writes the records that end the central directory. The zero fields are disk numbers and the comment
+    /// length.
     fn put_end(self, out: &mut BytesMut) {
         let Self { entries, bytes, offset } = self;
         let few = u16::try_from(entries).unwrap_or(u16::MAX);

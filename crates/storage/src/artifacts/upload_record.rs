@@ -1,5 +1,5 @@
-//! Remembers the loose files that a running attempt has uploaded, in its directory. Until the attempt's
-//! end is reported, nothing else refers to them, and without this file the reaper would delete them.
+//! Records the blobs that a running attempt has uploaded, in a file in the attempt's directory. Nothing else
+//! refers to them until the attempt's result is reported, so the reaper would otherwise delete them.
 //! Blocking.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub fn record_uploads(attempt: &Path, uploads: &[Artifact]) -> Result<(), Error>
     file.sync_data().map_err(io)
 }
 
-/// The digests remembered for all attempts below `attempts`.
+/// Returns the blob digests recorded by all attempts in the directory `attempts`.
 pub fn recorded_uploads(attempts: &Path) -> io::Result<BTreeSet<[u8; 32]>> {
     let entries = match fs::read_dir(attempts) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
@@ -38,7 +38,7 @@ pub fn recorded_uploads(attempts: &Path) -> io::Result<BTreeSet<[u8; 32]>> {
             text => text?,
         };
         let mut digest = [0; 32];
-        // A crash can cut off the last line. That upload did not complete.
+        // Skip invalid lines. A crash can truncate the last line, but then that upload never completed.
         found.extend(
             text.lines().filter_map(|line| hex::decode_to_slice(line, &mut digest).ok().map(|()| digest)),
         );

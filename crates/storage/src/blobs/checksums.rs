@@ -1,7 +1,8 @@
-//! Checksums of the blocks of a blob. The digest can verify only a whole blob, after its last byte. With these,
-//! a range is verified too, and no damaged byte is ever passed on.
+//! Per-block checksums for blobs. A digest can only verify a whole blob, after its last byte. Block checksums
+//! also verify ranges, before any damaged byte reaches the reader.
 //!
-//! Encoding: one CRC-32 for each block, then one of the digest and all those, little endian.
+//! Encoding, little endian: one CRC-32 per block, then a CRC-32 over the blob's digest and the block
+//! checksums.
 
 use std::io;
 use std::ops::Range;
@@ -10,10 +11,10 @@ use bytes::Bytes;
 use domain::Blob;
 use sha2::{Digest as _, Sha256};
 
-/// Part of the stored format.
+/// Size of a checksummed block. Part of the stored format, so it must not change.
 pub const BLOCK_BYTES: u64 = 256 * 1024;
 
-/// The error for bytes that are not those of the blob. Its kind is `InvalidData`.
+/// Builds the `InvalidData` error for a blob whose bytes fail verification.
 #[must_use]
 pub fn damaged_blob_error(blob: Blob) -> io::Error {
     let why = format!(
@@ -30,7 +31,8 @@ pub struct Checksums {
 }
 
 impl Checksums {
-    /// A blob of one block needs no stored checksums, because its digest serves. None for a larger one.
+    /// Returns the checksums of a blob that fits into one block, or None for a larger blob. A single block is
+    /// verified by its digest, so nothing needs to be stored.
     #[must_use]
     pub fn for_single_block(blob: Blob) -> Option<Self> {
         (blob.size <= BLOCK_BYTES).then_some(Self { blob, blocks: Vec::new() })
@@ -48,7 +50,7 @@ impl Checksums {
         bytes
     }
 
-    /// None if the bytes are damaged, or belong to another blob.
+    /// Decodes stored checksums. Returns None if they are damaged or belong to another blob.
     #[must_use]
     pub fn decode(blob: Blob, bytes: &[u8]) -> Option<Self> {
         let blocks = bytes.as_chunks().0.get(..blob.size.div_ceil(BLOCK_BYTES) as usize)?;
@@ -56,14 +58,14 @@ impl Checksums {
         (sums.encode() == bytes).then_some(sums)
     }
 
-    /// The whole blocks that contain a range.
+    /// Returns the byte ranges of the blocks that overlap `range`.
     pub fn blocks_covering(&self, range: &Range<u64>) -> impl Iterator<Item = Range<u64>> + use<> {
         let size = self.blob.size;
         let end = if range.is_empty() { 0 } else { range.end.min(size).div_ceil(BLOCK_BYTES) };
         (range.start / BLOCK_BYTES..end).map(move |n| n * BLOCK_BYTES..size.min((n + 1) * BLOCK_BYTES))
     }
 
-    /// Verifies the block that starts at `start`, and returns its part of `wanted`.
+    /// Verifies the block at offset `start`, and returns the part of it that lies within `wanted`.
     pub fn verify(&self, start: u64, block: Bytes, wanted: &Range<u64>) -> io::Result<Bytes> {
         let is_right = match self.blob.size <= BLOCK_BYTES {
             true => Sha256::digest(&block)[..] == self.blob.digest,

@@ -17,7 +17,7 @@ pub use checksums::{BLOCK_BYTES, Checksums, damaged_blob_error};
 pub use read::{ByteStream, Source, slice_to_range};
 pub use write::BlobWriter;
 
-/// Clones share the directory. Nothing else may write there.
+/// A node's blob store. Clones share the directory, and nothing else may write to it.
 #[derive(Debug, Clone)]
 pub struct Blobs {
     root: PathBuf,
@@ -44,7 +44,7 @@ impl Blobs {
         self.reserve
     }
 
-    /// The path of a blob, whether or not it exists.
+    /// Returns a blob's file path, whether or not the file exists.
     #[must_use]
     pub fn path(&self, digest: &Digest) -> PathBuf {
         let name = hex::encode(digest);
@@ -55,7 +55,7 @@ impl Blobs {
         self.path(digest).with_extension("sums")
     }
 
-    /// Checks that `size` more bytes fit. The error has the kind `StorageFull` if they do not. Blocking.
+    /// Fails with `StorageFull` unless `size` more bytes fit on the disk without using the reserve. Blocking.
     pub fn check_free_space(&self, size: u64) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
         let disk = rustix::fs::statvfs(&self.root)?;
@@ -70,7 +70,8 @@ impl Blobs {
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
     }
 
-    /// Whether a blob is here and undamaged. Reads all of it, and updates its modification time. Blocking.
+    /// Returns whether a blob is present and undamaged. Reads the whole blob and updates its modification
+    /// time. Blocking.
     pub fn has(&self, blob: Blob) -> io::Result<bool> {
         if !self.renew(&self.path(&blob.digest))? {
             return Ok(false);
@@ -96,7 +97,7 @@ impl Blobs {
     pub fn remove_temporaries(&self) -> io::Result<()> {
         for entry in read_dir_or_empty(&self.root)? {
             let entry = entry?;
-            // Blobs are in subdirectories.
+            // Every top-level file is temporary, because blobs are stored in subdirectories.
             if entry.file_type()?.is_file() {
                 fs::remove_file(entry.path())?;
             }
@@ -104,7 +105,7 @@ impl Blobs {
         Ok(())
     }
 
-    /// Blobs that were last stored more than `age` ago. Blocking.
+    /// Returns the digests of the blobs that were last stored more than `age` ago. Blocking.
     pub fn older_than(&self, age: Duration) -> io::Result<BTreeSet<[u8; 32]>> {
         let mut found = BTreeSet::new();
         for directory in read_dir_or_empty(&self.root)? {
@@ -143,7 +144,6 @@ impl Blobs {
     }
 }
 
-/// The entries of a directory. Empty if it does not exist.
 fn read_dir_or_empty(
     directory: &std::path::Path,
 ) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {

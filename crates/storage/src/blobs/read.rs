@@ -16,7 +16,7 @@ use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, Checksums, damaged_blob_error};
 use crate::traced::blocking;
 
-/// Blocks that are read at the same time, so that the disk works while the reader does.
+/// Number of blocks read concurrently, so that disk reads overlap with the consumer's work.
 const READ_AHEAD_BLOCKS: usize = 3;
 
 /// A stream of bytes. An error ends it and tells the reader that the data is incomplete.
@@ -24,8 +24,8 @@ pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
 /// A source of blobs: one node's disk, or the whole cluster.
 pub trait Source: Send + Sync + 'static {
-    /// Streams a range of a blob. The range is cut to the blob's size, and every byte is verified. The error has
-    /// the kind `NotFound` if the blob is gone for good.
+    /// Streams a verified byte range of a blob. The range is clamped to the blob's size. Fails with
+    /// `NotFound` if the blob no longer exists.
     fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>>;
 
     /// Reads a small range into memory.
@@ -42,13 +42,14 @@ pub trait Source: Send + Sync + 'static {
 }
 
 impl Source for Blobs {
-    /// Damage gives an error of the kind `InvalidData`.
+    /// Streams a byte range of a local blob. Fails with `InvalidData` if the blob is damaged.
     fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
         let (blobs, path) = (self.clone(), self.path(&blob.digest));
         async move {
             let file = blocking(move || File::open(path)).await?;
             let bytes = async_stream::try_stream! {
-                // Part of the stream, because it takes long if the checksums must be computed first.
+                // Load the checksums inside the stream, because that is slow if they have to be computed
+                // first.
                 let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.sums(blob)?)).await?);
                 let reads = open.sums.blocks_covering(&range).map(move |block| {
                     let (open, range) = (Arc::clone(&open), range.clone());
@@ -64,7 +65,7 @@ impl Source for Blobs {
     }
 }
 
-/// The part of a piece that is within `wanted`. The piece begins at the offset `start`.
+/// Returns the part of `piece` that lies within `wanted`. `start` is the piece's own offset.
 #[must_use]
 pub fn slice_to_range(piece: &Bytes, start: u64, wanted: &Range<u64>) -> Bytes {
     let within = |offset: u64| offset.saturating_sub(start).min(piece.len() as u64) as usize;
@@ -72,7 +73,7 @@ pub fn slice_to_range(piece: &Bytes, start: u64, wanted: &Range<u64>) -> Bytes {
 }
 
 impl Blobs {
-    /// The checksums of a blob. If none are stored, verifies the digest and computes them. Blocking.
+    /// Returns a blob's block checksums. If none are stored, computes them and verifies the digest. Blocking.
     pub fn sums(&self, blob: Blob) -> io::Result<Checksums> {
         let stored = || Checksums::decode(blob, &fs::read(self.sums_path(&blob.digest)).ok()?);
         if let Some(sums) = Checksums::for_single_block(blob).or_else(stored) {
@@ -107,7 +108,7 @@ impl OpenBlob {
         if file.metadata()?.len() != blob.size {
             return Err(damaged_blob_error(blob));
         }
-        // An empty blob has no block that would be verified later.
+        // Verify an empty blob here, because it has no blocks to verify later.
         if blob.size == 0 {
             sums.verify(0, Bytes::new(), &(0..0))?;
         }

@@ -13,12 +13,12 @@ use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, ByteStream, Checksums, damaged_blob_error};
 use crate::traced::blocking;
 
-/// The free space is checked again after this many bytes.
+/// A writer checks the free disk space again after writing this many bytes.
 const SPACE_CHECK_INTERVAL_BYTES: u64 = 1 << 20;
-/// Pieces that may wait between the network and the disk.
+/// Maximum number of received chunks that wait to be written to disk.
 const QUEUED_PIECES: usize = 8;
 
-/// A blob that is being written. Dropping it leaves nothing behind. Blocking, and not buffered.
+/// Writes a new blob. If it is dropped before it finishes, nothing is stored. Blocking and unbuffered.
 #[derive(Debug)]
 pub struct BlobWriter {
     blobs: Blobs,
@@ -44,14 +44,14 @@ impl Write for BlobWriter {
 }
 
 impl BlobWriter {
-    /// Makes the blob durable. It replaces an existing copy, which may be damaged.
+    /// Syncs the blob to disk and moves it into place. Replaces any existing copy, in case that is damaged.
     pub fn finish(self) -> io::Result<Blob> {
         self.blobs.persist(self.temporary, &self.checksum_writer.finish())
     }
 }
 
 impl Blobs {
-    /// Begins a blob. Blocking.
+    /// Starts writing a new blob. Blocking.
     pub fn begin(&self) -> io::Result<BlobWriter> {
         self.check_free_space(0)?;
         Ok(BlobWriter {
@@ -61,7 +61,7 @@ impl Blobs {
         })
     }
 
-    /// Stores the bytes of a reader. Blocking.
+    /// Stores everything that `from` yields as a blob. Blocking.
     pub fn put(&self, from: impl Read) -> io::Result<Blob> {
         let mut put = self.begin()?;
         io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, from), &mut put)?;
@@ -112,7 +112,8 @@ impl Blobs {
         Ok(sums.blob())
     }
 
-    /// Needs no sync and may fail: checksums that are missing or damaged are computed again.
+    /// Writes a blob's checksum file, best effort and without syncing. Missing or damaged checksums are
+    /// recomputed.
     pub(super) fn store_checksums(&self, sums: &Checksums) {
         if sums.blob().size > BLOCK_BYTES
             && let Err(error) = fs::write(self.sums_path(&sums.blob().digest), sums.encode())

@@ -1,4 +1,4 @@
-//! Which caches a job may restore, and where it may save. Pure.
+//! Decides which caches a job may restore, and under which ref it may save. Pure.
 
 use std::cmp::Reverse;
 
@@ -20,22 +20,23 @@ pub enum SaveDenied {
     NoRef,
 }
 
-/// One job's view of its repository's caches, the build cache included.
+/// One job's permissions for its repository's caches, including the build cache.
 #[derive(Debug, Clone)]
 pub struct CacheAccess {
     repo: RepoId,
     level: TrustLevel,
-    /// The trust level stored with new caches. None until all nodes can read it.
+    /// The trust level to store with new caches. None until every node runs release 0.3 or later.
     stored_level: Option<TrustLevel>,
     own_scope: String,
-    /// The refs whose caches it may restore, nearest first.
+    /// The refs whose caches the job may restore, in search order: its own ref, the base ref, the default
+    /// branch.
     scopes: Vec<String>,
     save: Result<(), SaveDenied>,
     mode: CacheMode,
 }
 
 impl CacheAccess {
-    /// `stated` is the job's `cache-mode`.
+    /// `stated` is the job's `cache-mode`, if the workflow sets one.
     #[must_use]
     pub fn new(state: &ClusterState, repo: RepoId, event: &Event, stated: Option<CacheMode>) -> Self {
         let level = event.trust();
@@ -43,7 +44,8 @@ impl CacheAccess {
         let save = match stated {
             Some(mode) if !mode.saves() => Err(SaveDenied::Mode(mode)),
             _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
-            // As on GitHub. This is safe because runs of higher levels never restore these caches.
+            // An explicit `cache-mode` allows saving, as on GitHub. This is safe because more trusted runs
+            // never restore these caches.
             Some(_) if level != TrustLevel::Fork && state.release >= Release::THIRD => Ok(()),
             _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
             _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
@@ -66,26 +68,26 @@ impl CacheAccess {
         self.repo
     }
 
-    /// The effective cache mode.
+    /// Returns the job's `cache-mode`, limited to what its run is allowed to do.
     #[must_use]
     pub fn mode(&self) -> CacheMode {
         self.mode
     }
 
-    /// The ref under which the job saves caches.
+    /// Returns the ref under which the job saves caches.
     #[must_use]
     pub fn own_scope(&self) -> &str {
         &self.own_scope
     }
 
     /// # Errors
-    /// [`SaveDenied`].
+    /// Returns [`SaveDenied`] with the reason if the job may not save caches.
     pub fn check_save(&self) -> Result<(), SaveDenied> {
         self.save
     }
 
-    /// The caches that it may restore: those of the nearest scope first, and there the newest. Caches on lost nodes are
-    /// left out.
+    /// Returns the caches that the job may restore, ordered by ref in search order and then newest first.
+    /// Caches that exist only on lost nodes are omitted.
     #[must_use]
     pub fn restorable<'a>(&self, state: &'a ClusterState) -> Vec<&'a CacheEntry> {
         let distance = |entry: &CacheEntry| self.scopes.iter().position(|scope| *scope == entry.scope);
@@ -99,8 +101,8 @@ impl CacheAccess {
         found
     }
 
-    /// Finds the cache for these keys. In each scope, every key is tried in turn: first for an exact match, then as a
-    /// prefix. The flag says whether the first key matched exactly.
+    /// Finds the best cache for `keys`. For each ref in search order, tries every key as an exact match and
+    /// then as a prefix. The returned flag is true if the first key matched exactly.
     #[must_use]
     pub fn find<'a>(
         &self,
@@ -123,19 +125,19 @@ impl CacheAccess {
         None
     }
 
-    /// Identifies the cache that it would save with this key.
+    /// Returns the id of the cache that the job would save under this key.
     #[must_use]
     pub fn id(&self, key: &str, version: [u8; 32]) -> CacheId {
         (self.repo, self.own_scope.as_str().into(), key.into(), version)
     }
 
-    /// Whether saving with this key would change nothing.
+    /// Returns whether a cache with this key already exists, so that saving it would change nothing.
     #[must_use]
     pub fn is_saved(&self, state: &ClusterState, key: &str, version: [u8; 32]) -> bool {
         state.has_cache(&self.id(key, version), self.stored_level)
     }
 
-    /// The entry for a cache that it has saved on `node`.
+    /// Builds the index entry for a cache that the job has saved on `node`.
     #[must_use]
     pub fn entry(
         &self,

@@ -16,7 +16,7 @@ use crate::artifacts::threads::WriteBehind;
 
 /// zstd's compression level; GitHub uses the same.
 const ZSTD_LEVEL: i32 = 3;
-/// Maximum number of left-out files to name.
+/// Maximum number of skipped files that the summary names.
 const MAX_REPORTED_PATHS: usize = 10;
 
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +35,7 @@ pub struct ArchiveSummary {
     pub entries: u64,
     /// Total size of the files.
     pub bytes: u64,
-    /// The first files that were left out, with reasons.
+    /// The first few skipped files, each with the reason.
     pub left_out: Vec<String>,
     pub left_out_count: u64,
 }
@@ -50,7 +50,7 @@ impl ArchiveSummary {
 }
 
 pub struct Archive<W: Write> {
-    /// Reading, compressing and storing each have a thread.
+    /// Reading files, compressing and writing the output each run on their own thread.
     tar: Builder<WriteBehind<zstd::Encoder<'static, WriteBehind<W>>>>,
     limits: Limits,
     summary: ArchiveSummary,
@@ -60,7 +60,7 @@ impl<W: Write + Send + 'static> Archive<W> {
     /// Starts an archive that is written to `to`.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// [`Error::Io`] if the compressor or its threads cannot be started.
     pub fn new(to: W, limits: Limits) -> Result<Self, Error> {
         let begin = || {
             WriteBehind::new(zstd::Encoder::new(WriteBehind::new(to, CHUNK_BYTES)?, ZSTD_LEVEL)?, CHUNK_BYTES)
@@ -113,7 +113,8 @@ impl<W: Write + Send + 'static> Archive<W> {
         })
     }
 
-    /// Adds the selected files of a tar archive that the engine made of `head`, a path relative to `root`.
+    /// Adds the matching files from a tar archive that the container engine exported. `head` is the exported
+    /// path, relative to `root`.
     pub fn add_container(
         &mut self,
         tar: impl Read,
@@ -122,7 +123,7 @@ impl<W: Write + Send + 'static> Archive<W> {
         paths: &Paths,
     ) -> Result<(), Error> {
         let globs = paths.globs(root);
-        // The engine's entry names start with the last part of the requested path.
+        // The container engine's entry names start with the last component of the requested path.
         let above = Path::new(head).parent().unwrap_or(Path::new("")).to_owned();
         let strip = usize::from(head.is_empty());
         let below = |name: &Path| -> Option<PathBuf> {
@@ -226,7 +227,8 @@ fn header(kind: EntryType, size: u64, mode: u32, mtime: u64) -> Header {
     header
 }
 
-/// Copies the mode without setuid, setgid and sticky bits, the owner and the time.
+/// Builds a header with the original's owner, time and permissions, without the setuid, setgid and sticky
+/// bits.
 fn sanitized_header(of: &Header, kind: EntryType) -> io::Result<Header> {
     let mut kept = header(kind, 0, of.mode()? & 0o777, of.mtime()?);
     kept.set_uid(of.uid()?);
@@ -234,7 +236,7 @@ fn sanitized_header(of: &Header, kind: EntryType) -> io::Result<Header> {
     Ok(kept)
 }
 
-/// Whether a link at `path` stays below the same root, judged by its target alone.
+/// Returns whether a symlink at `path` stays inside its root directory. Examines only the text of `target`.
 pub(super) fn link_stays_inside(path: &Path, target: &Path) -> bool {
     let mut depth = path.components().count() as i64 - 1;
     target.components().all(|part| {

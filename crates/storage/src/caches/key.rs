@@ -1,4 +1,4 @@
-//! Checks the keys of caches. Pure.
+//! Validates cache keys. Pure.
 
 use domain::limits;
 
@@ -8,7 +8,7 @@ use super::Error;
 const MAX_KEYS: usize = 10;
 
 /// # Errors
-/// [`Error::BadKey`].
+/// [`Error::BadKey`] if the key is empty or too long, or contains a comma or control character.
 pub fn check(key: &str) -> Result<(), Error> {
     let bad = |why: String| Err(Error::BadKey { key: key.chars().take(100).collect(), why });
     if key.is_empty() {
@@ -23,10 +23,10 @@ pub fn check(key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The key followed by the restore keys, which are given one per line.
+/// Returns the key followed by the restore keys, which are given one per line.
 ///
 /// # Errors
-/// [`Error::BadKey`].
+/// [`Error::BadKey`] if a key is invalid or there are too many keys.
 pub fn parse_keys(key: &str, restore_keys: &str) -> Result<Vec<String>, Error> {
     let lines = restore_keys.lines().map(str::trim).filter(|line| !line.is_empty());
     let keys: Vec<_> = std::iter::once(key).chain(lines).map(str::to_owned).collect();

@@ -1,5 +1,5 @@
-//! Caches: files that jobs store for later jobs under a key. Runs on the same ref and on refs that come from
-//! it can use them.
+//! Caches: files that a job stores under a key for later jobs. A run can restore the caches of its own ref,
+//! its base ref and the default branch.
 //!
 //! The index is in the replicated state. The bytes are a blob on the node that stored them, and other nodes
 //! fetch them when needed. A cache may disappear at any time: that is a miss, never an error.
@@ -21,29 +21,29 @@ pub use unpack::{Destinations, UnpackSummary, unpack};
 #[cfg(test)]
 mod tests;
 
-/// Size of reads and writes, and of what one thread passes to the next.
+/// Buffer size for reads and writes, and for the chunks passed between threads.
 pub const CHUNK_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("cache key {key:?}: {why}")]
     BadKey {
-        /// The start of the key.
+        /// The key, which may be truncated.
         key: String,
         why: String,
     },
     #[error("cache path {path:?}: {why}")]
     BadPath {
-        /// The start of the path.
+        /// The path, truncated to 200 characters.
         path: String,
         why: &'static str,
     },
     #[error(transparent)]
     BadPattern(#[from] crate::artifacts::Error),
-    /// An entry in a cache's archive that no node would have written.
+    /// A cache archive contains an entry that Troupe never writes, so it is damaged or was tampered with.
     #[error("cannot restore the cache: entry {entry:?} {why}")]
     BadEntry {
-        /// The start of the entry's name.
+        /// The entry's name, truncated to 200 characters.
         entry: String,
         why: &'static str,
     },

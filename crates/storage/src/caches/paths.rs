@@ -8,9 +8,9 @@ use sha2::{Digest, Sha256};
 use super::Error;
 use crate::artifacts::globs::{Globs, pattern_lines};
 
-/// Maximum size of the list.
+/// Maximum size of a cache's `path` input.
 const MAX_BYTES: usize = 16 * 1024;
-/// Directories of a container with nothing to cache, or that do not belong to the job.
+/// Top-level container directories that cannot be cached, because they belong to the kernel or to the node.
 const SYSTEM_DIRECTORIES: [&str; 6] = ["proc", "sys", "dev", "troupe", "troupe-init", "troupe-objects"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +26,7 @@ pub enum Root {
 impl Root {
     pub const ALL: [Self; 3] = [Self::Workspace, Self::Home, Self::Container];
 
-    /// The first part of an entry's name in an archive.
+    /// Returns the top-level directory under which this root's files are stored in an archive.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -39,16 +39,16 @@ impl Root {
 
 #[derive(Debug)]
 pub struct Paths {
-    /// As given, line by line.
+    /// The pattern lines as the workflow wrote them. They determine the cache's version.
     lines: Vec<String>,
     globs: [Globs; 3],
 }
 
 impl Paths {
-    /// Parses the input `path` of a job that sees its workspace at `workspace`.
+    /// Parses a cache's `path` input. `workspace` is the workspace's path as the job sees it.
     ///
     /// # Errors
-    /// [`Error::BadPath`].
+    /// [`Error::BadPath`] if the list is empty or too long, or names a path that cannot be cached.
     pub fn parse(text: &str, workspace: &str) -> Result<Self, Error> {
         if text.len() > MAX_BYTES {
             return Err(Error::BadPath { path: excerpt(text), why: "the list has more than 16384 bytes" });
@@ -69,7 +69,7 @@ impl Paths {
         Ok(Self { lines: kept, globs })
     }
 
-    /// A digest of the paths and the archive format. A cache can only be restored with the same version.
+    /// Returns a digest of the paths and the archive format. A cache is restored only if its version matches.
     #[must_use]
     pub fn version(&self) -> [u8; 32] {
         let mut hasher = Sha256::new();
@@ -86,13 +86,14 @@ impl Paths {
         &self.globs[root as usize]
     }
 
-    /// The directories where a search has to start, relative to `root`. Empty means `root` itself.
+    /// Returns the directories in which a search must start, relative to `root`. An empty string means `root`
+    /// itself.
     #[must_use]
     pub fn search_roots(&self, root: Root) -> Vec<String> {
         self.globs(root).search_roots().into_iter().map(|head| head.join("/")).collect()
     }
 
-    /// Whether these paths could have put an entry into an archive.
+    /// Returns whether an archive made from these patterns could contain `path`.
     #[must_use]
     pub fn may_contain(&self, root: Root, path: &Path) -> bool {
         let globs = self.globs(root);

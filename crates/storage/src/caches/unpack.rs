@@ -1,6 +1,6 @@
-//! Restores a cache's archive: workspace files are written without following symbolic links, container files
-//! go into a tar archive for the engine. A node wrote the archive, but the bytes may have been tampered with.
-//! So any entry that no node would have written ends the restore with an error that names it. Blocking.
+//! Restores a cache's archive. Workspace files are written without following symlinks, and container files go
+//! into a tar archive for the container engine. The archive may have been tampered with, so the restore fails
+//! on any entry that Troupe would never write. Blocking.
 
 use std::cell::Cell;
 use std::ffi::CString;
@@ -32,23 +32,23 @@ pub struct UnpackSummary {
     pub bytes: u64,
 }
 
-/// Where to restore files to.
 #[derive(Debug)]
 pub struct Destinations<'a, W: Write> {
     /// The workspace on this machine.
     pub workspace: &'a Path,
-    /// User and group that own the restored files. None leaves them to this process's user.
+    /// User and group id for the restored files. If None, the files belong to this process's user.
     pub owner: Option<(u32, u32)>,
     /// The home directory in the container, as an absolute path.
     pub home: &'a str,
-    /// Gets a tar archive of the container's files, relative to its root.
+    /// Receives a tar archive of the files for the container, with paths relative to the container's root.
     pub container: W,
 }
 
 /// Restores the entries that match `paths` from an archive of `size` bytes.
 ///
 /// # Errors
-/// [`Error`]. Files restored before the error stay.
+/// Returns an [`Error`] if the archive is invalid, exceeds a limit or cannot be written out. Files that were
+/// already restored are kept.
 pub fn unpack<W: Write>(
     archive: impl Read + Send,
     size: u64,
@@ -67,10 +67,10 @@ pub fn unpack<W: Write>(
     })
 }
 
-/// Limits the headers of one entry, in bytes. The library reads a long name into memory, whatever its length.
+/// Maximum size of one entry's headers. The `tar` crate would read a name of any length into memory.
 const MAX_HEADER_BYTES: u64 = 1024 * 1024;
 
-/// Fails when more is read than is allowed at the moment.
+/// A reader that fails once `allowed` bytes have been read. The owner resets the allowance for each entry.
 struct LimitedReader<'a, R> {
     inner: R,
     allowed: &'a Cell<u64>,
@@ -142,8 +142,8 @@ fn unpack_tar<W: Write>(
     Ok(done)
 }
 
-/// Returns where an entry belongs. Accepts only what [`super::archive`] writes. Extended headers are refused,
-/// because readers could disagree about the entry's name.
+/// Returns an entry's root and its path within that root. Accepts only entries that [`super::archive`]
+/// writes. Refuses extended headers, because tar readers could disagree about the entry's name.
 fn validate_entry<R: Read>(entry: &mut Entry<'_, R>) -> Result<(Root, PathBuf), Error> {
     let path = entry.path().map_err(io_error("read a name"))?.into_owned();
     let bad = |why| Error::BadEntry { entry: display_path(&path), why };
@@ -221,7 +221,7 @@ fn restore<R: Read>(
                 fchown(&file, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
             }
             fchmod(&file, Mode::from(entry.header().mode()? & 0o777))?;
-            // Build tools compare this time to find outdated files.
+            // Restore the modification time, because build tools use it to find outdated files.
             file.set_modified(UNIX_EPOCH + Duration::from_secs(entry.header().mtime()?))?;
         }
     }
@@ -266,8 +266,8 @@ fn container_path(root: Root, path: &Path, home: &str) -> PathBuf {
     }
 }
 
-/// The target of a link in the container. Symbolic links are kept as they are, because only the container
-/// sees them. Hard links must lead to an entry of the same root.
+/// Returns the target to write for a link in the container, or None if the entry is not a link. Symlinks are
+/// kept unchanged, because only the container follows them. Hard links must stay within their root.
 fn container_link_target<R: Read>(
     root: Root,
     entry: &Entry<'_, R>,

@@ -1,8 +1,8 @@
 //! Copies output from a container's spool to the attempt's log, exactly once.
 //!
-//! Each frame of the log also has the spool position behind it, written in the same write. So after a
-//! restart, the node reads from the log where to continue. The job can write into its spool, so the log's
-//! size must not depend on it: output is capped, and so is the number of step events.
+//! Each log frame records how far the spool has been read, so a restarted node learns from the log where to
+//! continue. The job can write to its spool directly, so both the output size and the number of step events
+//! are capped.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -22,65 +22,66 @@ use super::{Error, Limits, WriteProgress, newer_release_error};
 
 /// Bytes read from the log at a time when it is reopened. Larger than any frame.
 const REPLAY_BYTES: usize = 4 * MAX_FRAME_BYTES;
-/// Past the output cap, one marker is written to the log for this many bytes of spool, because the spool can
-/// only be freed up to the last marker.
+/// Once output is being dropped, a marker frame is written after this many spool bytes. The spool's disk
+/// space can only be freed up to the last marker.
 const MARKER_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
-/// The log file may have twice the cap of output plus this many bytes, because each small piece of output
-/// adds a frame header.
+/// A log file may grow to twice the output limit plus this many bytes, to leave room for frame headers.
 const FILE_OVERHEAD_BYTES: u64 = 1024 * 1024;
-/// Set in a frame's spool position if the next frame belongs to the same group, because a secret spans both.
+/// Flag in a frame's spool position: the next frame belongs to the same group. The frames of a group must be
+/// written together, because a secret spans them.
 const GROUP_CONTINUES: u64 = 1 << 63;
 
 /// Result of one [`SpoolCopier::pump`].
 #[derive(Debug, Default)]
 pub struct PumpResult {
-    /// Everything except output, in order.
+    /// The step events and workflow commands that were found, in order.
     pub events: Vec<Event>,
-    /// Whether anything was copied. If so, call again at once.
+    /// Whether any data was copied. If so, more may be waiting and the caller should pump again immediately.
     pub progressed: bool,
 }
 
-/// Progress of copying.
+/// Byte counts and positions in the spool and the log.
 #[derive(Debug, Clone, Copy, Default)]
 struct CopyProgress {
-    /// Spool bytes read. The filter may still hold the last of them.
+    /// Spool bytes read so far, including any that the secret filter is still holding back.
     read: u64,
     /// Spool bytes read and fully processed.
     spool: u64,
-    /// Spool bytes that the log records as read.
+    /// The spool position last recorded on disk, from which copying resumes after a restart.
     recorded: u64,
     /// Output bytes in the log.
     output: u64,
     /// Size of the log in bytes.
     file: u64,
-    /// Output bytes dropped since the last marker.
+    /// Output bytes dropped since the last marker frame was written.
     dropped: u64,
-    /// Whether the log has a marker.
+    /// Whether the log already contains a marker for dropped output.
     marked: bool,
-    /// Number of events from the init.
+    /// Number of events received from the container's init process.
     events: usize,
 }
 
-/// The only writer of an attempt's log.
+/// Copies a container's output from its spool file into the attempt's log. It is the log's only writer.
 #[derive(Debug)]
 pub struct SpoolCopier {
     log: File,
     log_path: PathBuf,
     spool: Spool,
     limits: Limits,
-    /// None for a job without secrets whose output is not searched for commands.
+    /// Masks secrets and finds workflow commands. None for a job that needs neither.
     filter: Option<Filter>,
     replay_log: ReplayLog,
-    /// Number of frames in the log that are not output: steps that started or ended.
+    /// Number of step start and step end frames in the log.
     notes: usize,
     written: watch::Sender<WriteProgress>,
     progress: CopyProgress,
-    /// Time and step of the last frame, used for markers.
+    /// Time and step of the last frame. Markers for dropped output reuse them.
     last: (Timestamp, u16),
 }
 
 impl SpoolCopier {
-    /// Opens the log where an earlier process left it. Passes all earlier events to `seen`.
+    /// Opens or creates the log, and resumes where an earlier process stopped. Replays all earlier events to
+    /// `seen`.
     pub(super) fn open(
         log_path: PathBuf,
         replay_log_path: PathBuf,
@@ -151,7 +152,8 @@ impl SpoolCopier {
         }
     }
 
-    /// Number of frames in the log that are not output, including those written before a restart.
+    /// Returns the number of step start and step end frames in the log, including those from before a
+    /// restart.
     #[must_use]
     pub fn notes(&self) -> usize {
         self.notes
@@ -166,8 +168,8 @@ impl SpoolCopier {
     /// first. Blocking.
     ///
     /// # Errors
-    /// [`Error::BadSpool`] if the spool has invalid data, [`Error::Io`] if a file fails, [`Error::Unmasked`]
-    /// from the moment the job asks to mask more than is possible.
+    /// [`Error::BadSpool`] if the spool has invalid data, [`Error::Io`] if a read or write fails, and
+    /// [`Error::Unmasked`] once the job has exceeded the limits for masking.
     pub fn pump(&mut self) -> Result<PumpResult, Error> {
         self.check_masking()?;
         let bytes = self.spool.read(self.progress.read)?;
@@ -206,7 +208,8 @@ impl SpoolCopier {
                     self.record_events(vec![(progress.spool, Event::InitFrame(frame))], &mut pumped.events)?;
                     (progress.recorded, self.progress) = (progress.spool, progress);
                     if begins {
-                        // Report the start of a step before its output.
+                        // Return early, so that the caller can report the step's start before its output is
+                        // copied.
                         break;
                     }
                 }
@@ -234,7 +237,7 @@ impl SpoolCopier {
         Ok(groups)
     }
 
-    /// Writes commands to the replay log before the output that contained them.
+    /// Writes workflow commands to the replay log. Call this before writing the output that contained them.
     fn record_commands(
         &mut self,
         found_commands: &mut Vec<PositionedCommand>,
@@ -247,7 +250,7 @@ impl SpoolCopier {
         if found_commands.is_empty() { Ok(()) } else { self.record_events(found_commands, events) }
     }
 
-    /// Masks secrets in annotations, because people see them.
+    /// Masks secrets in an annotation, because annotations are shown to users.
     fn mask_annotation(&self, mut command: Command) -> Command {
         if let Command::Annotate(annotation) = &mut command {
             for text in [&mut annotation.message, &mut annotation.title, &mut annotation.file] {
@@ -268,15 +271,16 @@ impl SpoolCopier {
         Ok(())
     }
 
-    /// Stores data in the replay log for this node after a restart. Blocking.
+    /// Stores data in the replay log, for the node to read back after a restart. Blocking.
     ///
     /// # Errors
-    /// [`Error::Io`], or [`Error::BadSpool`] if the replay log is full.
+    /// [`Error::Io`] if the write fails, or [`Error::BadSpool`] if the replay log is full.
     pub fn record_node_data(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
         self.record_events(vec![(self.progress.spool, Event::NodeData(bytes))], &mut Vec::new())
     }
 
-    /// Decodes the next complete frame. The error is a message for people.
+    /// Decodes the next spool frame and returns it with its length. None if the frame is incomplete. Fails if
+    /// it is invalid or exceeds the event limit.
     fn decode_frame(
         &self,
         bytes: &[u8],
@@ -299,11 +303,11 @@ impl SpoolCopier {
         self.filter.as_ref().map_or_else(|| words.to_owned(), |filter| filter.mask_text(words))
     }
 
-    /// Writes a message of the node to a step's standard error, within the output cap, followed by `note`.
-    /// Blocking.
+    /// Appends a message from the node to a step's standard error, subject to the output limit. Then appends
+    /// the frame `note`, if there is one. Blocking.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// [`Error::Io`] if the log cannot be written.
     pub fn write_message(
         &mut self,
         at: Timestamp,
@@ -329,11 +333,12 @@ impl SpoolCopier {
         Ok(())
     }
 
-    /// Writes output of a step that the node itself runs. Commands in it take effect. Blocking.
+    /// Writes the output of a step that runs on the node instead of in the container. Workflow commands in
+    /// the output take effect. Blocking.
     ///
     /// # Errors
-    /// [`Error::Io`], [`Error::BadSpool`] if there are too many commands, and [`Error::Unmasked`] as in
-    /// [`SpoolCopier::pump`].
+    /// [`Error::Io`] if a write fails, [`Error::BadSpool`] if there are too many commands, and
+    /// [`Error::Unmasked`] in the same case as [`SpoolCopier::pump`].
     pub fn output(
         &mut self,
         at: Timestamp,
@@ -356,7 +361,7 @@ impl SpoolCopier {
     /// Syncs everything copied so far to disk. Blocking.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// [`Error::Io`] if the log cannot be written or synced.
     pub fn sync(&mut self) -> Result<(), Error> {
         let (mut out, mut progress) = (Vec::new(), self.progress);
         self.encode_drop_marker(&mut progress, &mut out);
@@ -364,8 +369,8 @@ impl SpoolCopier {
         self.log.sync_data().map_err(|source| self.log_error("sync", source))
     }
 
-    /// Encodes output for the log, up to the cap. All frames of a group but the last are marked as continued:
-    /// without the last one, the group does not count.
+    /// Encodes a group of output pieces as log frames, up to the output limit. Every frame but the last is
+    /// flagged as continued, so that an incomplete group is discarded after a restart.
     fn encode_group(&mut self, group: Group, progress: &mut CopyProgress, out: &mut Vec<u8>) {
         let end = group.last().map_or(progress.spool, |piece| piece.spool_end);
         let shown = group.iter().rposition(|piece| !piece.bytes.is_empty());
@@ -375,7 +380,7 @@ impl SpoolCopier {
             let kept = bytes.len().min(self.remaining_output_bytes(progress));
             progress.dropped += (bytes.len() - kept) as u64;
             bytes.truncate(kept);
-            // Masking a very short secret makes output longer.
+            // Split oversized pieces: replacing a very short secret with `***` makes the output longer.
             while bytes.len() > MAX_FRAME_BYTES {
                 progress.spool = end | GROUP_CONTINUES;
                 self.encode_frame(
@@ -414,7 +419,7 @@ impl SpoolCopier {
         progress.recorded = progress.spool;
     }
 
-    /// How many more bytes of output the log may have.
+    /// Returns how many more output bytes fit into the log.
     fn remaining_output_bytes(&self, progress: &CopyProgress) -> usize {
         if progress.file >= self.limits.output.saturating_mul(2).saturating_add(FILE_OVERHEAD_BYTES) {
             return 0;
@@ -487,7 +492,7 @@ fn replay(
     Ok(last)
 }
 
-/// Parts of a file are not counted as events.
+/// Returns whether a frame carries part of a file. Such frames do not count towards the event limit.
 fn is_file_chunk(kind: &wire::FrameKind) -> bool {
     matches!(kind, wire::FrameKind::File { .. })
 }
@@ -496,7 +501,7 @@ fn is_order_end(kind: &wire::FrameKind) -> bool {
     matches!(kind, wire::FrameKind::OrderOver { .. })
 }
 
-/// Returns the output in a frame of the init, or the frame itself.
+/// Extracts the stdout or stderr bytes from a spool frame. Returns any other frame unchanged, as `Err`.
 fn into_output(frame: wire::Frame) -> Result<(Stream, Vec<u8>), wire::Frame> {
     match frame.kind {
         wire::FrameKind::Stdout(bytes) => Ok((Stream::Stdout, bytes)),

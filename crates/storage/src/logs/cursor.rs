@@ -1,4 +1,5 @@
-//! Selects the frames that a reader wants, each once, even if they come from several copies of a log.
+//! Filters a log's frames for a reader, and skips duplicates when the reader switches between copies of the
+//! log.
 
 use std::io;
 
@@ -6,25 +7,25 @@ use domain::Timestamp;
 
 use super::frame::{Content, Frame, FrameRef, MAX_ENCODED_BYTES};
 
-/// A part of a log. The default is all of it.
+/// Selects part of a log by offset, step and time. The default selects the whole log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// Offset in the output. A frame that contains it is cut.
+    /// The output offset at which to start. A frame that spans this offset is trimmed.
     pub from: u64,
     /// Index of the only step to read.
     pub step: Option<u16>,
-    /// Leaves out what was written before this time.
+    /// Frames written before this time are skipped.
     pub since: Timestamp,
 }
 
 impl Selection {
-    /// Everything from an offset on.
+    /// Selects everything from the output offset `from` onwards.
     #[must_use]
     pub fn from_offset(from: u64) -> Self {
         Self { from, ..Self::default() }
     }
 
-    /// Whether output after `from` may be left out.
+    /// Returns whether a step or time filter may skip output after `from`.
     #[must_use]
     pub fn has_gaps(&self) -> bool {
         *self != Self::from_offset(self.from)
@@ -42,9 +43,9 @@ pub struct Cursor {
     rest: Selection,
     /// The number of step markers already read at the current offset.
     notes: u64,
-    /// How many of those the current source will send again.
+    /// How many of the already read step markers the current source will send again.
     repeats: u64,
-    /// The start of a frame whose rest has not arrived.
+    /// Buffers an incomplete frame until its remaining bytes arrive.
     partial: Vec<u8>,
 }
 
@@ -54,20 +55,21 @@ impl Cursor {
         Self { rest: selection, ..Self::default() }
     }
 
-    /// What is not read yet.
+    /// Returns the part of the selection that has not been read yet.
     #[must_use]
     pub fn rest(&self) -> Selection {
         self.rest
     }
 
-    /// Prepares for another source, and returns what to ask it for.
+    /// Prepares to continue from another copy of the log, and returns the selection to request from it.
     pub fn resume(&mut self) -> Selection {
         self.repeats = self.notes;
         self.partial.clear();
         self.rest
     }
 
-    /// Takes encoded frames in pieces of any size. Returns the whole frames that are selected and new.
+    /// Consumes a chunk of encoded frames, which may end mid-frame. Returns the complete frames that are
+    /// selected and have not been returned before.
     pub fn push(&mut self, piece: &[u8]) -> io::Result<Vec<u8>> {
         if self.partial.len() >= MAX_ENCODED_BYTES {
             return Err(damaged_frame());
@@ -92,7 +94,7 @@ impl Cursor {
         if self.partial.is_empty() { Ok(()) } else { Err(damaged_frame()) }
     }
 
-    /// Appends the part of a frame that is selected and new.
+    /// Appends a frame to `out` if it is selected and unread. Trims any output that was already read.
     pub(super) fn select(&mut self, frame: &FrameRef<'_>, out: &mut Vec<u8>) {
         let known = self.rest.from.saturating_sub(frame.offset);
         if !self.advance(frame) {
@@ -109,7 +111,7 @@ impl Cursor {
         }
     }
 
-    /// Moves past a frame. Returns whether it is selected and new.
+    /// Advances the cursor past a frame. Returns whether the frame is selected and was not read before.
     pub(super) fn advance(&mut self, frame: &FrameRef<'_>) -> bool {
         if !self.rest.contains(frame) {
             return false;

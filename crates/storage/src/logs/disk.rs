@@ -1,4 +1,4 @@
-//! Reads files that others write: the spool, which the job can write, and a log.
+//! Reads log files and spool files, which another writer may be changing at the same time.
 
 use std::fs::File;
 use std::io;
@@ -15,8 +15,8 @@ use super::newer_release_error;
 /// Bytes of a log that are read at a time. Larger than any frame.
 const READ_BYTES: u64 = 512 * 1024;
 
-/// Passes on the next frames in a range of a log file, and returns their size. It is 0 at the end, and at a
-/// frame that is incomplete or damaged.
+/// Reads one buffer of frames from `range` and calls `each` for every frame. Returns the bytes consumed,
+/// which is 0 at the end of the range or at an incomplete or damaged frame.
 pub(super) fn read_frames(
     file: &File,
     range: Range<u64>,
@@ -35,7 +35,7 @@ pub(super) fn read_frames(
     }
 }
 
-/// Passes on all frames in a range of a log file, and returns the position after the last.
+/// Calls `each` for every valid frame in `range`, and returns the file position after the last frame.
 pub(super) fn read_all_frames(
     file: &File,
     mut range: Range<u64>,

@@ -11,14 +11,15 @@ use super::LogStore;
 pub struct LogFile {
     pub attempt: AttemptId,
     pub bytes: u64,
-    /// Whether a copier writes it now.
+    /// Whether the log is currently being written.
     pub is_growing: bool,
-    /// Whether the attempt has not been cleaned up, so that a copier may open the log again.
+    /// Whether the attempt's replay log still exists. If so, the attempt is not cleaned up and may resume
+    /// this log.
     pub has_replay_log: bool,
 }
 
 impl LogStore {
-    /// Blocking.
+    /// Lists the log files in this store. Blocking.
     pub fn list(&self) -> io::Result<Vec<LogFile>> {
         let entries = match fs::read_dir(&self.root) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -29,7 +30,7 @@ impl LogStore {
             let Some(attempt) = entry?.file_name().to_str().and_then(parse_attempt_directory) else {
                 continue;
             };
-            // Read these before the size, which is final only if both are false.
+            // Read these two flags before the size. The size is final only if both flags were already false.
             let has_journal = self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE).exists();
             let is_growing = self.is_growing(attempt);
             if let Ok(found) = fs::metadata(self.log_path(attempt)) {
@@ -39,13 +40,13 @@ impl LogStore {
         Ok(files)
     }
 
-    /// Whether a copier writes the log now.
+    /// Returns whether the log is currently open for writing.
     #[must_use]
     pub fn is_growing(&self, attempt: AttemptId) -> bool {
         self.lock().contains_key(&attempt)
     }
 
-    /// Removes a log, and its directory if that is empty then. Readers that have begun can finish. Blocking.
+    /// Removes a log, and its directory if nothing else is in it. Open readers can finish. Blocking.
     pub fn remove(&self, attempt: AttemptId) -> io::Result<()> {
         self.indexes.forget(attempt);
         match fs::remove_file(self.log_path(attempt)).and_then(|()| fs::remove_dir(self.attempt_dir(attempt)))

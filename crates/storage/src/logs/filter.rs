@@ -1,8 +1,8 @@
 //! Filters a step's output on its way to the log: masks secrets with `***` and finds workflow commands.
 //!
-//! Pieces of output leave in the order in which they came, each as soon as it cannot contain the start of a
-//! secret or command. Pieces that share a secret leave together as a [`Group`], so that after a restart,
-//! copying resumes after a group and never inside a secret.
+//! Chunks of output keep their order. Each is released as soon as it cannot contain the start of a secret or
+//! command. Chunks that share a secret are released together as a [`Group`], so that copying never resumes in
+//! the middle of a secret after a restart.
 
 mod execute;
 
@@ -21,7 +21,8 @@ use super::scan::{HiddenRange, LineKind, StreamState, redact};
 const MAX_COMMAND_BYTES: usize = 64 * 1024;
 /// Maximum number of bytes to hold back. Past that, anything that looks like the start of a secret is masked.
 const MAX_HELD_BYTES: usize = 512 * 1024;
-/// A truncated secret is masked if at least this many bytes remain. Fewer reveal nothing.
+/// The start of a cut-off secret is masked if it has at least this many bytes. A shorter prefix reveals too
+/// little.
 const MIN_SECRET_PREFIX_BYTES: u64 = 4;
 /// Annotation fields are never truncated below this length, so shorter texts are complete.
 const MIN_TRUNCATED_BYTES: usize = 255;
@@ -36,10 +37,10 @@ pub(super) struct Piece {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Pieces that must be written together.
+/// Pieces of output that must be written together, because a secret or command spans them.
 pub(super) type Group = Vec<Piece>;
 
-/// A command, with the spool position after the piece that completed it.
+/// A workflow command, paired with the spool position just after the output that completed it.
 pub(super) type PositionedCommand = (u64, Command);
 
 #[derive(Debug, Default)]
@@ -50,14 +51,14 @@ pub(super) struct Filter {
     debug: bool,
     release: Release,
     problems: ProblemScanner,
-    /// Number of annotations in the current order, by level.
+    /// Number of annotations that the current process has reported, indexed by level.
     annotation_counts: [usize; 3],
-    /// Token of `::stop-commands::`. Commands are ignored until this token or the end of the order.
+    /// The token of an active `::stop-commands::`. Commands are ignored until it appears or the process ends.
     stop_token: Option<String>,
-    /// Why some secret cannot be masked.
+    /// Set if a secret could not be masked. Holds the reason.
     unmasked: Option<String>,
     streams: [StreamState; 2],
-    /// Pieces held back, with their positions in their streams.
+    /// Output that may contain the start of a secret or command, with each piece's offset in its stream.
     held: VecDeque<(u64, Piece)>,
     held_bytes: usize,
 }
@@ -77,12 +78,12 @@ impl Filter {
         Self { mask, debug: *debug, release: *release, problems, unmasked, ..Self::default() }
     }
 
-    /// Why some secret cannot be masked. If set, no more output may be shown.
+    /// Returns why a secret could not be masked, if that happened. No more output may be shown then.
     pub(super) fn unmasked(&self) -> Option<&str> {
         self.unmasked.as_deref()
     }
 
-    /// Continues in the middle of a line after a restart.
+    /// Treats the rest of the current line as plain text, because copying resumed mid-line after a restart.
     pub(super) fn resume_mid_line(&mut self, stream: Stream) {
         self.streams[stream_index(stream)].line = LineKind::Text;
     }
@@ -92,7 +93,8 @@ impl Filter {
         self.held.is_empty()
     }
 
-    /// Masks secrets in a message from the node. A long message may be truncated in the middle of a secret.
+    /// Masks secrets in a message from the node. Also masks a partial secret at the end of a long message,
+    /// which may have been truncated.
     pub(super) fn mask_text(&self, words: &str) -> String {
         let (mut scan, mut state) = (StreamState::default(), State::default());
         for (at, byte) in words.bytes().enumerate() {
@@ -116,7 +118,8 @@ impl Filter {
         while let Some((byte, after)) = rest.split_first() {
             let scan = &mut self.streams[stream_at];
             if scan.line == LineKind::Text && scan.state == State::default() {
-                // Nothing up to the end of this line can be a command.
+                // Fast path: this line is not a command, so skip to the next newline or possible start of a
+                // secret.
                 let matters = |byte: &u8| *byte == b'\n' || self.mask.starts_with(*byte);
                 let text = rest.iter().position(matters).unwrap_or(rest.len());
                 scan.pos += text as u64;
@@ -133,7 +136,7 @@ impl Filter {
         self.held_bytes += piece.bytes.len();
         self.held.push_back((begin, piece));
         if self.held_bytes > MAX_HELD_BYTES {
-            self.give_up_holding();
+            self.release_held_output();
         }
     }
 
@@ -234,7 +237,8 @@ impl Filter {
         groups
     }
 
-    /// Ends an order and returns everything held back: nothing can complete a secret or command any more.
+    /// Returns all held-back output and resets both streams. Called at each event from the container's init
+    /// process, such as a step's end, because later output cannot complete an earlier secret or command.
     pub(super) fn flush(
         &mut self,
         spool_end: u64,
@@ -255,7 +259,7 @@ impl Filter {
         Some(group).filter(|group| !group.is_empty())
     }
 
-    fn give_up_holding(&mut self) {
+    fn release_held_output(&mut self) {
         for scan in &mut self.streams {
             let held = self.mask.partial_match_len(scan.state) as u64;
             if held >= MIN_SECRET_PREFIX_BYTES {

@@ -32,11 +32,11 @@ pub enum Content {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// By the node's clock.
+    /// When the output was written, by the node's clock.
     pub at: Timestamp,
     pub step: u16,
-    /// Position in the spool after this frame. The highest bit is set if the next frame belongs to the same
-    /// group.
+    /// The spool position after this frame. The highest bit is set if the next frame must be kept together
+    /// with this one.
     pub spool_end: u64,
     /// Number of output bytes before this frame, both streams together.
     pub offset: u64,
@@ -44,7 +44,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Bytes of output in this frame.
+    /// Returns the number of output bytes in this frame, or 0 for a marker frame.
     #[must_use]
     pub fn output_len(&self) -> u64 {
         match &self.content {
@@ -78,28 +78,29 @@ impl Frame {
         Some((Frame { at, step, spool_end: read_u64(payload, 11)?, offset, content }, encoded.len()))
     }
 
-    /// Whether there is a complete frame of a kind that only a later release knows. It must not be truncated.
+    /// Returns whether `bytes` starts with an intact frame that only a later release can decode. A log must
+    /// not be truncated at such a frame.
     #[must_use]
     pub fn is_from_newer_release(bytes: &[u8]) -> bool {
         payload(bytes).is_some() && Self::decode(bytes).is_none()
     }
 }
 
-/// A verified frame that is still encoded, so that its output is not copied.
+/// A checksum-verified view of an encoded frame. It borrows the output instead of copying it.
 #[derive(Debug, Clone)]
 pub struct FrameRef<'a> {
     pub at: Timestamp,
     pub step: u16,
     pub offset: u64,
-    /// Empty for a note.
+    /// The stdout or stderr bytes. Empty for a marker frame.
     pub output: &'a [u8],
-    /// The content, unless it is output.
+    /// The content of a marker frame: a step's start or end, or dropped output. None for an output frame.
     pub note: Option<Content>,
     pub encoded: &'a [u8],
 }
 
 impl<'a> FrameRef<'a> {
-    /// The frames in `bytes`, up to the first that is incomplete or damaged.
+    /// Iterates over the frames in `bytes`, and stops at the first incomplete or damaged frame.
     pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Self> {
         std::iter::from_fn(move || Self::parse(bytes).inspect(|frame| bytes = &bytes[frame.encoded.len()..]))
     }
@@ -120,7 +121,7 @@ impl<'a> FrameRef<'a> {
         })
     }
 
-    /// The offset after this frame's output.
+    /// Returns the output offset just after this frame.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.offset + self.output.len() as u64
@@ -131,7 +132,7 @@ fn read_u64(payload: &[u8], at: usize) -> Option<u64> {
     payload.get(at..)?.first_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// The payload of a frame, if it is complete.
+/// Returns the first frame's payload if it is complete and its checksum matches.
 fn payload(bytes: &[u8]) -> Option<&[u8]> {
     let len = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
     let crc = u32::from_le_bytes(bytes.get(4..HEADER_BYTES)?.try_into().ok()?);

@@ -1,29 +1,29 @@
-//! Divides a log into blocks, and tells from their summaries which of them a reader needs.
+//! Divides a log into blocks and summarizes each, so that readers can skip the blocks that they do not need.
 
 use std::ops::Range;
 
 use super::cursor::Selection;
 use super::frame::FrameRef;
 
-/// A block ends with the frame that brings it to this size. Part of the sealed format.
+/// A block ends with the first frame that brings it to this size. Part of the sealed log format.
 pub(super) const BLOCK_BYTES: u64 = 1 << 20;
 
-/// The summary of consecutive frames. Steps and times need not ascend: an action's post step has the number of
-/// its main step, and a clock can be set back.
+/// Summarizes one block of consecutive frames. Steps and times are not always ascending: an action's post
+/// step reuses its main step's number, and the clock can be set back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
-    /// Where the block is in its file or blob.
+    /// The block's byte range in the log file or sealed blob.
     pub(super) stored: Range<u64>,
-    /// The offset after its output.
+    /// The output offset just after the block's last frame.
     pub(super) end: u64,
     pub(super) newlines: u64,
-    /// Lowest and highest.
+    /// The lowest and highest step number in the block.
     pub(super) steps: [u64; 2],
     pub(super) times: [u64; 2],
 }
 
 impl Block {
-    /// An empty block at a position.
+    /// Creates an empty block that starts at the file offset `position`.
     pub(super) fn at(position: u64) -> Self {
         Self { stored: position..position, end: 0, newlines: 0, steps: [u64::MAX, 0], times: [u64::MAX, 0] }
     }
@@ -54,20 +54,21 @@ impl Block {
     }
 }
 
-/// Counts in single bytes, which the compiler turns into vector instructions.
+/// Counts newlines with `u8` accumulators, which lets the compiler vectorize the loop.
 fn count_newlines(bytes: &[u8]) -> u64 {
     let count = |part: &[u8]| part.iter().fold(0, |count, byte| count + u8::from(*byte == b'\n'));
     bytes.chunks(128).map(|part| u64::from(count(part))).sum()
 }
 
-/// Searches backwards for the offset of the last lines of a selection.
+/// Searches a log backwards for the offset at which the last N lines of a selection begin.
 pub(super) struct TailSearch<'a> {
     /// The blocks that are left to search.
     blocks: &'a [Block],
     selection: Selection,
     /// Newlines that are left to find.
     missing: u64,
-    /// The last byte ends the last line, whether or not it is a newline.
+    /// Whether the log's last byte has been skipped. That byte ends the last line, whether or not it is a
+    /// newline.
     past_last_byte: bool,
     found: u64,
 }
@@ -78,7 +79,7 @@ impl<'a> TailSearch<'a> {
         Self { blocks, selection, missing: lines, past_last_byte: false, found }
     }
 
-    /// The block whose frames [`TailSearch::search`] needs next. None once the offset is known.
+    /// Returns the next block to read and pass to [`TailSearch::search`]. None once the offset is known.
     pub(super) fn next_block(&mut self) -> Option<&'a Block> {
         while self.missing > 0 {
             let block = self.blocks.split_off_last()?;

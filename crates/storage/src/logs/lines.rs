@@ -7,15 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::FrameRef;
 
-/// A longer line continues as the next line, after the character at this limit. Part of the sealed format.
+/// Longer lines are split at the first character boundary at or after this length. Part of the sealed log
+/// format.
 const MAX_LINE_BYTES: usize = 16 * 1024;
 
-/// Where a line begins.
+/// The number and output offset of a line in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineStart {
-    /// From 1.
+    /// The line number, starting at 1.
     pub number: u64,
-    /// In the output.
+    /// The offset of the line's first byte in the attempt's output.
     pub offset: u64,
 }
 
@@ -28,13 +29,14 @@ impl Default for LineStart {
 #[derive(Debug, Clone, Copy)]
 pub struct Line<'a> {
     pub start: LineStart,
-    /// The time of its first byte.
+    /// When the line's first byte was written.
     pub at: Timestamp,
-    /// Without the newline.
+    /// The line's text, without the newline.
     pub bytes: &'a [u8],
 }
 
-/// Yields the same lines no matter at which line it starts. The start and the end of a step also end a line.
+/// Splits log frames into lines. The result is the same whichever line it starts from. The start or end of a
+/// step also ends the current line.
 #[derive(Debug, Default)]
 pub struct LineSplitter {
     next: LineStart,
@@ -43,13 +45,13 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// Expects the frames from the offset of this line on.
+    /// Creates a splitter that starts at the line `next`. The frames must start at that line's offset.
     #[must_use]
     pub fn new(next: LineStart) -> Self {
         Self { next, ..Self::default() }
     }
 
-    /// Passes on the lines that this frame completes.
+    /// Calls `each` for every line that this frame completes.
     pub fn push(&mut self, frame: &FrameRef<'_>, mut each: impl FnMut(Line<'_>)) {
         if frame.note.is_some() && !self.partial.is_empty() {
             self.end_line(&[], frame.offset, &mut each);
@@ -67,7 +69,7 @@ impl LineSplitter {
         }
     }
 
-    /// The last line, if nothing has ended it yet.
+    /// Returns the last line if it has not been terminated yet.
     #[must_use]
     pub fn unfinished(&self) -> Option<Line<'_>> {
         (!self.partial.is_empty()).then_some(Line { start: self.next, at: self.at, bytes: &self.partial })
@@ -85,9 +87,10 @@ impl LineSplitter {
     }
 }
 
-/// How many bytes complete a line that has `known` bytes already: without its newline, and with it.
+/// Finds the end of a line that already has `known` bytes. Returns how many of `bytes` belong to the line,
+/// without and with the newline, or None if the line continues.
 fn line_end(bytes: &[u8], known: usize) -> Option<(usize, usize)> {
-    // This is the standard library's fast search for a byte.
+    // `skip_until` uses the standard library's optimized byte search.
     let used = { bytes }.skip_until(b'\n').ok()?;
     let length = if bytes[used - 1] == b'\n' { used - 1 } else { used };
     if known + length > MAX_LINE_BYTES {

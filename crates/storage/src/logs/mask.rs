@@ -18,7 +18,8 @@ const MIN_LINE_BYTES: usize = 4;
 /// Secrets of at least this many bytes are also masked in base64.
 const MIN_BASE64_BYTES: usize = 6;
 
-/// Characters that URL encoders do not escape: by RFC 3986 alone, in JavaScript, in Python.
+/// Extra characters that URL encoders leave unescaped: none for strict RFC 3986, then JavaScript's and
+/// Python's.
 const UNESCAPED_IN_URLS: [&[u8]; 3] = [b"", b"!'()*", b"/"];
 
 const NONE: u32 = u32::MAX;
@@ -35,7 +36,7 @@ struct Node {
     byte: u8,
 }
 
-/// The patterns to find. Cheap to clone. Rebuilt when a pattern is added.
+/// An automaton that finds secrets and their encoded forms. It is rebuilt whenever a secret is added.
 #[derive(Debug, Clone)]
 pub(super) struct Mask {
     patterns: BTreeSet<Vec<u8>>,
@@ -45,7 +46,7 @@ pub(super) struct Mask {
     root_children: Arc<[u32; 256]>,
 }
 
-/// How much of a pattern the end of a stream has matched.
+/// A stream's position in the automaton: how much of a secret its latest bytes match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct State(u32);
 
@@ -69,7 +70,7 @@ impl Mask {
     /// Builds a mask for these secrets. Also returns the names of those that did not fit.
     pub(super) fn from_secrets(secrets: &[(String, String)]) -> (Self, Vec<&str>) {
         let (mut mask, mut left_out) = (Self::default(), Vec::new());
-        // Add the plain forms of all secrets first, so that encodings of one secret cannot displace another
+        // Add all plain secrets first, so that one secret's encoded forms cannot use up the room for another
         // secret.
         for forms in [plain_forms, encoded_forms] {
             for (name, secret) in secrets {
@@ -112,7 +113,7 @@ impl Mask {
     }
 
     fn build(&mut self) {
-        // The old nodes go first, because they may take 100 MiB.
+        // Free the old automaton before building the new one, because it may take 100 MiB.
         self.nodes = Self::default().nodes;
         let (mut nodes, mut first) = (Vec::with_capacity(self.bytes + 1), [NONE; 256]);
         nodes.push(self.nodes[0]);
@@ -155,13 +156,13 @@ impl Mask {
         self.root_children[usize::from(byte)] != NONE
     }
 
-    /// How many of the last bytes may be the start of a secret.
+    /// Returns how many of the latest bytes may be the start of a secret.
     pub(super) fn partial_match_len(&self, state: State) -> usize {
         self.nodes[state.0 as usize].depth as usize
     }
 }
 
-/// The whole secret, and each of its lines.
+/// Returns the texts to mask for a secret: the whole secret, and each of its lines that is long enough.
 fn secret_and_lines(secret: &str) -> impl Iterator<Item = &str> {
     let secret = secret.trim_end_matches(['\r', '\n']);
     let whole = std::iter::once(secret).filter(|secret| !secret.trim().is_empty());
@@ -174,8 +175,8 @@ fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
     secret_and_lines(secret).map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// Common encodings in which the secret may be printed: base64 at any position in the encoded data, and
-/// escaped for JSON, URLs and XML.
+/// Returns common encodings in which a secret may be printed: base64 at each of the three alignments, and the
+/// JSON, URL and XML escapes.
 fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
     let mut forms = Vec::new();
     for text in secret_and_lines(secret) {

@@ -1,7 +1,8 @@
-//! Logs of attempts: one append-only file of frames each, with byte offsets, until it is sealed into a blob.
+//! Stores each attempt's log as an append-only file of frames, and seals it into a blob when the attempt
+//! ends.
 //!
-//! Each frame also has the position in the container's spool up to which the output was copied. So a
-//! restarted node continues exactly there: no byte is lost or copied twice.
+//! Each frame records how far the container's spool has been copied. A restarted node continues exactly
+//! there, so no byte is lost or copied twice.
 
 mod copier;
 mod cursor;
@@ -45,20 +46,20 @@ pub use severity::Severity;
 pub enum Error {
     #[error("log {}: {action}: {source}", path.display())]
     Io { path: PathBuf, action: &'static str, source: std::io::Error },
-    /// The spool has data that no init writes.
+    /// The spool contains data that the container's init process never writes.
     #[error("spool {}: {why}", path.display())]
     BadSpool { path: PathBuf, why: String },
     /// A secret could not be masked.
     #[error("{why}; no more output is shown, because it could reveal secrets")]
     Unmasked {
-        /// Has the secret's name, not its value.
+        /// The reason. It may name the secret, but never contains its value.
         why: String,
     },
     #[error("no log of attempt {attempt} is on this node")]
     NotHere { attempt: AttemptId },
 }
 
-/// The error for data that this release must neither read nor truncate.
+/// Builds the error for data written by a later release. Such data must be neither read nor truncated.
 fn newer_release_error() -> std::io::Error {
     let why = "the rest was written by a later release: start that release again, or a later one";
     std::io::Error::new(std::io::ErrorKind::InvalidData, why)
@@ -72,9 +73,9 @@ struct WriteProgress {
 
 #[derive(Debug, Clone, Copy)]
 struct Limits {
-    /// In bytes.
+    /// Maximum number of output bytes to keep.
     output: u64,
-    /// Maximum number of events from the init.
+    /// Maximum number of events from the container's init process.
     events: usize,
 }
 
@@ -85,9 +86,9 @@ pub struct FilterSettings {
     pub secrets: Vec<(String, String)>,
     /// Whether to keep `::debug::` lines.
     pub debug: bool,
-    /// Where the files of problem matchers may be. The first is the workspace.
+    /// The directories from which problem matcher files may be read. The first is the workspace.
     pub directories: Vec<crate::artifacts::SharedDirectory>,
-    /// The release that all nodes have.
+    /// The release that every node in the cluster supports. It limits what may be written to the replay log.
     pub release: domain::Release,
 }
 
@@ -108,7 +109,8 @@ impl LogStore {
         Self { root, cap_bytes, live: Arc::default(), indexes: Arc::default() }
     }
 
-    /// The directory of an attempt, with its log, control directory and workspace. The runner creates it.
+    /// Returns an attempt's directory, which holds its log, control directory and workspace. The runner
+    /// creates it.
     #[must_use]
     pub fn attempt_dir(&self, attempt: AttemptId) -> PathBuf {
         self.root.join(format!("{}-{}", attempt.job, attempt.number))
@@ -118,11 +120,12 @@ impl LogStore {
         self.attempt_dir(attempt).join("log")
     }
 
-    /// File name of an attempt's replay log. It is never shown, and deleted with the workspace.
+    /// File name of the replay log, which lets a restarted node resume an attempt. It is never shown to
+    /// users, and is deleted with the workspace.
     pub const REPLAY_LOG_FILE: &str = "journal";
 
-    /// Opens an attempt's log, at the place where an earlier process left it. Passes all earlier events
-    /// except output to `seen`. Blocking.
+    /// Opens an attempt's log for writing, and resumes where an earlier process stopped. Replays all earlier
+    /// events, except output, to `seen`. Blocking.
     ///
     /// # Errors
     /// [`Error::Io`] if the log or its replay log cannot be opened or read, [`Error::Unmasked`] if there are too
@@ -142,7 +145,7 @@ impl LogStore {
         let limits = Limits { output: self.cap_bytes, events };
         let copier =
             SpoolCopier::open(log, replay_log, spool.to_owned(), limits, filter, sender.clone(), seen)?;
-        // The copier may have truncated the log.
+        // Drop the cached index, because opening the copier may have truncated the log.
         self.indexes.forget(attempt);
         self.lock().insert(attempt, sender);
         Ok(copier)
@@ -159,7 +162,7 @@ impl LogStore {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The progress of a log that is being written. None if it is complete.
+    /// Subscribes to the size of a log that is being written. Returns None if the log has no writer.
     fn progress(&self, attempt: AttemptId) -> Option<watch::Receiver<WriteProgress>> {
         self.lock().get(&attempt).map(watch::Sender::subscribe)
     }

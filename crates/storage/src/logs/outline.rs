@@ -10,13 +10,13 @@ use super::frame::{Content, FrameRef};
 use super::lines::{Line, LineSplitter, LineStart};
 use super::severity::Severity;
 
-/// The distance between known starts of lines. The outline of 1 GiB then takes 40 KiB.
+/// The outline records one line start for this many output bytes. For a 1 GiB log, the outline takes 40 KiB.
 const LINE_INDEX_INTERVAL_BYTES: u64 = 256 * 1024;
 
-/// Part of the sealed format.
+/// A log's table of contents. Stored in sealed logs, so its encoding must not change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outline {
-    /// In order, without gaps.
+    /// The log's sections in order. Together they cover every line.
     pub sections: Vec<Section>,
     /// Whether output was dropped because the log reached its limit.
     pub is_truncated: bool,
@@ -25,16 +25,18 @@ pub struct Outline {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Section {
-    /// None for output while no step runs, such as that of an action's post step.
+    /// The step that wrote these lines. None for output outside of a step, such as from an action's post
+    /// step.
     pub step: Option<u16>,
-    /// The numbers of its lines.
+    /// The line numbers that the section covers.
     pub lines: Range<u64>,
     reported_error: Option<u64>,
     guessed_error: Option<u64>,
 }
 
 impl Section {
-    /// The line of the first error that the job reported, or else of the first that looks like one.
+    /// Returns the line number of the first error that the job reported, or else of the first line that looks
+    /// like an error.
     #[must_use]
     pub fn first_error(&self) -> Option<u64> {
         self.reported_error.or(self.guessed_error)
@@ -42,13 +44,13 @@ impl Section {
 }
 
 impl Outline {
-    /// The number of lines.
+    /// Returns the number of lines in the log.
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.sections.last().map_or(0, |last| last.lines.end - 1)
     }
 
-    /// Where to start reading for a line.
+    /// Returns the nearest indexed line start at or before `line`, from which a reader can scan forward.
     #[must_use]
     pub fn start_for(&self, line: u64) -> LineStart {
         self.starts.iter().rfind(|start| start.number <= line).copied().unwrap_or_default()
@@ -62,7 +64,7 @@ impl Outline {
         codec::decode(bytes, bytes.len()).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// The last section, which is new if the one before belongs to another step.
+    /// Returns the last section, after starting a new one if the step has changed.
     fn section(&mut self, step: Option<u16>) -> &mut Section {
         if !matches!(self.sections.last(), Some(last) if last.step == step) {
             let next = self.lines() + 1;
@@ -97,7 +99,8 @@ impl Outline {
 pub struct OutlineBuilder {
     outline: Outline,
     lines: LineSplitter,
-    /// Taken from the node's notes. The step of an output frame is whatever the job has put into its spool.
+    /// The running step, according to the node's step markers. An output frame's own step number is not
+    /// trusted, because the job can write to its spool.
     running: Option<u16>,
 }
 
@@ -114,7 +117,7 @@ impl OutlineBuilder {
         }
     }
 
-    /// The outline of the frames so far.
+    /// Returns the outline of the frames pushed so far, including an unterminated last line.
     #[must_use]
     pub fn outline(&self) -> Outline {
         let mut outline = self.outline.clone();

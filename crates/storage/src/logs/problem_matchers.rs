@@ -1,5 +1,5 @@
-//! Applies a job's problem matchers to its output. Reads their files, and looks for the files that they name, only in
-//! the directories that the job shares with the node. Blocking.
+//! Applies a job's problem matchers to its output. Matcher files and the source files that they report are
+//! looked up only in the directories shared with the job. Blocking.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,18 +15,19 @@ use workflow::steps::matchers::Matchers;
 use crate::artifacts::SharedDirectory;
 
 const MAX_FILE_BYTES: u64 = 64 * 1024;
-/// Only this much of a line is matched.
+/// Matchers ignore the rest of a line after this many bytes.
 const MAX_LINE_BYTES: usize = 8 * 1024;
-/// Limits the commands that add or remove matchers. Each compiles a file, and the replay log stores it.
+/// Maximum number of commands per job that add or remove matchers. Each one compiles a matcher file and
+/// stores it in the replay log.
 const MAX_CHANGES: usize = 200;
-/// Limits the total time that a job spends on matchers. Usual matchers take a second for a million lines.
+/// Maximum total time that a job may spend in matchers. Typical matchers need one second per million lines.
 const MAX_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct ProblemScanner {
-    /// The first is the workspace.
+    /// The directories shared with the job. The first is the workspace.
     directories: Vec<SharedDirectory>,
-    /// By stream.
+    /// The active matchers, one set for stdout and one for stderr.
     matchers: [Matchers; 2],
     lines: [Vec<u8>; 2],
     changes: usize,
@@ -43,18 +44,19 @@ impl ProblemScanner {
         Self { directories, ..Self::default() }
     }
 
-    /// Obeys `add-matcher`. Returns the command that does the same without the file, or why it cannot be used.
+    /// Executes `add-matcher`. Returns an equivalent command that embeds the file's contents, or an error
+    /// message.
     pub(super) fn add(&mut self, file: &str) -> Result<Command, String> {
-        self.within_budget(|problems| {
+        self.change_within_limits(|problems| {
             let json = problems.read(file)?;
             problems.change(&json, &[])?;
             Ok(Command::Matchers { add: json, remove: Vec::new() })
         })
     }
 
-    /// Like [`Self::add`], for `remove-matcher`.
+    /// Executes `remove-matcher`. Like [`Self::add`], returns an equivalent command that needs no file.
     pub(super) fn remove(&mut self, owner: &str, file: &str) -> Result<Command, String> {
-        self.within_budget(|problems| {
+        self.change_within_limits(|problems| {
             let remove = match (owner, file) {
                 (_, "") if !owner.is_empty() => vec![owner.to_owned()],
                 ("", _) if !file.is_empty() => Matchers::parse(&problems.read(file)?)?.owners(),
@@ -65,7 +67,7 @@ impl ProblemScanner {
         })
     }
 
-    fn within_budget(
+    fn change_within_limits(
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<Command, String>,
     ) -> Result<Command, String> {
@@ -81,7 +83,8 @@ impl ProblemScanner {
         changed
     }
 
-    /// See [`Command::Matchers`].
+    /// Applies a [`Command::Matchers`]: removes the matchers of the listed owners, then adds those in the
+    /// JSON `add`.
     pub(super) fn change(&mut self, add: &str, remove: &[String]) -> Result<(), String> {
         let new = if add.is_empty() { Matchers::default() } else { Matchers::parse(add)? };
         self.matchers.iter_mut().try_for_each(|matchers| {
@@ -90,7 +93,7 @@ impl ProblemScanner {
         })
     }
 
-    /// Continues the current line of a stream.
+    /// Appends bytes to a stream's current line.
     pub(super) fn push(&mut self, stream: usize, bytes: &[u8]) {
         if !self.matchers[stream].is_empty() {
             let line = &mut self.lines[stream];
@@ -98,7 +101,7 @@ impl ProblemScanner {
         }
     }
 
-    /// Drops the current line, because it was a command.
+    /// Discards a stream's current line without matching it, as is done for workflow commands.
     pub(super) fn skip_line(&mut self, stream: usize) {
         self.lines[stream].clear();
     }
@@ -115,10 +118,11 @@ impl ProblemScanner {
         let found = self.matchers[stream].read(line.strip_suffix(b"\r").unwrap_or(line));
         self.spent += began.elapsed();
         self.skip_line(stream);
-        found.map(|found| Annotation { file: self.in_workspace(&found.file).unwrap_or_default(), ..found })
+        found
+            .map(|found| Annotation { file: self.path_in_workspace(&found.file).unwrap_or_default(), ..found })
     }
 
-    /// Also reads the last line, if it has no end.
+    /// Matches a final unterminated line, then resets the matchers' state for the next step.
     pub(super) fn end_step(&mut self, stream: usize) -> Option<Annotation> {
         let found = if self.lines[stream].is_empty() { None } else { self.end_line(stream) };
         self.matchers[stream].reset();
@@ -129,7 +133,7 @@ impl ProblemScanner {
         let outside = "it is not in the workspace, in RUNNER_TEMP or among the files of an action";
         let (directory, path) = self.locate(file).ok_or(outside)?;
         let read = || {
-            // Opening must not wait for the other end of a FIFO.
+            // Use `NONBLOCK`, so that opening a FIFO does not wait for a writer.
             let file =
                 File::from(open(directory, &path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?);
             let about = file.metadata()?;
@@ -141,8 +145,8 @@ impl ProblemScanner {
         read().map_err(|error| error.to_string())
     }
 
-    /// The path of a file from the workspace. None if it does not exist there.
-    fn in_workspace(&self, file: &str) -> Option<String> {
+    /// Returns a file's path relative to the workspace, or None if the workspace has no such file.
+    fn path_in_workspace(&self, file: &str) -> Option<String> {
         let (directory, path) = self.locate(file)?;
         let is_there = directory.on_node == self.directories.first()?.on_node
             && open(directory, &path, OFlags::PATH).is_ok();

@@ -20,19 +20,19 @@ use super::{Error, LogStore};
 use crate::blobs::ByteStream;
 use crate::traced::blocking;
 
-/// Indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
+/// Maximum number of log indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
 const MAX_INDEXES: usize = 64;
-/// A follower of a log without a writer polls at this interval until one starts or none is expected.
+/// How often a follower checks for a writer, while the log has none but one is expected.
 const WRITER_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 struct Index {
     blocks: Mutex<Vec<Block>>,
-    /// With the position in the file up to which it has read.
+    /// The outline so far, and the file position up to which it was built.
     outliner: Mutex<(OutlineBuilder, u64)>,
 }
 
-/// The indexes of the log files that were searched last. Each search adds only what was written since.
+/// An LRU cache of log file indexes. Each lookup indexes only the frames written since the previous lookup.
 #[derive(Debug, Default)]
 pub(super) struct Indexes(Mutex<VecDeque<(AttemptId, Arc<Index>)>>);
 
@@ -52,7 +52,7 @@ impl Indexes {
 }
 
 impl LogStore {
-    /// Streams the selected frames that a log has now. The error has the kind `NotFound` if it is not here.
+    /// Streams the selected frames written so far. Fails with `NotFound` if this store does not have the log.
     pub async fn frames(&self, attempt: AttemptId, selection: Selection) -> io::Result<ByteStream> {
         let reader = Reader::open(self, attempt, selection).await?;
         let frames = async_stream::try_stream! {
@@ -66,7 +66,8 @@ impl LogStore {
         Ok(frames.boxed())
     }
 
-    /// Like [`LogStore::frames`], and goes on until the log has no writer and `expects_writer` is false.
+    /// Like [`LogStore::frames`], but keeps streaming until the log has no writer and `expects_writer`
+    /// returns false.
     pub async fn follow(
         &self,
         attempt: AttemptId,
@@ -76,7 +77,8 @@ impl LogStore {
         let (store, mut reader) = (self.clone(), Reader::open(self, attempt, selection).await?);
         let frames = async_stream::try_stream! {
             loop {
-                // Check these before reading, so that the last read sees everything.
+                // Check for a writer before reading, so that the final read includes everything that was
+                // written.
                 let (is_expected, progress) = (expects_writer(), store.progress(attempt));
                 reader = reader.catch_up().await?;
                 while !reader.pending_ranges.is_empty() {
@@ -85,7 +87,7 @@ impl LogStore {
                     yield frames.into();
                 }
                 match progress {
-                    // An error means that the writer is gone, which the next turn finds out too.
+                    // An error means that the writer is gone. The next iteration detects that.
                     Some(mut progress) => drop(progress.changed().await),
                     None if !is_expected => break,
                     None => while expects_writer() && !store.is_growing(attempt) {
@@ -97,7 +99,7 @@ impl LogStore {
         Ok(frames.boxed())
     }
 
-    /// The offset of the last `lines` lines of a selection.
+    /// Returns the output offset at which the last `lines` lines of a selection begin.
     pub async fn tail(&self, attempt: AttemptId, selection: Selection, lines: u64) -> io::Result<u64> {
         let reader = Reader::open(self, attempt, selection).await?;
         blocking(move || {
@@ -113,7 +115,7 @@ impl LogStore {
         .await
     }
 
-    /// The outline of what a log has now.
+    /// Returns the outline (table of contents) of the frames written so far.
     pub async fn outline(&self, attempt: AttemptId) -> io::Result<Outline> {
         let reader = Reader::open(self, attempt, Selection::default()).await?;
         let index = self.indexes.get_or_create(attempt);
@@ -135,9 +137,9 @@ struct Reader {
     attempt: AttemptId,
     file: File,
     cursor: Cursor,
-    /// The parts of the file to read next.
+    /// The byte ranges of the file that are still to be read.
     pending_ranges: VecDeque<Range<u64>>,
-    /// The position after them.
+    /// The file position after the last pending range.
     end: u64,
     /// The writer has reported that all frames before this position are complete.
     committed_end: u64,
@@ -162,12 +164,12 @@ impl Reader {
         self.store.progress(self.attempt).map(|progress| progress.borrow().file_bytes)
     }
 
-    /// Blocking.
+    /// Returns the log's size as reported by its writer, or the file size if there is no writer. Blocking.
     fn size(&self) -> io::Result<u64> {
         self.written().map_or_else(|| Ok(self.file.metadata()?.len()), Ok)
     }
 
-    /// Brings the index up to date. Blocking.
+    /// Indexes any new frames and returns the log's block summaries. Blocking.
     fn blocks(&self) -> io::Result<Vec<Block>> {
         let index = self.store.indexes.get_or_create(self.attempt);
         let mut blocks = index.blocks.lock().unwrap_or_else(PoisonError::into_inner);
@@ -182,7 +184,7 @@ impl Reader {
         Ok(blocks.clone())
     }
 
-    /// Plans to read what was written since the last call.
+    /// Adds the data written since the last call to the pending ranges.
     async fn catch_up(mut self) -> io::Result<Self> {
         self.committed_end = self.written().unwrap_or(0);
         blocking(move || {
@@ -214,7 +216,8 @@ impl Reader {
                 0 if part.start < self.committed_end || !self.pending_ranges.is_empty() => {
                     return Err(damaged_frame());
                 }
-                // A write was interrupted here, or is under way.
+                // The frame is incomplete because its write was interrupted or is still in progress. Read it
+                // again later.
                 0 => self.end = part.start,
                 _ if part.start + used < part.end => {
                     self.pending_ranges.push_front(part.start + used..part.end)
@@ -229,16 +232,16 @@ impl Reader {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
-    /// Frames from the requested offset on. The first frame is cut if the offset is inside it.
+    /// The frames from the requested offset onwards. The first frame is trimmed if it spans that offset.
     pub frames: Vec<Frame>,
-    /// Start of the next page, as an offset in the output.
+    /// The output offset at which the next page starts.
     pub next: u64,
 }
 
 /// Decodes a log from an output offset, up to about `max_bytes` of output.
 ///
 /// # Errors
-/// [`Error::NotHere`] or [`Error::Io`].
+/// [`Error::NotHere`] if the store does not have the log, or [`Error::Io`] if reading fails.
 pub async fn read(store: &LogStore, attempt: AttemptId, from: u64, max_bytes: u64) -> Result<Page, Error> {
     let failed = |source| read_error(store, attempt, source);
     let mut pieces = store.frames(attempt, Selection::from_offset(from)).await.map_err(failed)?;
@@ -252,7 +255,7 @@ pub async fn read(store: &LogStore, attempt: AttemptId, from: u64, max_bytes: u6
     Ok(page)
 }
 
-/// Decodes a log from an output offset until its writer ends.
+/// Streams a log's decoded frames from an output offset, until the log's writer closes it.
 pub fn follow(
     store: LogStore,
     attempt: AttemptId,

@@ -1,10 +1,11 @@
-//! Stores the events of an attempt beside its log: what its init reported, the commands in its output, and
-//! data of the node itself. A restarted node reads it to restore the attempt's state. Never shown to people.
+//! Stores an attempt's events next to its log: reports from the container's init process, workflow commands,
+//! and the node's own data. A restarted node replays them to restore the attempt's state. Never shown to
+//! users.
 //!
-//! Format: `[length u32][crc32 u32][position in the spool u64][kind u8][content]`, little-endian. An entry is
-//! written after everything before its position is in the log. A command is written before the output that
-//! contained it, and does not count without that output. The content uses the codec's versions. New data gets
-//! a new kind.
+//! Entry format, little endian: `[length u32][crc32 u32][position in the spool u64][kind u8][content]`. An
+//! entry is written once all output before its position is in the log. Commands are the exception: they are
+//! written before their output, and are discarded on replay if that output is missing. The content follows
+//! the codec's versioning, and a new type of data needs a new `kind`.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -19,14 +20,14 @@ use super::newer_release_error;
 
 const HEADER_BYTES: usize = 8;
 const FIXED_PAYLOAD_BYTES: usize = 9;
-/// Maximum size of the replay log. The job controls the number of entries.
+/// Maximum size of the replay log. A limit is needed because the job controls the number of entries.
 pub(super) const MAX_BYTES: u64 = 32 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A frame from the container's init process, other than output.
     InitFrame(wire::Frame),
-    /// A command in a step's output.
+    /// A workflow command that a step printed.
     Command(Command),
     /// State that the node needs after a restart.
     NodeData(Vec<u8>),
@@ -53,8 +54,9 @@ pub(super) struct ReplayLog {
 }
 
 impl ReplayLog {
-    /// Reads the replay log and truncates entries beyond the log's end. `spool_position` is the spool position in the
-    /// log. Returns the events and the spool position that log and replay log have reached together.
+    /// Reads the replay log, and truncates entries whose output never reached the attempt's log.
+    /// `spool_position` is how far that log has copied the spool. Returns the events and the spool position
+    /// from which to resume.
     pub(super) fn open(path: &Path, mut spool_position: u64) -> io::Result<(Self, Vec<Event>, u64)> {
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut bytes = Vec::new();
@@ -87,8 +89,8 @@ impl ReplayLog {
             return Ok(false);
         }
         if let Err(error) = self.file.write_all(&out) {
-            // A partial entry would make everything after it unreadable. If it cannot be removed, the error
-            // is returned anyway.
+            // Remove the partial entry, which would make all later entries unreadable. The write error is
+            // returned even if the removal fails.
             let _stays = self.file.set_len(self.bytes);
             return Err(error);
         }
@@ -115,7 +117,7 @@ fn encode(spool_position: u64, event: &Event, out: &mut Vec<u8>) {
     out[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The payload of the first entry, if it is complete.
+/// Returns the first entry's payload if it is complete and its checksum matches.
 fn payload(bytes: &[u8]) -> Option<&[u8]> {
     let len = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
     let crc = u32::from_le_bytes(bytes.get(4..HEADER_BYTES)?.try_into().ok()?);
@@ -123,7 +125,8 @@ fn payload(bytes: &[u8]) -> Option<&[u8]> {
     (len >= FIXED_PAYLOAD_BYTES && crc32fast::hash(payload) == crc).then_some(payload)
 }
 
-/// The first entry and its length. None if it is incomplete or from a later release.
+/// Decodes the first entry into its spool position, event and length. None if the entry is incomplete or was
+/// written by a later release.
 fn decode(bytes: &[u8]) -> Option<(u64, Event, usize)> {
     let payload = payload(bytes)?;
     let spool_position = u64::from_le_bytes(payload.get(..8)?.try_into().ok()?);
@@ -148,7 +151,8 @@ fn to_stored(command: &Command) -> StoredCommand {
         Command::Env(name, value) => StoredCommand::Env(name, value),
         Command::Path(path) => StoredCommand::Path(path),
         Command::Matchers { add, remove } => StoredCommand::Matchers { add, remove },
-        // Never stored: they have no effect on the attempt, or are stored as `Matchers`.
+        // These commands are never stored: they have no effect on the attempt, or are converted to `Matchers`
+        // first.
         Command::Debug | Command::DisplayOnly | Command::AddMatcher(_) | Command::RemoveMatcher { .. } => {
             StoredCommand::Stop(String::new())
         }

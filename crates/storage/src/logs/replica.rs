@@ -1,4 +1,4 @@
-//! Writes this node's copy of a log that grows on another node.
+//! Writes this node's replica of a log that another node is still writing.
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, Write};
@@ -11,16 +11,17 @@ use super::LogStore;
 use super::cursor::Cursor;
 use super::disk::read_all_frames;
 
-/// The only writer of a copy. Blocking.
+/// Appends frames to a log replica. Each replica has only one writer. Blocking.
 #[derive(Debug)]
 pub struct CopyWriter {
     path: PathBuf,
-    /// None before the first frame, because an empty copy would claim that the log is empty.
+    /// The file is created with the first frame, because readers would take an empty file for an empty log.
     file: Option<File>,
 }
 
 impl LogStore {
-    /// Opens a copy after its last valid frame. The cursor is at that place. Blocking.
+    /// Opens a log replica for appending, and truncates it after its last valid frame. The returned cursor
+    /// points to the replica's end. Blocking.
     pub fn copy_writer(&self, attempt: AttemptId) -> io::Result<(CopyWriter, Cursor)> {
         let (path, mut cursor) = (self.log_path(attempt), Cursor::default());
         let file = match File::options().read(true).append(true).open(&path) {
@@ -40,7 +41,7 @@ impl LogStore {
 }
 
 impl CopyWriter {
-    /// Appends whole frames. After an error, the copy must be opened again.
+    /// Appends whole frames. After an error, the replica must be reopened.
     pub fn append(mut self, frames: &[u8]) -> io::Result<Self> {
         if self.file.is_none()
             && let Some(directory) = self.path.parent()
@@ -52,7 +53,7 @@ impl CopyWriter {
         Ok(self)
     }
 
-    /// Makes the copy durable, with the directories that were made for it.
+    /// Syncs the replica and its parent directories to disk.
     pub fn sync(&self) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         file.sync_data()?;

@@ -1,4 +1,4 @@
-//! The state of one output stream of a step: what kind of line it is in, and which bytes must be hidden.
+//! Scan state for a step's stdout or stderr: the kind of the current line, and the byte ranges to hide.
 
 use std::collections::VecDeque;
 
@@ -8,13 +8,13 @@ pub(super) const MASKED: &[u8] = b"***";
 
 #[derive(Debug, Default)]
 pub(super) struct StreamState {
-    /// Number of bytes so far.
+    /// Number of bytes scanned so far.
     pub(super) pos: u64,
     pub(super) state: State,
-    /// The last bytes: at least those that may start a secret.
+    /// The latest bytes of the stream, including at least those that may start a secret.
     pub(super) recent: Vec<u8>,
     pub(super) line: LineKind,
-    /// The line so far, while it may be a command.
+    /// The current line so far. Kept only while the line may be a workflow command.
     pub(super) text: Vec<u8>,
     /// Ranges to hide, in order, without overlaps.
     pub(super) hidden_ranges: VecDeque<HiddenRange>,
@@ -23,7 +23,7 @@ pub(super) struct StreamState {
     pub(super) commands: VecDeque<(u64, u64)>,
 }
 
-/// What kind of line this is, as far as known.
+/// What is known so far about the current line.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LineKind {
     /// Only white space so far, or the first characters of `::` or `##[`.
@@ -31,7 +31,7 @@ pub(super) enum LineKind {
     Head,
     Command,
     Text,
-    /// An `add-mask` command that is too long. All of it is hidden.
+    /// An `add-mask` command that exceeds the length limit. The whole line is hidden.
     Masked,
 }
 
@@ -39,7 +39,7 @@ pub(super) enum LineKind {
 pub(super) struct HiddenRange {
     pub(super) from: u64,
     pub(super) to: u64,
-    /// Removed completely, without `***` in its place.
+    /// Whether the range is dropped entirely, instead of being replaced with `***`.
     pub(super) is_removed: bool,
 }
 
@@ -53,20 +53,21 @@ impl StreamState {
         self.hidden_ranges.push_back(cover);
     }
 
-    /// Everything before this position can be shown or hidden for certain.
+    /// Returns the position before which no byte can still turn out to be part of a secret or command.
     pub(super) fn decided_until(&self, mask: &Mask) -> u64 {
         let text = if matches!(self.line, LineKind::Head | LineKind::Command) { self.text.len() } else { 0 };
         self.pos - (mask.partial_match_len(self.state).max(text) as u64)
     }
 
-    /// Whether a range that must stay whole crosses this position.
+    /// Returns whether `at` falls inside a hidden range or a command line, neither of which may be split.
     pub(super) fn is_inside_range(&self, at: u64) -> bool {
         self.hidden_ranges.iter().any(|cover| cover.from < at && at < cover.to)
             || self.commands.iter().any(|(from, to)| *from < at && at < *to)
     }
 }
 
-/// The bytes of a piece without hidden ranges. Removes the ranges that end in this piece.
+/// Returns `bytes` with the hidden ranges masked or removed. `begin` is their offset in the stream. Drops the
+/// fully applied ranges from `covers`.
 pub(super) fn redact(begin: u64, bytes: &[u8], covers: &mut VecDeque<HiddenRange>) -> Vec<u8> {
     let end = begin + bytes.len() as u64;
     let (mut out, mut at) = (Vec::with_capacity(bytes.len()), begin);

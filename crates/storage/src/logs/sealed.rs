@@ -1,9 +1,9 @@
-//! A complete log as one blob:
-//! `[block]...[index entry]...[outline][size of the outline u64][number of blocks u64]["TROUPEL1"]`, little endian.
+//! Stores a finished log as one blob, a sealed log. Layout, little endian:
+//! `[block]...[index entry]...[outline][size of the outline u64][number of blocks u64]["TROUPEL1"]`.
 //!
-//! A block is whole frames, compressed with zstd. Its entry is seven u64: compressed size, offset after its
-//! output, number of newlines, lowest and highest step, earliest and latest time. Equal frames give equal
-//! blobs.
+//! Each block holds whole frames, compressed with zstd. Its index entry has seven `u64` values: compressed
+//! size, end offset in the output, number of newlines, lowest and highest step, earliest and latest time. The
+//! same frames always produce the same blob.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -27,9 +27,10 @@ use crate::traced::blocking;
 const MAGIC: [u8; 8] = *b"TROUPEL1";
 const FOOTER_BYTES: u64 = 24;
 const ENTRY_BYTES: u64 = 7 * 8;
-/// The fastest regular level, because the end of a job waits for it.
+/// The fastest regular zstd level, because a job cannot finish until its log is sealed.
 const ZSTD_LEVEL: i32 = 1;
-/// The first read takes this much from the end: all of a small log, or index and outline of one with 2 GiB.
+/// How much of the blob's end is read first. It covers all of a small log, or the index and outline of a 2
+/// GiB log.
 const SUFFIX_BYTES: u64 = 256 * 1024;
 
 impl LogStore {
@@ -93,15 +94,15 @@ impl Writer {
     }
 }
 
-/// A sealed log whose index has been read.
+/// Reads frames from a sealed log. Holds the log's block index in memory.
 #[derive(Debug)]
 pub struct SealedReader<S> {
     source: S,
     blob: Blob,
-    /// The last bytes of the blob.
+    /// The end of the blob, kept in memory from the first read.
     suffix: Bytes,
     blocks: Vec<Block>,
-    /// Where the outline is in the blob.
+    /// The outline's byte range in the blob.
     outline: Range<u64>,
 }
 
@@ -120,7 +121,7 @@ impl<S: Source> SealedReader<S> {
         Ok(log)
     }
 
-    /// Streams the selected frames. Neighbouring blocks share one read.
+    /// Streams the selected frames. Adjacent blocks are fetched with a single read.
     pub fn frames(mut self, selection: Selection) -> ByteStream {
         self.blocks.retain(|block| block.may_overlap(&selection));
         let runs = self.blocks.chunk_by(|one, next| one.stored.end == next.stored.start);
@@ -138,7 +139,7 @@ impl<S: Source> SealedReader<S> {
         frames.boxed()
     }
 
-    /// The offset of the last `lines` lines of a selection.
+    /// Returns the output offset at which the last `lines` lines of a selection begin.
     pub async fn tail(&self, selection: Selection, lines: u64) -> io::Result<u64> {
         let mut tail = TailSearch::new(&self.blocks, selection, lines);
         while let Some(block) = tail.next_block() {
@@ -172,7 +173,7 @@ async fn decompress(from: &mut BlobReader, block: &Block) -> io::Result<Vec<u8>>
     blocking(move || zstd::bulk::decompress(&compressed, BLOCK_BYTES as usize + MAX_ENCODED_BYTES)).await
 }
 
-/// None unless the blocks have `total` bytes together.
+/// Decodes a sealed log's block index. Returns None unless the block sizes add up to `total`.
 fn decode_index(index: &[u8], total: u64) -> Option<Vec<Block>> {
     let (mut blocks, mut position) = (Vec::new(), 0);
     for entry in index.as_chunks::<8>().0.as_chunks::<7>().0 {

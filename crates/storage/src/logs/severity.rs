@@ -1,18 +1,18 @@
 //! Recognises errors and warnings by the first words of a line.
 //!
-//! Every line of every log passes through here while its job waits to end, so the rest of a line is not read.
+//! Every log line is checked while its job waits to finish, so only the start of each line is examined.
 
 use domain::AnnotationLevel;
 use workflow::steps::commands::{self, Command};
 
-/// Enough for a path and the word after it.
+/// How much of a line is examined. Enough for a file path and the word after it.
 const HEAD_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// By a workflow command, such as `::error::`.
+    /// The job reported the level with a workflow command, such as `::error::`.
     Reported(AnnotationLevel),
-    /// From the words that compilers and test runners use.
+    /// The level was guessed from keywords that compilers and test runners print.
     Guessed(AnnotationLevel),
 }
 
@@ -21,7 +21,7 @@ impl Severity {
     pub fn from_line(line: &[u8]) -> Option<Self> {
         let line = line.trim_ascii_start();
         match line {
-            // Shorter than any of the words.
+            // The line is too short to contain any keyword.
             _ if line.len() < 4 => None,
             _ if commands::may_be_command(line) => match commands::parse(&String::from_utf8_lossy(line))? {
                 Command::Annotate(annotation) => Some(Self::Reported(annotation.level)),
@@ -45,7 +45,7 @@ fn guess_level(head: &[u8]) -> Option<AnnotationLevel> {
         b"not" => error_if(rest.starts_with(b" ok ")),
         b"npm" => error_if(matches!(first_word(rest).0, b"ERR!" | b"error")),
         b"thread" => error_if(rest.windows(12).any(|words| words == b" panicked at")),
-        // The first word may also be a place in the sources, or the name of a program.
+        // The first word may be a source location or a program name, so also check the second word.
         [label @ .., b':'] => level_from_label(label).or_else(|| level_from_label(first_word(rest).0)),
         _ => None,
     }

@@ -1,4 +1,5 @@
-//! The spool, into which the init writes: reads it, and frees the disk space of what was copied.
+//! Reads the spool, the file in which a container's init process writes its output. Frees the disk space of
+//! the parts that were copied to the log.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,15 +9,14 @@ use rustix::fs::{FallocateFlags, OFlags};
 use super::Error;
 use super::disk::{fill, open_spool};
 
-/// Bytes read at a time.
 const READ_BYTES: u64 = 1024 * 1024;
-/// Copied parts are freed on disk in pieces of this size.
+/// The copied part of the spool is freed by punching holes in multiples of this size.
 const PUNCH_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Spool {
     path: PathBuf,
-    /// Bytes already freed on disk.
+    /// Number of bytes at the start of the file whose disk space was already freed.
     punched: u64,
 }
 
@@ -34,7 +34,7 @@ impl Spool {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(source) => return Err(failed("open")(source)),
         };
-        // Most reads find nothing, and should not pay for a large buffer.
+        // Size the buffer to the new data, because most reads find none.
         let new = file.metadata().map_err(failed("read"))?.len().saturating_sub(from);
         let mut bytes = vec![0; new.min(READ_BYTES) as usize];
         let filled = fill(&file, &mut bytes, from).map_err(failed("read"))?;
@@ -60,7 +60,7 @@ impl Spool {
         }
     }
 
-    /// The error for data that no init writes.
+    /// Builds the error for a spool with invalid contents.
     pub(super) fn bad(&self, why: String) -> Error {
         Error::BadSpool { path: self.path.clone(), why }
     }

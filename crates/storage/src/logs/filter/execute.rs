@@ -8,10 +8,10 @@ use crate::logs::mask::{self, State};
 use crate::logs::problem_matchers::warning;
 use crate::logs::scan::{HiddenRange, LineKind};
 
-/// Maximum number of masks that a job may add, because each one rebuilds the automaton.
+/// Maximum number of `add-mask` values per job, because each one rebuilds the search automaton.
 pub(super) const MAX_ADDED_MASKS: usize = 500;
 
-/// Maximum number of annotations per level and order. No more are stored for a step.
+/// Maximum number of annotations of each level that one process may report. Further ones are dropped.
 const MAX_ANNOTATIONS_PER_LEVEL: usize = 10;
 
 impl Filter {
@@ -26,13 +26,13 @@ impl Filter {
         }
     }
 
-    /// Ends an order. `::stop-commands::` does not apply to the next one.
+    /// Ends any active `::stop-commands::`, so that it does not carry over to the container's next process.
     pub(in crate::logs) fn end_order(&mut self) {
         self.stop_token = None;
     }
 
-    /// Handles a complete line that starts like a command. `ending` is the length of its line end. Returns false if
-    /// it is plain text after all.
+    /// Executes a complete line that starts like a workflow command. `ending` is the length of the line
+    /// terminator. Returns false if the line turns out to be plain text.
     pub(super) fn execute_line(
         &mut self,
         stream_at: usize,
@@ -60,7 +60,8 @@ impl Filter {
         match &command {
             Command::Debug if !self.debug => scan.hide(HiddenRange { from, to: scan.pos, is_removed: true }),
             Command::Mask(secret) => {
-                // With properties, the value is somewhere in the line.
+                // If the command has properties, the value's position is unknown, so the whole line is
+                // hidden.
                 let value = commands::masked_bytes(&text).unwrap_or(text.len()) as u64;
                 if value > 0 {
                     scan.hide(HiddenRange { from: to - value, to, is_removed: false });
@@ -74,7 +75,8 @@ impl Filter {
         true
     }
 
-    /// The form of a command for the replay log. Uses only forms that release 0.2 reads while a downgrade is possible.
+    /// Converts a command into the form stored in the replay log, or None if it is not stored. While a
+    /// downgrade is still possible, uses only forms that release 0.2 can read.
     fn prepare_for_storage(&mut self, command: Command) -> Option<Command> {
         let is_old = self.release < Release::THIRD;
         let changed = match command {
@@ -96,7 +98,7 @@ impl Filter {
         changed.map_or_else(|why| self.annotate(warning(format!("{:.1000}", self.mask_text(&why)))), Some)
     }
 
-    /// None if the order has enough annotations of this level.
+    /// Wraps an annotation in a command. Returns None if the limit for the annotation's level is reached.
     pub(super) fn annotate(&mut self, annotation: Annotation) -> Option<Command> {
         let count = &mut self.annotation_counts[annotation.level as usize];
         *count += 1;
@@ -121,7 +123,7 @@ impl Filter {
     fn add_mask(&mut self, secret: &str) {
         self.register_secret(secret);
         for scan in &mut self.streams {
-            // The automaton has changed, so bytes that may start a secret are read again.
+            // The automaton was rebuilt, so rescan the recent bytes that may start a secret.
             let recent = std::mem::take(&mut scan.recent);
             scan.state = State::default();
             for (at, byte) in recent.iter().enumerate() {
