@@ -119,7 +119,7 @@ impl ProblemScanner {
         self.spent += began.elapsed();
         self.skip_line(stream);
         found
-            .map(|found| Annotation { file: self.path_in_workspace(&found.file).unwrap_or_default(), ..found })
+            .map(|found| Annotation { file: self.workspace_path(&found.file).unwrap_or_default(), ..found })
     }
 
     /// Matches a final unterminated line, then resets the matchers' state for the next step.
@@ -146,7 +146,7 @@ impl ProblemScanner {
     }
 
     /// Returns a file's path relative to the workspace, or None if the workspace has no such file.
-    fn path_in_workspace(&self, file: &str) -> Option<String> {
+    fn workspace_path(&self, file: &str) -> Option<String> {
         let (directory, path) = self.locate(file)?;
         let is_there = directory.on_node == self.directories.first()?.on_node
             && open(directory, &path, OFlags::PATH).is_ok();
