@@ -64,8 +64,8 @@ impl ContainerWork {
         self
     }
 
-    /// Sets where jobs get their secrets from. Call once, before the first attempt. Without it, jobs have no
-    /// secrets.
+    /// Sets the source of the jobs' secrets. Call once, before the first attempt. Without this call, jobs get
+    /// no secrets.
     #[must_use]
     pub fn with_secrets(self, secrets: SecretSource) -> Self {
         let first = self.0.secrets.set(secrets).is_ok();
@@ -104,7 +104,7 @@ impl Work for ContainerWork {
     }
 }
 
-/// Attempts that have a container on this node, or a prepared directory without a container.
+/// Lists the attempts that have a container or a prepared directory on this node.
 async fn survivors(node: &NodeServices) -> Result<Vec<Survivor>, SurvivorsError> {
     let failed = |why: String| SurvivorsError { why };
     let containers = node.executor.list().await.map_err(|e| failed(e.to_string()))?;
@@ -136,7 +136,8 @@ async fn tidy(node: &NodeServices, slots: u16) {
         tracing::warn!(%error, "cannot remove the networks of slots that no longer exist");
     }
     let used = |repo: RepoId| {
-        // Read the state now: it is newer than any mirror. A run can outlive its repository.
+        // Read the state on each call, so that it is newer than the mirror being checked. A run can outlive
+        // its repository.
         let state = node.replica.state();
         let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
         state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))

@@ -1,5 +1,5 @@
-//! Sends a request to a forge. It has a time limit, calls only permitted addresses, follows no redirects, and
-//! reads only the start of the answer.
+//! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
+//! redirects, and reads a limited amount of the response.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use forge::status::{Request, RetryDecision, classify_response};
 use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
 use reqwest::Client;
 
-/// Maximum bytes read of the answer to a status. Enough for the error message.
+/// Maximum bytes to read from the response to a commit status update. Enough for an error message.
 const MAX_STATUS_RESPONSE_BYTES: usize = 16 * 1024;
-/// Maximum bytes read of an answer whose content is needed.
+/// Maximum bytes to read from a response whose body is needed.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
-/// Cheap to clone.
+/// An HTTP client for forge APIs. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ForgeClient {
     client: Client,
@@ -22,9 +22,9 @@ pub struct ForgeClient {
 
 #[derive(Debug)]
 pub struct ForgeResponse {
-    /// What to do next.
+    /// Whether the request succeeded, should be retried or has failed for good.
     pub next: RetryDecision,
-    /// Why the request must be repeated, if it must.
+    /// The failure reason to report if `next` asks for a retry.
     pub why: String,
     /// The status code. 0 if the forge did not answer.
     pub code: u16,
@@ -33,10 +33,10 @@ pub struct ForgeResponse {
 }
 
 impl ForgeClient {
-    /// `timeout` is the time limit for each request.
+    /// Creates a client whose requests each time out after `timeout`.
     ///
     /// # Errors
-    /// The certificates of this machine cannot be read.
+    /// Fails if this machine's certificates cannot be read.
     pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
         Ok(Self { client: client(timeout)? })
     }
@@ -45,7 +45,7 @@ impl ForgeClient {
         self.exchange(forge, request, MAX_STATUS_RESPONSE_BYTES).await.0
     }
 
-    /// Sends a request and returns the body of the answer.
+    /// Sends a request and also returns the response body.
     pub async fn fetch(&self, forge: Forge, request: Request) -> (ForgeResponse, Vec<u8>) {
         self.exchange(forge, request, MAX_RESPONSE_BYTES).await
     }

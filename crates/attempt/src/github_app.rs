@@ -1,4 +1,4 @@
-//! Makes a token for each job as a GitHub App, and revokes it when the job has ended.
+//! Creates a GitHub App installation token for each job, and revokes it when the job ends.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::forge_client::ForgeClient;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before each retry.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
-/// Maximum bytes shown of an answer.
+/// Maximum bytes of a response body to quote in an error.
 const MAX_ERROR_BYTES: usize = 300;
 
 /// A GitHub App. Cheap to clone.
@@ -34,7 +34,7 @@ pub struct App {
 
 impl App {
     /// # Errors
-    /// The certificates of this machine cannot be read.
+    /// Fails if this machine's certificates cannot be read.
     pub fn new(api_url: String, id: String, key: SigningKey) -> Result<Self, reqwest::Error> {
         Ok(Self {
             api_url,
@@ -45,14 +45,15 @@ impl App {
         })
     }
 
-    /// Whether a repository is on the server of this app.
+    /// Returns whether a repository is hosted on this app's GitHub server.
     #[must_use]
     pub(crate) fn serves(&self, repo: &Repo) -> bool {
         let is_same_host = |host| urls::host_of_api(&self.api_url) == Some(host);
         urls::forge_urls(repo).api == self.api_url || urls::host(&repo.clone_url).is_some_and(is_same_host)
     }
 
-    /// Makes a token for one repository. None if the app is not installed there. The error is a message for people.
+    /// Creates a token for one repository. Returns `None` if the app is not installed there. The error is a
+    /// message for the user.
     pub(crate) async fn create_token(
         &self,
         repository: &str,
@@ -73,7 +74,8 @@ impl App {
             .ok_or_else(|| "the installation of the GitHub App was just removed".to_owned())
     }
 
-    /// Revokes a token in the background. If that fails, it expires an hour after it was made.
+    /// Revokes a token in the background. If revoking fails, the token still expires an hour after its
+    /// creation.
     pub(crate) fn revoke(&self, token: &str) {
         let (client, request) = (self.client.clone(), app::revocation_request(&self.api_url, token));
         let task = async move {
@@ -85,7 +87,7 @@ impl App {
         self.revocations.spawn(task.in_current_span());
     }
 
-    /// None if GitHub answers 404. Retries after transient errors.
+    /// Sends a request and parses the JSON response, retrying transient errors. Returns `None` on a 404.
     async fn request_json<T: DeserializeOwned>(&self, request: Request) -> Result<Option<T>, String> {
         let mut pauses = RETRY_DELAYS.into_iter();
         loop {

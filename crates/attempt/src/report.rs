@@ -19,17 +19,16 @@ const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReportOutcome {
     Applied,
-    /// The state refused it, usually because the attempt has ended or belongs to another node. Retrying is
-    /// useless.
+    /// The state machine refused the report, usually because the attempt has ended or belongs to another
+    /// node. Retrying cannot help.
     Refused(Refusal),
-    /// It can never be proposed, because it is too large.
+    /// The report exceeds the size limit of a Raft entry, so retrying cannot help.
     TooLarge(String),
     /// This node is stopping. It reports the result after the restart.
     Stopped,
 }
 
-/// Proposes a report until it is applied or refused. It may be applied twice, which is safe because reports
-/// are idempotent.
+/// Proposes a report until it is applied or refused. Reports are idempotent, so applying one twice is safe.
 pub async fn report(replica: &SharedReplica, report: AttemptReport) -> ReportOutcome {
     propose(replica, report.attempt, Command::Report(report)).await
 }
@@ -66,7 +65,7 @@ pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Comma
     }
 }
 
-/// The directory of an attempt. Must match the one that `logs` uses.
+/// Returns an attempt's directory below `root`. Must match the path that `logs` uses.
 pub fn attempt_directory(root: &Path, attempt: AttemptId) -> PathBuf {
     root.join(format!("{}-{}", attempt.job, attempt.number))
 }
@@ -92,8 +91,8 @@ pub fn remove_stored(root: &Path, attempt: AttemptId) {
     }
 }
 
-/// Reads all stored results and counts those that cannot be read. Those are logged and left in place.
-/// Blocking.
+/// Returns all stored results and the number of unreadable ones. Unreadable results are logged and left in
+/// place. Blocking.
 pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
     let (mut found, mut unread) = (Vec::new(), 0);
     let entries = match std::fs::read_dir(root) {

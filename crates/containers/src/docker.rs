@@ -55,34 +55,36 @@ pub struct DockerExecutor {
 }
 
 impl DockerExecutor {
-    /// Uses the engine at `DOCKER_HOST` or the default socket. `init` is the path of the installed init. The
-    /// engine need not run yet.
+    /// Creates an executor for the engine at `DOCKER_HOST` or the default socket. `init` is the path of the
+    /// installed init. The engine need not be running yet.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] when the address is invalid.
+    /// Returns [`Error::Unreachable`] if the address is invalid.
     pub fn connect(node: NodeId, init: PathBuf) -> Result<Self, Error> {
         Self::connect_with(node, init, DockerOptions::default())
     }
 
-    /// As [`DockerExecutor::connect`], with options.
+    /// Like [`DockerExecutor::connect`], but with explicit options.
     ///
     /// # Errors
-    /// As [`DockerExecutor::connect`].
+    /// Returns [`Error::Unreachable`] if the engine's address is invalid.
     pub fn connect_with(node: NodeId, init: PathBuf, options: DockerOptions) -> Result<Self, Error> {
         let executor = Self { node, init, options, engine: OnceLock::new() };
         match Engine::connect(node, executor.init.clone(), &executor.options) {
             Ok(engine) => drop(executor.engine.set(engine)),
-            // The engine has not started yet, as after a reboot. Every later use tries to connect again.
+            // The engine is not running yet, for example after a reboot. Each later use tries to connect
+            // again.
             Err(Bollard::SocketNotFoundError(_)) => {}
             Err(error) => return Err(Error::Unreachable(error.to_string())),
         }
         Ok(executor)
     }
 
-    /// Whether the engine is rootless: root in a container is then the user who started the engine.
+    /// Returns whether the engine is rootless, so that root in a container maps to the user who started the
+    /// engine.
     ///
     /// # Errors
-    /// [`Error::Unreachable`].
+    /// Returns [`Error::Unreachable`] if the engine does not answer.
     pub async fn is_rootless(&self) -> Result<bool, Error> {
         let about =
             self.engine()?.docker.info().await.map_err(|e| request_error("report its settings", &e))?;
@@ -139,7 +141,7 @@ impl Executor for DockerExecutor {
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
-        async move { self.engine()?.all().await }.boxed()
+        async move { self.engine()?.list_containers().await }.boxed()
     }
 
     fn has_started(&self, id: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
@@ -148,11 +150,11 @@ impl Executor for DockerExecutor {
     }
 
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
-        async move { self.engine()?.forget_networks(from).await }.boxed()
+        async move { self.engine()?.remove_networks_from(from).await }.boxed()
     }
 
     fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
-        async move { self.engine()?.guard().await }.boxed()
+        async move { self.engine()?.ensure_firewall_rules().await }.boxed()
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {

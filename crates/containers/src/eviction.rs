@@ -5,12 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 const GIB: u64 = 1 << 30;
-/// An image with the tools of GitHub's runners and a few tool caches need this much.
+/// Lower bound of the default budget. Fits an image with the tools of GitHub's runners, plus a few tool
+/// caches.
 const MIN_DEFAULT_BUDGET: u64 = 20 * GIB;
-/// A large disk is not low just because a small share of it is free.
+/// Upper bound of the default low-space threshold, so that a large disk with ample free space does not count
+/// as low.
 const MAX_DEFAULT_LOW: u64 = 20 * GIB;
 
-/// The size of a file system, in bytes.
+/// A file system's total and free space, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
     pub total: u64,
@@ -18,7 +20,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Measures the file system that has this path. Blocking.
+    /// Measures the file system that contains `path`. Blocking.
     pub fn measure(path: &Path) -> io::Result<Self> {
         let disk = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -29,11 +31,12 @@ impl DiskSpace {
 /// How much of the engine's disk the images and volumes of a node may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budget {
-    /// In bytes. None is a quarter of the disk, but at least 20 GiB.
+    /// The budget in bytes. `None` means a quarter of the disk, but at least 20 GiB.
     pub bytes: Option<u64>,
-    /// The disk is low with fewer free bytes. None is a tenth of the disk, but at most 20 GiB.
+    /// Disk space counts as low below this many free bytes. `None` means a tenth of the disk, but at most 20
+    /// GiB.
     pub low: Option<u64>,
-    /// Whatever `low` says, the disk is low with fewer free bytes than this.
+    /// A lower bound for the `low` threshold, in bytes.
     pub reserve: u64,
     /// Items used within this time are kept, because their container may be about to be created.
     pub grace: Duration,
@@ -58,7 +61,7 @@ impl Budget {
         disk.free < low.max(self.reserve)
     }
 
-    /// The reason to evict when `used` bytes are taken. None if no eviction is needed.
+    /// Returns why eviction is needed at a usage of `used` bytes, or `None` if it is not needed.
     pub(crate) fn pressure(&self, used: u64, disk: Option<DiskSpace>) -> Option<Reason> {
         if disk.is_some_and(|disk| self.is_low(disk)) {
             return Some(Reason::DiskLow);
@@ -108,7 +111,7 @@ impl Reason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Eviction {
     pub kind: Kind,
-    /// For an image without a tag, its id.
+    /// The volume's or image's name. An image without a name is identified by its id.
     pub name: String,
     pub bytes: u64,
     pub reason: Reason,
@@ -132,7 +135,7 @@ pub(crate) struct Item {
     pub(crate) used: u64,
 }
 
-/// The items that nothing has used since `time`, least recently used first.
+/// Returns the items last used before `time`, least recently used first.
 pub(crate) fn candidates(mut items: Vec<Item>, time: u64) -> Vec<Item> {
     items.retain(|item| item.used < time);
     items.sort_by_key(|item| item.used);

@@ -57,7 +57,7 @@ impl FakeExecutor {
         if !spec.lease.holds() {
             return Err(Error::NoLease);
         }
-        link(spec).map_err(|error| Error::Machine { action: "link a file", why: error.to_string() })?;
+        symlink_mounts(spec).map_err(|error| Error::Machine { action: "link a file", why: error.to_string() })?;
         let mut child = Command::new(&self.init)
             .arg("run")
             .arg(&spec.control_dir)
@@ -118,8 +118,9 @@ impl FakeExecutor {
     }
 }
 
-/// Processes have no mounts of their own, so mounts below the control directory become symbolic links there.
-fn link(spec: &ContainerSpec) -> io::Result<()> {
+/// Emulates the mounts below the control directory with symlinks, because plain processes have no mounts of
+/// their own.
+fn symlink_mounts(spec: &ContainerSpec) -> io::Result<()> {
     for mount in &spec.mounts {
         let Some(link_path) = mount.to.strip_prefix(CONTROL).map(|name| spec.control_dir.join(name)) else {
             continue;
@@ -139,8 +140,8 @@ fn children(parent: Pid) -> Vec<Pid> {
         .flatten()
         .map(|task| std::fs::read_to_string(task.path().join("children")));
     let lists: Vec<String> = lists.map(Result::unwrap_or_default).collect();
-    let error_text = lists.iter().flat_map(|list| list.split_whitespace());
-    error_text.filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()
+    let words = lists.iter().flat_map(|list| list.split_whitespace());
+    words.filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()
 }
 
 impl Executor for FakeExecutor {

@@ -9,11 +9,11 @@ use sha2::{Digest, Sha256};
 
 const BYTES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/troupe-init"));
 
-/// Installs the init as `DATA/bin/troupe-init-<hash>` with mode 0755 and returns its path. Blocking. Atomic;
-/// can be repeated.
+/// Installs the init atomically as `DATA/bin/troupe-init-<hash>` with mode 0755, and returns its path.
+/// Idempotent. Blocking.
 ///
 /// # Errors
-/// The directory cannot be written.
+/// Fails if the directory cannot be written.
 pub fn install(data_dir: &Path) -> io::Result<PathBuf> {
     let dir = data_dir.join("bin");
     fs::create_dir_all(&dir)?;

@@ -27,7 +27,7 @@ pub use sidecar::{ContainerExtras, ContainerRole, SidecarExecutor, SidecarSpec};
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ContainerId(pub String);
 
-/// Everything that a container may be given. It has no field for privileges or host namespaces.
+/// The settings of a job's container. There is deliberately no field for privileges or host namespaces.
 #[derive(Debug, Clone)]
 pub struct ContainerSpec {
     pub attempt: AttemptId,
@@ -55,7 +55,7 @@ pub struct ContainerSpec {
     pub lease: Lease,
 }
 
-/// A directory or file of this machine that appears in a container. The node names it, never a workflow.
+/// A host directory or file mounted into a container. Only the node chooses the source, never a workflow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mount {
     /// The engine follows symbolic links in this path, so a job must not be able to write to any part of it.
@@ -75,7 +75,7 @@ impl Mount {
     }
 }
 
-/// A device of this machine. The node's configuration names it, never a workflow.
+/// A device on this machine. Only the node's configuration can name a device, never a workflow.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Device {
     /// A device file. It has the same path in the container.
@@ -84,21 +84,23 @@ pub enum Device {
     Driver { driver: String, id: String },
 }
 
-/// Says whether an attempt may still start here. Checked just before the start, because the node may have
-/// been suspended since it decided.
+/// Tells whether an attempt may still start on this node. Checked right before a container starts, because
+/// the node may have been suspended in the meantime.
 #[derive(Debug, Clone)]
 pub struct Lease {
     /// When the node's lease ends; updated as the lease is renewed.
     pub until: watch::Receiver<Option<Instant>>,
-    /// Cancelled when the attempt is given up.
+    /// Fires when the node abandons the attempt.
     pub kill: CancellationToken,
 }
 
 impl Lease {
-    /// When the attempt must stop, as far as is known now. None when it may not run.
+    /// Returns the time at which the attempt must stop unless the lease is renewed, or `None` if it may not
+    /// run.
     #[must_use]
     pub fn end(&self) -> Option<Instant> {
-        // Read the lease first: whoever takes a new lease has already cancelled this attempt if it must end.
+        // Read `until` before `kill`. A node kills its old attempts before taking a new lease, so this order
+        // never applies the new lease to a killed attempt.
         let until = *self.until.borrow();
         until.filter(|_| !self.kill.is_cancelled())
     }
@@ -117,7 +119,7 @@ pub struct ListedContainer {
     pub attempt: AttemptId,
     pub fence: Fence,
     pub part: ContainerRole,
-    /// Decides the network. None for executors without networks.
+    /// The slot whose network the container uses. `None` for executors without networks.
     pub slot: Option<u16>,
     pub state: ListedState,
 }
@@ -133,7 +135,7 @@ pub enum ListedState {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
-    /// 128 + n after signal n.
+    /// The exit code, or 128 + n if signal n killed the process.
     pub code: i64,
     /// The kernel's OOM killer ended a process in the container.
     pub oom_killed: bool,
@@ -151,7 +153,7 @@ pub enum Error {
         /// The engine's own error text.
         why: String,
     },
-    /// The image was here a moment ago. Has the engine's own error text.
+    /// The image was removed between the pull and its use. Holds the engine's error text.
     #[error("the image was removed from this node before it was used: {0}")]
     ImageGone(String),
     /// The engine does not answer, or reports an internal error. Worth a retry.
@@ -160,7 +162,8 @@ pub enum Error {
     /// The container was not started, because the node may not run the attempt now.
     #[error("cannot start the container: this node has no valid lease for the attempt")]
     NoLease,
-    /// This machine lacks something. The job is not at fault, and another machine may have it.
+    /// This machine lacks something that the job needs. The job is not at fault and may succeed on another
+    /// node.
     #[error(
         "this node's Docker daemon cannot {action}: {why}; see docs/operations/install.md for what a node needs"
     )]
@@ -171,7 +174,7 @@ pub enum Error {
     },
     #[error("container {0} no longer exists")]
     Gone(String),
-    /// The job asks for something that Troupe does not allow, or cannot read.
+    /// The job asks for something that Troupe does not allow or cannot parse.
     #[error("cannot {action} in Troupe: {why}")]
     NotAllowed { action: &'static str, why: String },
     /// The engine refused something that the job or its image asks for.
@@ -200,24 +203,24 @@ pub trait Executor: Send + Sync + 'static {
     fn stop(&self, id: &ContainerId, grace: Duration) -> BoxFuture<'_, Result<(), Error>>;
     /// Removes the container by force. No error if it is gone.
     fn remove(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>>;
-    /// All containers of this node.
+    /// Lists this node's containers, including stopped ones.
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>>;
-    /// Whether a container that is listed as [`ListedState::Created`] has started after all. Unlike the list, this
-    /// waits for a start that is under way.
+    /// Returns whether a container listed as [`ListedState::Created`] has in fact started. Unlike `list`,
+    /// waits for a start in progress.
     fn has_started(&self, _: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
         Box::pin(std::future::ready(Ok(true)))
     }
-    /// Removes the networks of slots from this number on, unless something still uses them.
+    /// Removes the networks of slots numbered `from` and higher, unless they are still in use.
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>>;
     /// Keeps the firewall rules for jobs in place. Cheap unless they are due to be set again.
     fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// The names of the images that are here. Tags come before digests, and newer images first.
+    /// Lists the names of local images. Tags come before digests, and newer images come first.
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
-    /// Runs services and container steps. None if this executor has no containers.
+    /// Returns the executor for services and container steps, or `None` if jobs run as plain processes.
     fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
         None
     }

@@ -1,16 +1,15 @@
-//! Parses `options` of a workflow file, which are arguments of `docker create`, into what a container may be
-//! given.
+//! Parses a workflow's container `options`, which are `docker create` arguments.
 //!
-//! A list of allowed options, not of forbidden ones: an engine with a new option opens no new way out of a
+//! Options are checked against an allowlist, so that an option added to Docker cannot open a way out of the
 //! container. Pure.
 
 use std::time::Duration;
 
 use super::Error;
 
-/// Maximum length of the text, in bytes.
+/// Maximum length of an `options` string, in bytes.
 const MAX_BYTES: usize = 16 * 1024;
-/// The engine accepts no shorter time for a health check.
+/// The shortest health check duration that the engine accepts.
 const MIN_HEALTH_DURATION: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,14 +28,14 @@ pub struct ContainerOptions {
     pub tmpfs: Vec<(String, String)>,
     /// Name, soft limit and hard limit; -1 means unlimited.
     pub ulimits: Vec<(String, i64, i64)>,
-    /// In bytes.
+    /// The memory limit, in bytes.
     pub memory: Option<u64>,
-    /// In thousandths of a CPU.
+    /// The CPU limit, in thousandths of a CPU.
     pub cpu_millis: Option<u32>,
-    /// More names by which other containers of the job find this one.
+    /// Additional host names under which the job's other containers reach this container.
     pub aliases: Vec<String>,
     pub env: Vec<(String, String)>,
-    /// Never includes a label of Troupe's own.
+    /// The workflow's container labels. Names starting with `troupe.` are rejected.
     pub labels: Vec<(String, String)>,
     /// The root filesystem is read-only; mounts may be written.
     pub read_only: bool,
@@ -59,7 +58,7 @@ pub struct Health {
     pub retries: Option<u32>,
 }
 
-/// Allowed options, as errors list them.
+/// The allowlist, formatted for error messages.
 const ALLOWED_OPTIONS: &str = "--health-cmd, --health-interval, --health-timeout, --health-retries, --health-start-period, \
                        --no-healthcheck, --hostname, --user, --workdir, --entrypoint, --shm-size, --tmpfs, --ulimit, \
                        --memory, --cpus, --name, --network-alias, --env, --label, --read-only";
@@ -68,17 +67,19 @@ const ALLOWED_OPTIONS: &str = "--health-cmd, --health-interval, --health-timeout
 /// (`nice`, `rtprio`, `rttime`) and those that let it hold kernel memory (`msgqueue`, `sigpending`).
 const ULIMITS: [&str; 9] = ["as", "core", "cpu", "data", "fsize", "memlock", "nofile", "nproc", "stack"];
 
+/// Parses a container's `options` string.
+///
 /// # Errors
-/// [`Error::NotAllowed`] with the option and what is allowed.
+/// Returns [`Error::NotAllowed`] if an option is invalid or not on the allowlist.
 pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
     let mut options = ContainerOptions::default();
-    let mut error_text = split(text)?.into_iter();
-    while let Some(word) = error_text.next() {
+    let mut words = split(text)?.into_iter();
+    while let Some(word) = words.next() {
         let (name, explicit) = match word.split_once('=') {
             Some((name, value)) if name.starts_with("--") => (name.to_owned(), Some(value.to_owned())),
             _ => (word.clone(), None),
         };
-        let (name, explicit) = long(&name, explicit);
+        let (name, explicit) = expand_short_option(&name, explicit);
         if set_flag(&mut options, &name, explicit.as_deref())? {
             continue;
         }
@@ -87,7 +88,7 @@ pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
         }
         let value = match explicit {
             Some(value) => value,
-            None => error_text.next().ok_or_else(|| refused(format!("{name} has no value")))?,
+            None => words.next().ok_or_else(|| refused(format!("{name} has no value")))?,
         };
         set(&mut options, &name, value)?;
     }
@@ -95,7 +96,7 @@ pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
 }
 
 /// Turns a short option into its long form. The value may follow a short option without a space.
-fn long(name: &str, explicit: Option<String>) -> (String, Option<String>) {
+fn expand_short_option(name: &str, explicit: Option<String>) -> (String, Option<String>) {
     for (short, long) in [
         ("-h", "--hostname"),
         ("-u", "--user"),
@@ -148,7 +149,7 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
         "--hostname" => {
             options.hostname = Some(parse_host_name(&value).ok_or_else(|| bad("is not a host name"))?)
         }
-        // Several jobs may ask for one name at once, so it is only that of a host in the job's network.
+        // Treat `--name` as a network alias, because concurrent jobs may ask for the same container name.
         "--name" | "--network-alias" => {
             options.aliases.push(parse_host_name(&value).ok_or_else(|| bad("is not a host name"))?)
         }
@@ -212,7 +213,7 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
     if text.contains('\0') {
         return Err(refused("the options contain a NUL".to_owned()));
     }
-    let (mut error_text, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match (quote, character) {
@@ -221,7 +222,7 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
                 quote = Some(character);
                 word.get_or_insert_default();
             }
-            (None, character) if character.is_whitespace() => error_text.extend(word.take()),
+            (None, character) if character.is_whitespace() => words.extend(word.take()),
             (None | Some('"'), '\\') => {
                 let next =
                     characters.next().ok_or_else(|| refused("the options end in a backslash".to_owned()))?;
@@ -237,8 +238,8 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
     match quote {
         Some(quote) => Err(refused(format!("the quote {quote} is not closed"))),
         None => {
-            error_text.extend(word);
-            Ok(error_text)
+            words.extend(word);
+            Ok(words)
         }
     }
 }
@@ -292,8 +293,7 @@ fn parse_ulimit(text: &str) -> Option<(String, i64, i64)> {
     Some((name.to_owned(), number(soft)?, number(hard)?))
 }
 
-/// Accepts a host name that can be looked up. Underscores are allowed, because names of services often have
-/// them.
+/// Validates a host name. Allows underscores, because service names often contain them.
 pub fn parse_host_name(text: &str) -> Option<String> {
     let is_valid_byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
     let first = text.bytes().next()?;

@@ -1,17 +1,17 @@
-//! Divides a job's memory between its container and its services: together they get what the node has
-//! reserved for the job. CPU is not divided, because what one container does not use the others may. Pure.
+//! Divides a job's reserved memory between its container and its services. CPU is not divided, because one
+//! container can use what the others leave idle. Pure.
 
 use common::size::MIB;
 use domain::Resources;
 
 use super::Error;
 
-/// The resources of the job's own container, then those of each service. A service gets the memory that its
-/// options name, in bytes. The job's container and the services without such an option share the rest
-/// equally.
+/// Returns the resources of the job's own container and of each service. `requested` holds each service's
+/// `--memory` option in bytes. The job's container and the services without that option share the remaining
+/// memory equally.
 ///
 /// # Errors
-/// [`Error::NotAllowed`] when no memory would be left.
+/// Returns [`Error::NotAllowed`] if no memory would remain.
 pub fn divide_memory(
     job: Resources,
     requested: &[Option<u64>],

@@ -21,9 +21,9 @@ use super::{ContainerId, Device, Error, Exit, Lease, Mount};
 pub enum ContainerRole {
     /// The job's own container, in which its steps run.
     Job,
-    /// Has the service's name.
+    /// A service, identified by its name.
     Service(String),
-    /// Has the step's number in the log.
+    /// A container step, identified by its order number.
     Step(u16),
     /// A Docker engine for this job alone.
     Engine,
@@ -60,7 +60,7 @@ pub struct ContainerExtras {
     pub options: ContainerOptions,
     pub volumes: Vec<Volume>,
     pub devices: BTreeSet<Device>,
-    /// Busy CPUs are divided in proportion to this: the thousandths of a CPU that are reserved for the container.
+    /// The container's relative CPU weight under contention, as the thousandths of a CPU reserved for it.
     pub cpu_weight_millis: Option<u32>,
 }
 
@@ -77,11 +77,12 @@ pub struct Volume {
 /// Paths in a container that belong to the node or the engine.
 const RESERVED_PATHS: [&str; 6] = ["/troupe", "/troupe-init", "/troupe-objects", "/proc", "/sys", "/dev"];
 
-/// How the names of the node's own volumes begin.
+/// Name prefix of the volumes that the node creates itself. Workflows may not use it.
 const RESERVED_VOLUME_PREFIX: &str = "troupe.";
 
 impl Volume {
-    /// The volume for installed tools at `path`. `image` is the id of the image that fills it.
+    /// Returns the tool cache volume to mount at `path`. `image` is the id of the image that supplies its
+    /// initial content.
     #[must_use]
     pub fn for_tools(repo: RepoId, slot: u16, image: &str, path: &str) -> Self {
         let name =
@@ -94,18 +95,19 @@ impl Volume {
     pub fn scoped_to(self, scope: VolumeScope) -> Self {
         let name = self.name.and_then(|(repo, name)| match scope {
             VolumeScope::Job => None,
-            // Before release 0.3, every branch could write to the volumes with the plain names.
+            // Branches get the plain names, because before release 0.3 every branch could write to those
+            // volumes.
             VolumeScope::Branches => Some((repo, name)),
             VolumeScope::ProtectedRefs => Some((repo, format!("{RESERVED_VOLUME_PREFIX}protected-{name}"))),
         });
         Self { name, ..self }
     }
 
-    /// Reads `name:/path`, `name:/path:ro` and `/path`.
+    /// Parses `name:/path`, `name:/path:ro` or `/path`.
     ///
     /// # Errors
-    /// [`Error::NotAllowed`] for a host directory, an invalid name or path, or a named volume in a job without a
-    /// repository.
+    /// Returns [`Error::NotAllowed`] for a host directory, an invalid name or path, or a named volume in a
+    /// job without a repository.
     pub fn parse(text: &str, repo: Option<RepoId>) -> Result<Self, Error> {
         let refused = |why: &str| {
             let shown: String = text.chars().filter(|c| !c.is_control()).take(200).collect();
@@ -188,10 +190,10 @@ impl FromStr for ServicePort {
     }
 }
 
-/// Checks the name of a service.
+/// Validates a service's name.
 ///
 /// # Errors
-/// [`Error::NotAllowed`].
+/// Returns [`Error::NotAllowed`] unless the name is a valid host name.
 pub fn parse_service_name(text: &str) -> Result<String, Error> {
     let why = format!(
         "{text:?} must have 1 to 63 letters, digits, '-', '_' and '.', and begin with a letter, a digit or '_'"
@@ -205,11 +207,11 @@ pub struct SidecarSpec {
     pub fence: Fence,
     pub part: ContainerRole,
     pub image: String,
-    /// The attempt's permit file. The init's guard in the container obeys it.
+    /// The attempt's permit file. `troupe-init guard` kills the container's command when the permit expires.
     pub permit: PathBuf,
     /// Directories and files of the attempt.
     pub mounts: Vec<Mount>,
-    /// The working directory. None uses that of the options or the image.
+    /// The working directory. `None` falls back to `--workdir` in the options, then to the image's.
     pub workdir: Option<String>,
     pub env: Vec<(String, String)>,
     /// Replaces the image's entrypoint.
@@ -228,14 +230,13 @@ pub struct SidecarSpec {
     pub lease: Lease,
 }
 
-/// The state of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServiceHealth {
     /// Running, but its health is not known yet.
     Starting,
     /// Running, and healthy or without a health check.
     Healthy,
-    /// Its health check fails. Has the check's last output.
+    /// The health check fails. Holds the check's last output.
     Unhealthy(String),
     Ended(Exit),
 }
@@ -244,8 +245,8 @@ pub type Bytestream = BoxStream<'static, Result<Bytes, Error>>;
 
 /// Runs services and container steps, and copies files out of and into all containers of an attempt.
 pub trait SidecarExecutor: Send + Sync {
-    /// Makes sure that an image is here. With credentials, it is pulled every time, because the image that is
-    /// here may have been pulled with someone else's.
+    /// Makes an image available locally. With credentials, always pulls, because the local copy may have been
+    /// pulled with someone else's.
     fn ensure_image_as<'a>(
         &'a self,
         image: &'a str,
@@ -258,14 +259,15 @@ pub trait SidecarExecutor: Send + Sync {
         spec: SidecarSpec,
         attach: bool,
     ) -> BoxFuture<'_, Result<(ContainerId, Bytestream), Error>>;
-    /// Starts a Docker engine for one job, and returns when it answers at the file `socket`. Whoever can use it is in
-    /// effect root on this machine.
+    /// Starts a Docker engine for one job, and returns once it listens on `socket`. Anyone who can use that
+    /// engine is effectively root on this machine.
     fn start_engine<'a>(
         &'a self,
         spec: SidecarSpec,
         socket: &'a str,
     ) -> BoxFuture<'a, Result<ContainerId, Error>>;
-    /// Makes this process's user the owner of these directories of a job's engine, so that they can be removed.
+    /// Makes this process's user the owner of `directories` in a job's engine container, so that it can
+    /// delete them.
     fn reclaim_ownership<'a>(
         &'a self,
         id: &'a ContainerId,
@@ -278,7 +280,7 @@ pub trait SidecarExecutor: Send + Sync {
     fn address<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Option<IpAddr>, Error>>;
     /// The last lines of the container's output.
     fn last_output<'a>(&'a self, id: &'a ContainerId, lines: u32) -> BoxFuture<'a, Result<Vec<u8>, Error>>;
-    /// A tar archive of an absolute path in a container. None if the path does not exist.
+    /// Streams an absolute path in a container as a tar archive. Returns `None` if the path does not exist.
     fn download<'a>(
         &'a self,
         id: &'a ContainerId,
@@ -291,27 +293,29 @@ pub trait SidecarExecutor: Send + Sync {
         tar: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> BoxFuture<'a, Result<(), Error>>;
     fn settings<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerSettings, Error>>;
-    /// Removes images and volumes that this node created, least recently used first, while they exceed the budget or
-    /// the disk is low. Calls `removed` for each. Keeps those in use, the images in `needed` and the configured
-    /// images.
+    /// Removes images and volumes that this node created, least recently used first, while they exceed the
+    /// budget or disk space is low. Calls `removed` for each. Keeps items in use, the images in `needed` and
+    /// the configured images.
     fn evict<'a>(
         &'a self,
         needed: &'a [String],
         removed: &'a (dyn Fn(Eviction) + Sync),
     ) -> BoxFuture<'a, Result<Usage, Error>>;
-    /// Removes volumes of repositories that `used` says are no longer needed.
+    /// Removes the volumes of every repository for which `used` returns false.
     fn forget_volumes<'a>(
         &'a self,
         used: &'a (dyn Fn(RepoId) -> bool + Sync),
     ) -> BoxFuture<'a, Result<(), Error>>;
-    /// Builds an image from a directory of this machine and returns its name, which is made from the content of
-    /// the directory: a node builds the same content once. `dockerfile` is relative to the directory. The stream
-    /// `lines` gets the engine's build output as text. No job may be able to replace a part of the directory's
-    /// own path; links below it are not followed. Each step of the build gets at most `resources`; 0 means
-    /// unlimited.
+    /// Builds an image from a host directory and returns its name. The name is derived from the directory's
+    /// content, so a node builds the same content only once.
+    ///
+    /// `dockerfile` is relative to `directory`, and `lines` receives the build output. Each build step is
+    /// limited to `resources`, where 0 means unlimited. Symlinks below `directory` are not followed, but the
+    /// caller must make sure that no job can replace a component of `directory` itself.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the build fails, [`Error::Machine`], [`Error::Unreachable`].
+    /// Returns [`Error::Refused`] if the build fails, and [`Error::Machine`] or [`Error::Unreachable`] if the
+    /// machine or the engine is at fault.
     fn build_image<'a>(
         &'a self,
         directory: &'a Path,
@@ -319,13 +323,13 @@ pub trait SidecarExecutor: Send + Sync {
         resources: Resources,
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>>;
-    /// The id of an image that is here.
+    /// Returns the id of a local image.
     fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>>;
-    /// Whether an image that is here has this absolute path. Remembered for each image id.
+    /// Returns whether a local image contains the absolute `path`. Results are cached by image id.
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
 }
 
-/// Names that the engine accepts in place of ids.
+/// A container's name and its network's name. The engine accepts both in place of ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerNames {
     pub id: String,

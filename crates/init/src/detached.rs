@@ -13,10 +13,10 @@ use crate::process::ProcessExit;
 use crate::spool::{OrderId, now_ms};
 use crate::state::{Deadline, State};
 
-/// Further background processes wait, as on GitHub.
+/// Maximum number of background processes running at once. Further ones wait, as on GitHub.
 const MAX_CONCURRENT: usize = 10;
 
-/// How the process has ended, the files that it may have written, and when it ended.
+/// A background process's exit status, its command files, and its end time in milliseconds since 1970.
 type DetachedResult = (ProcessExit, Option<StepFiles>, u64);
 
 pub struct DetachedProcess {
@@ -25,7 +25,8 @@ pub struct DetachedProcess {
 }
 
 impl DetachedProcess {
-    /// The order's own time limit counts from when the process starts. See [`Job::process`] for the rest.
+    /// Starts a background process once a slot is free. `timeout_ms` counts from the process's actual start.
+    /// See [`Job::process`] for the other arguments.
     pub fn start(
         job: &Arc<Job>,
         id: OrderId,
@@ -51,7 +52,7 @@ impl DetachedProcess {
                 (false, _) => Ok((None, None, Outcome::TimedOut)),
                 (_, false) => Ok((None, None, Outcome::Cancelled)),
                 _ => {
-                    let until = shared.earlier(shared.after(timeout_ms), deadline);
+                    let until = shared.earlier(shared.deadline_after(timeout_ms), deadline);
                     job.process(id, &run, files.as_ref(), until, cancellable)
                 }
             };

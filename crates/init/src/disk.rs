@@ -2,10 +2,9 @@
 
 use std::io;
 
-/// Exit code of the init when it could not write because of such an error. The result of the job is then
-/// unknown.
+/// The init's exit code when a full or failing disk kept it from writing. The job's result is then unknown.
 pub const FAILED: i32 = 74;
-/// The same on all architectures that Troupe supports.
+/// The error number for an I/O error. It is the same on all supported architectures.
 const EIO: i32 = 5;
 
 #[must_use]

@@ -1,4 +1,4 @@
-//! The files through which a step sets outputs, variables and the like.
+//! The command files through which a step sets outputs, variables and other state, such as `GITHUB_OUTPUT`.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read};
@@ -9,8 +9,8 @@ use init::wire::{FILES, FrameKind, MAX_CHUNK, MAX_FILE};
 
 use crate::spool::Spool;
 
-/// The same on all architectures that Troupe supports. Needed because a job could replace a file by a FIFO,
-/// and opening that would block.
+/// Keeps `open` from blocking if the job has replaced a file with a FIFO. The value is the same on all
+/// supported architectures.
 const O_NONBLOCK: i32 = 0o4000;
 
 /// Opens the FIFO that tells the node to read the spool. None if the node has not created it.
@@ -20,7 +20,7 @@ pub fn open_wakeup_fifo(control: &Path) -> Option<File> {
         .then(|| OpenOptions::new().read(true).write(true).custom_flags(O_NONBLOCK).open(path).ok())?
 }
 
-/// The files of one order.
+/// The command files of one order.
 pub struct StepFiles {
     directory: PathBuf,
 }
@@ -43,8 +43,8 @@ impl StepFiles {
         FILES.iter().map(|(name, variable)| (*variable, self.directory.join(name)))
     }
 
-    /// Writes the files' content to the spool and removes them. Returns a bit for each file that is too large
-    /// or could not be read.
+    /// Copies the files' content to the spool and removes them. Returns a bit mask of the files that were too
+    /// large or unreadable.
     pub fn write_to_spool(self, spool: &Spool, step: u16) -> io::Result<u8> {
         let mut bad = 0;
         for (file, (name, _)) in FILES.iter().enumerate() {
@@ -63,7 +63,8 @@ impl StepFiles {
     }
 }
 
-/// A missing file counts as empty.
+/// Reads one command file. A missing file counts as empty. Returns `None` if the file is too large,
+/// unreadable or not a regular file.
 fn read(path: &Path) -> Option<Vec<u8>> {
     let file = match OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(Vec::new()),

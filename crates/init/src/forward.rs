@@ -1,5 +1,5 @@
-//! Forwards ports of the job's `localhost` to services. Jobs without a container of their own expect them
-//! there, as on a machine where the engine publishes their ports. Also forwards one to the node's socket.
+//! Forwards ports on the job's `localhost` to its services, where jobs without a container of their own
+//! expect them. Also forwards one port to the node's cache and artifact socket.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -15,7 +15,6 @@ use init::wire::{FORWARDS, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 
 /// Stack size of a thread that only copies data.
 const COPY_STACK_BYTES: usize = 256 * 1024;
-/// Bytes that are copied at a time.
 const COPY_BUFFER_BYTES: usize = 64 * 1024;
 /// Pause after a connection could not be accepted or made.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -45,8 +44,8 @@ enum Target {
     Node(Arc<File>),
 }
 
-/// Listens on all ports in the control directory's file. Returns errors for those that failed.
-pub fn begin(control: &Path) -> Vec<String> {
+/// Starts forwarding the ports listed in the control directory. Returns a message for each port that failed.
+pub fn start(control: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(control.join(FORWARDS)).unwrap_or_default();
     let mut refused = Vec::new();
     for line in text.lines() {
@@ -63,7 +62,7 @@ pub fn begin(control: &Path) -> Vec<String> {
     refused
 }
 
-/// Listens for the node's cache and artifact services, if the job has them.
+/// Starts forwarding connections to the node's cache and artifact services, if the job has them.
 pub fn forward_to_node(control: &Path) -> Result<(), String> {
     let directory = control.join(TOOLKIT);
     let Ok(text) = std::fs::read_to_string(directory.join(TOOLKIT_ADDRESS)) else { return Ok(()) };
@@ -76,7 +75,7 @@ pub fn forward_to_node(control: &Path) -> Result<(), String> {
 
 fn listen(port: u16, to: SocketAddr) -> io::Result<()> {
     serve(TcpListener::bind((Ipv4Addr::LOCALHOST, port))?, Target::Service(to))?;
-    // Without IPv6 on this machine, nobody connects over it.
+    // Ignore a failure to bind, because the machine may have no IPv6.
     TcpListener::bind((Ipv6Addr::LOCALHOST, port))
         .map_or(Ok(()), |listener| serve(listener, Target::Service(to)))
 }
@@ -108,7 +107,7 @@ fn connect(from: TcpStream, to: &Target) -> io::Result<()> {
 }
 
 fn connect_to_node(directory: &File) -> io::Result<UnixStream> {
-    // The path in a socket's address has at most 107 bytes.
+    // Connect through `/proc/self/fd`, because a socket path is limited to 107 bytes.
     let (path, began) = (format!("/proc/self/fd/{}/{TOOLKIT_SOCKET}", directory.as_raw_fd()), Instant::now());
     loop {
         match UnixStream::connect(&path) {

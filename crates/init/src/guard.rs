@@ -19,10 +19,10 @@ use crate::{forward, sys};
 const NOT_FOUND: i32 = 127;
 const NOT_EXECUTABLE: i32 = 126;
 
-/// Runs the command. Returns its exit code, or 128 + n after signal n.
+/// Runs the command. Returns its exit code, or 128 + n if signal n killed it.
 ///
 /// # Errors
-/// The permit is missing or cannot be opened.
+/// Fails if the permit cannot be opened or no command was given.
 pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Result<i32> {
     let missing = |what| io::Error::new(io::ErrorKind::NotFound, what);
     let lease = Lease::open(control)?.ok_or_else(|| missing("there is no permit"))?;

@@ -1,4 +1,4 @@
-//! Chooses a home directory for users who have none in the image, or one that they cannot write.
+//! Chooses a fallback home directory for a user whose `HOME` is missing or not writable.
 
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions};
@@ -11,8 +11,8 @@ pub fn fallback_home() -> Option<&'static str> {
     (!is_usable(&home)).then_some("/tmp")
 }
 
-/// Whether the directory can be written. Creates it if it is missing. In a read-only container, the image's
-/// own home directory is kept, because its files may be needed.
+/// Returns whether `home` is writable, creating it if needed. A home directory on a read-only root file
+/// system also counts as usable, because steps may need its files.
 fn is_usable(home: &OsStr) -> bool {
     if home.is_empty() || fs::create_dir_all(home).is_err() {
         return false;

@@ -14,10 +14,10 @@ use init::permit::{self, Permit};
 use crate::state::{self, SharedState};
 use crate::sys;
 
-/// Maximum time between two checks of the permit. After a suspend, sleeps may not be over although the permit
-/// has expired.
+/// Maximum time between two checks of the permit. Sleeps do not count time in suspend, so one long sleep
+/// could outlast the permit.
 pub const PERMIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often to read a permit that is just being written.
+/// How many times to read the permit if its checksum is wrong, which happens while the node is writing it.
 const MAX_PERMIT_READS: usize = 100;
 
 /// The permit file, which the node writes and the init reads. Also keeps the last valid permit.
@@ -47,7 +47,8 @@ impl Lease {
     }
 }
 
-/// Ends the job when its permit expires. If it has already expired, ends the job before it starts.
+/// Starts a thread that ends the job when its permit expires. Exits at once if the permit has already
+/// expired.
 pub fn watch(shared: Arc<SharedState>) {
     if let Some(left) = remaining_or_exit(&shared, permit::EXPIRED_BEFORE_START_EXIT_CODE) {
         thread::spawn(move || {
@@ -63,11 +64,12 @@ pub fn watch(shared: Arc<SharedState>) {
     }
 }
 
-/// Remaining time. None without a permit or clock, because then nobody can tell.
+/// Returns the permit's remaining time, or exits with `code` if it has expired. Returns `None` if the permit
+/// or the clock is unavailable.
 fn remaining_or_exit(shared: &SharedState, code: i32) -> Option<Duration> {
     let left = Duration::from_millis(shared.permit()?.until_ms.saturating_sub(sys::since_boot_ms()?));
     if left.is_zero() {
-        state::end(shared, code);
+        state::kill_steps_and_exit(shared, code);
     }
     Some(left)
 }

@@ -6,10 +6,11 @@ use std::os::unix::fs::chroot;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Directories with an administrator's programs, including NixOS.
+/// The search path for the host's administration tools. The last entry is for NixOS.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/run/current-system/sw/bin";
 
-/// Replaces this process by the shell. Returns only on error.
+/// Changes root to the host's file system and replaces this process with a shell running the script. Returns
+/// only on error.
 pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Error {
     let (Some(root), Some(script)) = (args.next(), args.next()) else {
         return io::Error::new(io::ErrorKind::InvalidInput, "expected ROOT and SCRIPT");

@@ -39,11 +39,11 @@ fn run(control: PathBuf) -> io::Result<bool> {
     lease::watch(Arc::clone(&state));
     let announced = Arc::clone(&state);
     if control.join(Order::file(1)).exists() {
-        // The node wrote this order before this process could be told about it.
+        // The node writes the first order before the container starts, so it never announces that order.
         state.change(|s| s.announced = 1);
     }
     thread::spawn(move || state::read_control_fifo(fifo, announced));
-    for refused in forward::begin(&control) {
+    for refused in forward::start(&control) {
         eprintln!("troupe-init: {refused}");
     }
     let (spool, home) = (Arc::new(spool::Spool::new(spool, wakeup)), home::fallback_home());
@@ -53,7 +53,7 @@ fn run(control: PathBuf) -> io::Result<bool> {
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
     let what = args.next();
-    sys::allow_open_files();
+    sys::raise_open_files_limit();
     if what.as_ref().is_some_and(|what| what == "guard") {
         return run_guard(args);
     }

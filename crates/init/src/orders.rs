@@ -28,7 +28,7 @@ struct RunState {
     deadline: Option<Deadline>,
     /// The job is cancelled or out of time. Until the deadline, only orders with `stopping` are run.
     stopping: bool,
-    /// By the number of their order.
+    /// Background processes that have not been joined yet, keyed by order number.
     detached: BTreeMap<u32, DetachedProcess>,
 }
 
@@ -36,7 +36,7 @@ impl Job {
     /// Runs all orders. Returns whether the job succeeded. An error means that the spool or the control
     /// directory failed, or that an order is invalid.
     pub fn run(self: &Arc<Self>) -> io::Result<bool> {
-        let deadline = self.shared.after(self.plan.timeout_ms);
+        let deadline = self.shared.deadline_after(self.plan.timeout_ms);
         let mut run_state = RunState { deadline, stopping: false, detached: BTreeMap::new() };
         for number in 1.. {
             let order = self.next(number, &mut run_state)?;
@@ -59,7 +59,7 @@ impl Job {
         Ok(false)
     }
 
-    /// Waits for an order.
+    /// Waits until the node announces order `number`, then reads it.
     fn next(&self, number: u32, run_state: &mut RunState) -> io::Result<Order> {
         loop {
             self.check_stopping(run_state)?;
@@ -78,23 +78,24 @@ impl Job {
         Ok(order)
     }
 
-    /// Starts to stop if the job is cancelled or out of time, and reports that.
+    /// Enters the stopping state and reports it in the spool, if the job was cancelled or timed out.
     fn check_stopping(&self, run_state: &mut RunState) -> io::Result<()> {
         if run_state.stopping {
             return Ok(());
         }
         let outcome = if self.shared.lock().cancelled {
             Outcome::Cancelled
-        } else if self.shared.is_over(run_state.deadline) {
+        } else if self.shared.has_passed(run_state.deadline) {
             Outcome::TimedOut
         } else {
             return Ok(());
         };
-        (run_state.deadline, run_state.stopping) = (self.shared.after(self.plan.grace_ms.max(1)), true);
+        (run_state.deadline, run_state.stopping) = (self.shared.deadline_after(self.plan.grace_ms.max(1)), true);
         self.spool.append(0, FrameKind::Stopping { outcome })
     }
 
-    /// Runs even after the job's deadline: the process has ended by then, and its output is still wanted.
+    /// Waits for a background process and reports its output and result. Runs even after the job's deadline,
+    /// because the output is still needed.
     fn join(
         &self,
         number: u32,
@@ -127,7 +128,7 @@ impl Job {
     ) -> io::Result<Outcome> {
         self.check_stopping(run_state)?;
         let step = order.step;
-        let late = run_state.stopping && (!order.stopping || self.shared.is_over(run_state.deadline));
+        let late = run_state.stopping && (!order.stopping || self.shared.has_passed(run_state.deadline));
         if late {
             let outcome = Outcome::Skipped;
             let over =
@@ -136,10 +137,10 @@ impl Job {
             return Ok(outcome);
         }
         self.spool.append(step, FrameKind::OrderStarted { order: number })?;
-        let until = self.shared.earlier(self.shared.after(order.timeout_ms), run_state.deadline);
+        let until = self.shared.earlier(self.shared.deadline_after(order.timeout_ms), run_state.deadline);
         let mut bad_files = 0;
         let (exit_code, signal, outcome) = match run {
-            None => self.host(number, until, run_state),
+            None => self.wait_for_node_step(number, until, run_state),
             Some(run) if matches!(order.work, Work::Detach(_)) => {
                 let id = OrderId { number, step };
                 let detached = DetachedProcess::start(
@@ -169,7 +170,7 @@ impl Job {
         Ok(outcome)
     }
 
-    fn host(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> ProcessExit {
+    fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> ProcessExit {
         let cancellable = !run_state.stopping;
         let answer = |s: &State| s.host.filter(|(order, _)| *order == number);
         self.shared.wait(until, |s| answer(s).is_some() || (cancellable && s.cancelled));

@@ -1,8 +1,8 @@
 //! The permit: a file in the control directory that says until when a job may run, and how long it was
 //! paused.
 //!
-//! The node overwrites the file in place, and the init may read it at any time. So it has a checksum: a
-//! partial write is ignored.
+//! The node overwrites the file in place while the init may be reading it. A checksum lets the init detect
+//! and ignore a partial write.
 
 /// File name in the control directory.
 pub const FILE: &str = "permit";
@@ -13,7 +13,7 @@ pub const EXPIRED_EXIT_CODE: i32 = 75;
 /// run.
 pub const EXPIRED_BEFORE_START_EXIT_CODE: i32 = 76;
 
-const CHECK: u64 = 0x7472_6f75_7065_0001;
+const CHECKSUM_SEED: u64 = 0x7472_6f75_7065_0001;
 
 /// All times in milliseconds. `until_ms` is measured since the machine's boot, including time in suspend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Permit {
     #[must_use]
     pub fn encode(&self) -> [u8; BYTES] {
         let mut bytes = [0; BYTES];
-        let words = [self.until_ms, self.paused_ms, self.until_ms ^ self.paused_ms.rotate_left(32) ^ CHECK];
+        let words = [self.until_ms, self.paused_ms, self.until_ms ^ self.paused_ms.rotate_left(32) ^ CHECKSUM_SEED];
         for (place, word) in bytes.chunks_exact_mut(8).zip(words) {
             place.copy_from_slice(&word.to_le_bytes());
         }

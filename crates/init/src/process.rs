@@ -20,7 +20,8 @@ use crate::sys;
 pub type ProcessExit = (Option<i32>, Option<i32>, Outcome);
 
 impl Job {
-    /// With `cancellable`, a cancel of the job ends the process.
+    /// Runs an order's process until it exits or `until` passes. If `cancellable` is set, cancelling the job
+    /// also stops the process.
     pub fn process(
         &self,
         id: OrderId,
@@ -40,7 +41,7 @@ impl Job {
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let spawned = {
-            // Keep the state locked, so that a kill finds either no process or its complete group.
+            // Hold the lock while spawning, so that a concurrent kill cannot miss the new process group.
             let mut state = self.shared.lock();
             let spawned = command.spawn();
             state.groups.extend(spawned.as_ref().ok().map(Child::id));
@@ -86,16 +87,16 @@ impl Job {
         };
         if !ended {
             sys::signal_group(pid, sys::TERM);
-            self.shared.wait(self.shared.after(self.plan.grace_ms.max(1)), exited);
+            self.shared.wait(self.shared.deadline_after(self.plan.grace_ms.max(1)), exited);
             // Kill the group even if its leader has ended, because other processes may have ignored TERM. The
             // leader is not reaped yet, so the group's id is still valid.
             sys::signal_group(pid, sys::KILL);
         }
-        // After reaping, the id may belong to another process group.
+        // Forget the group before reaping its leader, because the id may be reused afterwards.
         self.shared.change(|s| s.groups.retain(|group| *group != pid));
         let status = child.wait()?;
         let drained = |s: &State| s.drained.get(&number) == Some(&2);
-        self.shared.wait(self.shared.after(self.plan.drain_ms.max(1)), drained);
+        self.shared.wait(self.shared.deadline_after(self.plan.drain_ms.max(1)), drained);
         let outcome = match (ended, cancelled) {
             (true, _) if status.success() => Outcome::Succeeded,
             (true, _) => Outcome::Failed,

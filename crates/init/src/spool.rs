@@ -10,7 +10,7 @@ use init::wire::{Frame, FrameKind, MAX_CHUNK};
 
 /// Limits the buffered output of one detached order, which stays on disk until the order is joined.
 const MAX_HELD_BYTES: u64 = 64 << 20;
-const MASK: &[u8] = b"add-mask";
+const ADD_MASK_COMMAND: &[u8] = b"add-mask";
 
 /// An order's number, and the step that it belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -27,9 +27,9 @@ struct Inner {
     file: File,
     /// A FIFO that tells the node to read the spool. The node may not be there to read it.
     wakeup: Option<File>,
-    /// The order whose output is accepted.
+    /// The current order. Output of other orders is dropped, unless they are in `held`.
     open: Option<u32>,
-    /// The frames of detached orders, and their size.
+    /// For each detached order, the file that buffers its frames and the number of bytes buffered.
     held: BTreeMap<u32, (File, u64)>,
     /// Error code of a failed write. The spool may end with a partial frame, so nothing more may be written.
     failed: Option<i32>,
@@ -50,7 +50,8 @@ impl Spool {
         let mut inner = self.lock();
         match &kind {
             FrameKind::OrderStarted { order } => inner.open = Some(*order),
-            // Drop later output of processes that the order left behind: its frames must come before its end.
+            // Drop later output from the order's leftover processes, because no frame may follow the order's
+            // end.
             FrameKind::OrderOver { .. } => inner.open = None,
             _ => {}
         }
@@ -70,7 +71,7 @@ impl Spool {
         if let Some((file, bytes)) = inner.held.get_mut(&order) {
             let (mut frames, was_full) = (frame(kind), *bytes >= MAX_HELD_BYTES);
             // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
-            if was_full && !frames.windows(MASK.len()).any(|part| part == MASK) {
+            if was_full && !frames.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND) {
                 return Ok(());
             }
             *bytes += frames.len() as u64;
@@ -79,19 +80,21 @@ impl Spool {
                 let words = "troupe: further output is dropped until a step waits for this one";
                 frames.extend(frame(FrameKind::Stderr(format!("\n{words}\n").into_bytes())));
             }
-            // After a part of a frame, nothing in the spool could be read.
+            // Treat a failed write as a spool failure, because a partial frame would make the rest of the
+            // spool unreadable.
             let written = file.write_all(&frames);
             return inner.write(|_| written);
         }
         if inner.open == Some(order) { inner.write(|file| file.write_all(&frame(kind))) } else { Ok(()) }
     }
 
-    /// Keeps the output of an order in this empty file.
+    /// Buffers an order's output in the empty `file` until `release` is called.
     pub fn hold(&self, order: u32, file: File) {
         self.lock().held.insert(order, (file, 0));
     }
 
-    /// Appends the output that was kept, and accepts what follows it, as that of the order that has just started.
+    /// Appends a detached order's buffered output to the spool. Its further output goes straight to the
+    /// spool.
     pub fn release(&self, order: u32) -> io::Result<()> {
         let mut inner = self.lock();
         let Some((mut held, _)) = inner.held.remove(&order) else { return Ok(()) };
@@ -103,8 +106,8 @@ impl Spool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Copies a pipe to the spool until its end. Keeps reading after the order has ended, so that no process
-    /// blocks on a full pipe.
+    /// Copies a pipe to the spool until end of file. Keeps reading after the order has ended, so that no
+    /// process blocks on a full pipe.
     pub fn pump(&self, id: OrderId, mut pipe: impl Read, kind: fn(Vec<u8>) -> FrameKind) -> io::Result<()> {
         let mut chunk = vec![0; MAX_CHUNK];
         loop {

@@ -21,13 +21,13 @@ pub struct State {
     pub groups: BTreeSet<u32>,
     /// Detached orders that have not ended.
     pub detached: BTreeSet<u32>,
-    /// Detached orders that must end now.
+    /// Detached orders whose process must be stopped.
     pub to_cancel: BTreeSet<u32>,
     /// The last order that the node ran itself, and its exit code.
     pub host: Option<(u32, i32)>,
     /// Orders whose process has ended.
     pub exited: BTreeSet<u32>,
-    /// Number of output pipes that have ended, by order.
+    /// For each order, how many of its output pipes have reached end of file.
     pub drained: BTreeMap<u32, usize>,
 }
 
@@ -55,12 +55,13 @@ pub struct SharedState {
 }
 
 impl SharedState {
-    /// `lease` is where the permit is read from.
+    /// Creates the initial state. `lease` gives access to the permit file.
     pub fn new(lease: Option<Lease>) -> Self {
         Self { state: Mutex::default(), wakeup: Condvar::new(), lease }
     }
 
-    /// Total paused time. Always read again, because a job that resumes must know it at once.
+    /// Returns the total paused time. Reads the permit on every call, so that a resumed job sees the new
+    /// value at once.
     fn paused(&self) -> Duration {
         Duration::from_millis(self.permit().map_or(0, |permit| permit.paused_ms))
     }
@@ -69,17 +70,17 @@ impl SharedState {
         self.lease.as_ref().and_then(Lease::read)
     }
 
-    /// A limit this many milliseconds from now. 0 means no limit.
-    pub fn after(&self, ms: u64) -> Option<Deadline> {
+    /// Returns a deadline `ms` milliseconds from now, or `None` if `ms` is 0.
+    pub fn deadline_after(&self, ms: u64) -> Option<Deadline> {
         (ms > 0).then(|| Deadline { at: Instant::now() + Duration::from_millis(ms), paused: self.paused() })
     }
 
     /// Whether there is a limit and it has passed.
-    pub fn is_over(&self, limit: Option<Deadline>) -> bool {
+    pub fn has_passed(&self, limit: Option<Deadline>) -> bool {
         limit.is_some_and(|limit| limit.left(self.paused()).is_zero())
     }
 
-    /// The limit that ends first.
+    /// Returns the earlier of two optional deadlines.
     pub fn earlier(&self, a: Option<Deadline>, b: Option<Deadline>) -> Option<Deadline> {
         let paused = self.paused();
         a.into_iter().chain(b).min_by_key(|limit| limit.left(paused))
@@ -111,10 +112,10 @@ impl SharedState {
     }
 }
 
-/// Kills the running steps and exits at once, because the node may no longer run the attempt. Nothing more is
-/// written and no order is run. The state stays locked, so that no process can start.
+/// Kills the running steps and exits at once, because the node may no longer run the attempt. Keeps the state
+/// locked, so that no further process can start.
 #[expect(clippy::disallowed_methods, reason = "main waits for a step or writes, and neither may go on")]
-pub fn end(shared: &SharedState, code: i32) -> ! {
+pub fn kill_steps_and_exit(shared: &SharedState, code: i32) -> ! {
     let state = shared.lock();
     for group in &state.groups {
         sys::signal_group(*group, sys::KILL);
@@ -122,7 +123,8 @@ pub fn end(shared: &SharedState, code: i32) -> ! {
     std::process::exit(code)
 }
 
-/// Handles the lines of the control FIFO. Invalid lines are ignored, because there is nobody to tell.
+/// Applies the node's commands from the control FIFO. Invalid lines are ignored, because there is no way to
+/// report them.
 pub fn read_control_fifo(control: File, shared: Arc<SharedState>) {
     for line in BufReader::new(control).split(b'\n') {
         let Ok(line) = line else { return };
@@ -130,7 +132,7 @@ pub fn read_control_fifo(control: File, shared: Arc<SharedState>) {
         let mut words = line.split(' ');
         match (words.next(), words.next().map(str::parse::<u32>), words.next().map(str::parse)) {
             (Some("cancel"), None, None) => shared.change(|s| s.cancelled = true),
-            (Some("kill"), None, None) => end(&shared, 128 + sys::KILL),
+            (Some("kill"), None, None) => kill_steps_and_exit(&shared, 128 + sys::KILL),
             (Some("order"), Some(Ok(order)), None) => shared.change(|s| s.announced = s.announced.max(order)),
             (Some("host"), Some(Ok(order)), Some(Ok(code))) => {
                 shared.change(|s| s.host = Some((order, code)))

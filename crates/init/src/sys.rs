@@ -34,7 +34,8 @@ pub fn cancel_on_sigterm(control: i32) {
     unsafe { signal(TERM, handler as usize) };
 }
 
-/// The id of a guard's command, or one of the two values below while it starts.
+/// The process id of the command run by `troupe-init guard`, or `STARTING` or `TERM_IS_PENDING` until it is
+/// known.
 static COMMAND: AtomicI32 = AtomicI32::new(STARTING);
 const STARTING: i32 = 0;
 const TERM_IS_PENDING: i32 = -1;
@@ -43,12 +44,13 @@ extern "C" fn forward_term(which: i32) {
     if let Err(pid @ 1..) =
         COMMAND.compare_exchange(STARTING, TERM_IS_PENDING, Ordering::SeqCst, Ordering::SeqCst)
     {
-        // SAFETY: kill is async-signal-safe. A command that was reaped a moment ago ends this process, too.
+        // SAFETY: kill is async-signal-safe. The pid can be stale only briefly, because this process exits
+        // right after reaping the command.
         unsafe { kill(pid, which) };
     }
 }
 
-/// Starts a command and forwards SIGTERM to it, also one that arrives while it starts.
+/// Starts a command and forwards SIGTERM to it, including a SIGTERM that arrives during the start.
 pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
     let handler: extern "C" fn(i32) = forward_term;
     // SAFETY: the handler does nothing that is not async-signal-safe.
@@ -69,9 +71,9 @@ pub fn since_boot_ms() -> Option<u64> {
     succeeded.then(|| time[0] as u64 * 1000 + time[1] as u64 / 1_000_000)
 }
 
-/// Raises the soft limit on open files to that of GitHub's runners. Current engines set it to 1,024, far below their
-/// hard limit. A lower hard limit means that somebody chose both.
-pub fn allow_open_files() {
+/// Raises the soft limit on open files to match GitHub's runners. Current engines default to 1,024 with a far
+/// higher hard limit. A low hard limit was chosen deliberately, so the limits are then left alone.
+pub fn raise_open_files_limit() {
     const NOFILE: i32 = 7;
     const OPEN_FILES_LIMIT: u64 = 65_536;
     let mut limits = [0u64; 2];

@@ -4,17 +4,17 @@
 //! A frame is `length: u32, crc32: u32, body`, little-endian. An incomplete last frame means "not written
 //! yet". Anything else that cannot be decoded is an error.
 //!
-//! An init is as old as its container, and the node may be older or newer. So these formats never change. The
-//! last byte of the magic is the version. A later version may only be used with an init whose plan has that
-//! version too. Kinds of orders may be added for jobs that no earlier release can have started.
+//! A container keeps its init while the node is upgraded or downgraded, so these formats must never change.
+//! The last byte of the magic is the version. A later version may be used only with an init whose plan has
+//! that version too. New kinds of orders may be added for jobs that no earlier release could have started.
 
 use std::fmt;
 
-/// File in the control directory with the services to forward to the job's `localhost`.
-/// Has a line `PORT ADDRESS:PORT` for each port.
+/// The file in the control directory that lists the service ports to forward to the job's `localhost`. Each
+/// line is `PORT ADDRESS:PORT`.
 pub const FORWARDS: &str = "forwards";
-/// Directory in the control directory with the node's socket for caches and artifacts, and a file with the
-/// `ADDRESS:PORT` to forward to it. Empty if the job has no such services.
+/// The control directory's subdirectory for the cache and artifact services. Holds the node's socket and a
+/// file with the `ADDRESS:PORT` to forward to it. Empty if the job has no such services.
 pub const TOOLKIT: &str = "toolkit";
 pub const TOOLKIT_SOCKET: &str = "socket";
 pub const TOOLKIT_ADDRESS: &str = "address";
@@ -27,7 +27,7 @@ pub const MAX_BODY: usize = 64 * 1024;
 pub const MAX_ORDER: usize = 64 * 1024 * 1024;
 /// Maximum size of one of [`FILES`], in bytes.
 pub const MAX_FILE: usize = 1024 * 1024;
-const HEAD: usize = 8;
+const HEADER_BYTES: usize = 8;
 const PLAN_MAGIC: &[u8; 8] = b"troupe\x00\x02";
 const ORDER_MAGIC: &[u8; 8] = b"troupe\x01\x02";
 
@@ -61,7 +61,7 @@ impl std::error::Error for Error {}
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Succeeded,
-    /// Any other exit code, or it could not start.
+    /// The process exited with a non-zero code, was killed, or could not start.
     Failed,
     Cancelled,
     TimedOut,
@@ -75,18 +75,21 @@ pub struct Plan {
     pub workspace: String,
     /// Time limit of the job in milliseconds. 0 means no limit.
     pub timeout_ms: u64,
-    /// Milliseconds between TERM and KILL, and for all orders after a cancel.
+    /// The grace period in milliseconds: the time between TERM and KILL, and the total time for all orders
+    /// after a cancel.
     pub grace_ms: u64,
     /// Milliseconds to wait for output after a step has ended, if a process keeps its pipes open.
     pub drain_ms: u64,
 }
 
-/// One task from the node. It is in the file `order-N` of the control directory, with N from 1.
+/// One instruction from the node to the init. Stored as `order-N` in the control directory, with N counting
+/// from 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     /// Index of the step.
     pub step: u16,
-    /// Whether the node knew that the job was cancelled or out of time. After that, only such orders are run.
+    /// Whether the node issued this order knowing that the job was cancelled or timed out. A stopping job
+    /// skips all other orders.
     pub stopping: bool,
     /// Time limit in milliseconds. 0 means that only the job's limit applies.
     pub timeout_ms: u64,
@@ -100,15 +103,15 @@ pub enum Work {
     /// Wait for the node, which does the work itself and reports `host N CODE`. The init enforces the time
     /// limits.
     Host,
-    /// End the init with exit code 0 or 1.
+    /// Exit the init, with code 0 if `success` is true and 1 otherwise.
     Finish { success: bool },
-    /// Start a process beside later orders. The order ends at once. Since release 0.3.
+    /// Start a process in the background. The order ends at once. Requires release 0.3 or later.
     Detach(Run),
-    /// Report the output, files and result of that process as this order's, with the times at which they came.
+    /// Wait for a background process, and report its output, files and result with their original timestamps.
     Join {
-        /// The number of the order that has started it.
+        /// The number of the `Detach` order that started the process.
         detached: u32,
-        /// If true, the process is ended first.
+        /// Whether to stop the process instead of waiting for it to finish.
         cancel: bool,
     },
 }
@@ -123,7 +126,7 @@ pub struct Run {
     pub cwd: String,
     /// Added to the init's environment, in order. Later values win.
     pub env: Vec<(String, String)>,
-    /// Directories to put before the PATH. The last one comes first.
+    /// Directories to prepend to `PATH`. The last entry ends up first.
     pub path: Vec<String>,
     /// Whether the step gets [`FILES`] and their content is reported.
     pub files: bool,
@@ -131,7 +134,8 @@ pub struct Run {
     pub last: bool,
 }
 
-/// Files through which a step sets outputs and the like, with the environment variables that name them.
+/// The command files through which a step sets outputs and other state, each with the environment variable
+/// that holds its path.
 pub const FILES: [(&str, &str); 5] = [
     ("output", "GITHUB_OUTPUT"),
     ("env", "GITHUB_ENV"),
@@ -147,7 +151,7 @@ pub enum FrameKind {
     OrderStarted {
         order: u32,
     },
-    /// A part of one of [`FILES`], reported before the end of the order. Parts of a file follow each other.
+    /// A chunk of one of [`FILES`], sent before the order ends. A file's chunks are consecutive.
     File {
         /// Index in [`FILES`].
         file: u8,
@@ -156,13 +160,13 @@ pub enum FrameKind {
     },
     OrderOver {
         order: u32,
-        /// From the process, or from the node's answer. None if there is neither.
+        /// The exit code of the process, or the one reported by the node. `None` if there is neither.
         exit_code: Option<i32>,
         /// The signal that ended the process, if any.
         signal: Option<i32>,
         /// `Skipped` means that the job is stopping, and the node did not know that when it gave the order.
         outcome: Outcome,
-        /// Has a bit for each of [`FILES`] that could not be read or is larger than [`MAX_FILE`].
+        /// A bit mask of the [`FILES`] that were unreadable or larger than [`MAX_FILE`].
         bad_files: u8,
     },
     /// The job is cancelled or out of time. From now on, only orders with `stopping` are run.
@@ -205,19 +209,19 @@ impl Frame {
             }
             FrameKind::Stopping { outcome } => body.extend([5, *outcome as u8]),
         }
-        let mut out = Vec::with_capacity(HEAD + body.len());
+        let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
         out.extend((body.len() as u32).to_le_bytes());
         out.extend(crc32(&body).to_le_bytes());
         out.extend(body);
         out
     }
 
-    /// Decodes the first frame and returns it with its length. None if it is incomplete.
+    /// Decodes the first frame and returns it with its length, or `None` if it is incomplete.
     ///
     /// # Errors
-    /// The bytes are not a frame.
+    /// Fails if the frame's length, checksum or content is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Option<(Self, usize)>, Error> {
-        if bytes.len() < HEAD {
+        if bytes.len() < HEADER_BYTES {
             return Ok(None);
         }
         let mut head = Reader(bytes);
@@ -225,11 +229,11 @@ impl Frame {
         if !(11..=MAX_BODY).contains(&len) {
             return Err(Error::Length { found: len, limit: MAX_BODY });
         }
-        let Some(body) = bytes.get(HEAD..HEAD + len) else { return Ok(None) };
+        let Some(body) = bytes.get(HEADER_BYTES..HEADER_BYTES + len) else { return Ok(None) };
         if crc32(body) != crc {
             return Err(Error::Checksum);
         }
-        Ok(Some((Self::decode_body(Reader(body))?, HEAD + len)))
+        Ok(Some((Self::decode_body(Reader(body))?, HEADER_BYTES + len)))
     }
 
     fn decode_body(mut r: Reader<'_>) -> Result<Self, Error> {
@@ -262,13 +266,13 @@ impl Plan {
         for n in [self.timeout_ms, self.grace_ms, self.drain_ms] {
             out.extend(n.to_le_bytes());
         }
-        sealed(PLAN_MAGIC, &out)
+        add_header(PLAN_MAGIC, &out)
     }
 
     /// # Errors
-    /// The bytes are not a plan, or are larger than [`MAX_ORDER`].
+    /// Fails if the bytes are not a valid plan or exceed [`MAX_ORDER`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let mut r = unsealed(PLAN_MAGIC, bytes)?;
+        let mut r = check_header(PLAN_MAGIC, bytes)?;
         let workspace = text(r.bytes()?)?;
         let plan = Self { workspace, timeout_ms: r.u64()?, grace_ms: r.u64()?, drain_ms: r.u64()? };
         r.end()?;
@@ -277,7 +281,7 @@ impl Plan {
 }
 
 impl Order {
-    /// File name in the control directory.
+    /// Returns the name of an order's file in the control directory.
     #[must_use]
     pub fn file(number: u32) -> String {
         format!("order-{number}")
@@ -311,13 +315,13 @@ impl Order {
                 }
             }
         }
-        sealed(ORDER_MAGIC, &out)
+        add_header(ORDER_MAGIC, &out)
     }
 
     /// # Errors
-    /// The bytes are not an order, or are larger than [`MAX_ORDER`].
+    /// Fails if the bytes are not a valid order or exceed [`MAX_ORDER`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let mut r = unsealed(ORDER_MAGIC, bytes)?;
+        let mut r = check_header(ORDER_MAGIC, bytes)?;
         let (step, stopping, timeout_ms) = (r.u16()?, r.u8()? == 1, r.u64()?);
         let work = match r.u8()? {
             0 => Work::Host,
@@ -332,14 +336,14 @@ impl Order {
     }
 }
 
-fn sealed(magic: &[u8; 8], content: &[u8]) -> Vec<u8> {
+fn add_header(magic: &[u8; 8], content: &[u8]) -> Vec<u8> {
     let mut whole = magic.to_vec();
     whole.extend(crc32(content).to_le_bytes());
     whole.extend(content);
     whole
 }
 
-fn unsealed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<Reader<'a>, Error> {
+fn check_header<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<Reader<'a>, Error> {
     if bytes.len() > MAX_ORDER {
         return Err(Error::Length { found: bytes.len(), limit: MAX_ORDER });
     }
@@ -431,7 +435,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// CRC-32 (IEEE). Written here, because the init must not need a crate.
+/// Computes the IEEE CRC-32. Implemented here, because the init may not depend on any crate.
 fn crc32(bytes: &[u8]) -> u32 {
     // Slicing-by-16, because all job output passes through here.
     static TABLES: [[u32; 256]; 16] = {
@@ -485,7 +489,7 @@ mod tests {
                 assert_eq!(Frame::decode(&bytes[..cut]), Ok(None));
             }
             let mut flipped = bytes.clone();
-            flipped[HEAD + 1] ^= 1;
+            flipped[HEADER_BYTES + 1] ^= 1;
             assert_eq!(Frame::decode(&flipped), Err(Error::Checksum));
             assert_eq!(Frame::decode(&bytes), Ok(Some((frame, bytes.len()))));
         }

@@ -19,7 +19,7 @@ pub use remove::{remove_at, remove_tree, remove_tree_until};
 
 /// Maximum number of directories that one walk or removal keeps open.
 const MAX_OPEN_DIRECTORIES: usize = 32;
-/// Maximum length of a path below the root of a walk, in bytes: the system accepts no longer one.
+/// Maximum length of a path relative to a walk's root, in bytes. Linux accepts no longer paths.
 pub const MAX_PATH_BYTES: usize = 4095;
 /// Maximum total size of the paths of directories that a walk has found but not yet entered, in bytes.
 const MAX_WAITING_BYTES: usize = 16 * 1024 * 1024;
@@ -65,7 +65,7 @@ pub fn open_beneath(root: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Res
     }
 }
 
-/// Does the same one directory at a time.
+/// Fallback for `open_beneath` that opens one path component at a time.
 fn open_stepwise(root: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     let mut parts = Vec::new();
     for part in path.components() {
@@ -85,8 +85,8 @@ fn open_stepwise(root: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result
     Ok(openat(at.as_ref().map_or(root, AsFd::as_fd), last, flags | OFlags::NOFOLLOW, Mode::empty())?)
 }
 
-/// Calls `visit` for everything below `root`, for a directory before its content. Enters a directory only if
-/// `visit` returns true. Nothing may move directories meanwhile.
+/// Calls `visit` for every entry below `root`, visiting a directory before its content. Enters a directory
+/// only if `visit` returns true. Directories must not be moved during the walk.
 pub fn walk<E: From<Error>>(
     root: BorrowedFd<'_>,
     mut visit: impl FnMut(&Entry<'_>) -> Result<bool, E>,
@@ -98,21 +98,21 @@ pub fn walk<E: From<Error>>(
             true => openat(root, ".", DIRECTORY, Mode::empty()).map_err(io::Error::from),
             false => open_beneath(root, &path, DIRECTORY),
         };
-        let mut open = vec![at(&path, first.and_then(|fd| Ok(Dir::new(fd)?)))?];
+        let mut open = vec![with_path(&path, first.and_then(|fd| Ok(Dir::new(fd)?)))?];
         while let (can_descend, Some(directory)) = (open.len() < MAX_OPEN_DIRECTORIES, open.last_mut()) {
             let Some(entry) = directory.read() else {
                 open.pop();
                 path.pop();
                 continue;
             };
-            let entry = at(&path, entry.map_err(io::Error::from))?;
+            let entry = with_path(&path, entry.map_err(io::Error::from))?;
             let name = entry.file_name();
             if is_dot_entry(name) {
                 continue;
             }
             path.push(OsStr::from_bytes(name.to_bytes()));
-            let fd = at(&path, directory.fd().map_err(io::Error::from))?;
-            let kind = at(&path, entry_type(fd, name, entry.file_type()))?;
+            let fd = with_path(&path, directory.fd().map_err(io::Error::from))?;
+            let kind = with_path(&path, entry_type(fd, name, entry.file_type()))?;
             let enter = visit(&Entry { directory: fd, name, path: &path, kind })?;
             if kind != FileType::Directory || !enter {
                 path.pop();
@@ -128,7 +128,7 @@ pub fn walk<E: From<Error>>(
             }
             if can_descend {
                 let next = openat(fd, name, DIRECTORY, Mode::empty()).and_then(Dir::new);
-                open.push(at(&path, next.map_err(io::Error::from))?);
+                open.push(with_path(&path, next.map_err(io::Error::from))?);
                 continue;
             }
             waiting_bytes += length;
@@ -143,7 +143,7 @@ pub fn walk<E: From<Error>>(
     Ok(())
 }
 
-fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, Error> {
+fn with_path<T>(path: &Path, result: io::Result<T>) -> Result<T, Error> {
     result.map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
@@ -151,7 +151,8 @@ fn is_dot_entry(name: &CStr) -> bool {
     matches!(name.to_bytes(), b"." | b"..")
 }
 
-/// Some file systems do not report an entry's type in a listing.
+/// Returns an entry's type. Falls back to `stat`, because some file systems omit the type from directory
+/// listings.
 fn entry_type(directory: BorrowedFd<'_>, name: &CStr, listed: FileType) -> io::Result<FileType> {
     if listed != FileType::Unknown {
         return Ok(listed);

@@ -11,8 +11,8 @@ use rustix::io::Errno;
 
 use super::{DIRECTORY, MAX_OPEN_DIRECTORIES, is_dot_entry};
 
-/// How often to read a directory again that is not empty after everything found in it was removed. More than
-/// a few times means that someone keeps writing into it.
+/// How many times to rescan a directory that is still not empty after its entries were removed. Needing more
+/// rescans means that someone keeps writing to it.
 const MAX_RESCANS: usize = 16;
 
 /// Removes `path` if it exists. Its parent directory must be trusted. Blocking.
@@ -20,7 +20,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     remove_tree_until(path, &|| false)
 }
 
-/// As [`remove_tree`], but gives up with [`io::ErrorKind::Interrupted`] as soon as `stop` returns true.
+/// Like [`remove_tree`], but fails with [`io::ErrorKind::Interrupted`] as soon as `stop` returns true.
 pub fn remove_tree_until(path: &Path, stop: &dyn Fn() -> bool) -> io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a path that can be removed"));
@@ -33,11 +33,11 @@ pub fn remove_tree_until(path: &Path, stop: &dyn Fn() -> bool) -> io::Result<()>
     }
 }
 
-/// Removes the entry with this name from a directory, if it exists. Blocking.
+/// Removes the entry `name` from a directory recursively, if it exists. Blocking.
 ///
-/// At most [`MAX_OPEN_DIRECTORIES`] levels are kept open. Directories below that are moved up into the outermost one,
-/// each only once, and removed there. Root can ignore permissions; for other users, their own directories are
-/// made writable first.
+/// At most [`MAX_OPEN_DIRECTORIES`] levels are kept open. Deeper directories are moved up into the outermost
+/// directory, once each, and removed from there. Unless this process is root, its own directories are made
+/// writable first.
 pub fn remove_at(parent: BorrowedFd<'_>, name: &CStr) -> io::Result<()> {
     remove_at_until(parent, name, &|| false)
 }
@@ -59,7 +59,7 @@ fn remove_at_until(parent: BorrowedFd<'_>, name: &CStr, stop: &dyn Fn() -> bool)
 
 struct Level {
     directory: Dir,
-    /// Name in the parent level.
+    /// The directory's name in its parent.
     name: CString,
     rescans: usize,
 }
@@ -67,12 +67,12 @@ struct Level {
 struct Removal<'a> {
     parent: BorrowedFd<'a>,
     open: Vec<Level>,
-    /// Counter for the names of directories that were moved up. Includes names that were already taken.
+    /// The next number to try when naming a directory that is moved up.
     moved: u64,
 }
 
 impl Removal<'_> {
-    /// The parent of the innermost directory when `levels` directories are open.
+    /// Returns the open directory at depth `levels`. Depth 0 is the parent of the tree being removed.
     fn parent_fd(&self, levels: usize) -> io::Result<BorrowedFd<'_>> {
         Ok(match levels.checked_sub(1).and_then(|level| self.open.get(level)) {
             Some(level) => level.directory.fd()?,
@@ -80,7 +80,7 @@ impl Removal<'_> {
         })
     }
 
-    /// Handles one entry of the innermost directory, or its end.
+    /// Handles the innermost directory's next entry, or leaves the directory if there is none.
     fn step(&mut self) -> io::Result<()> {
         let Some(level) = self.open.last_mut() else { return Ok(()) };
         match level.directory.read() {
@@ -123,7 +123,7 @@ impl Removal<'_> {
             self.moved += 1;
             match moved {
                 Ok(()) => {
-                    // The outermost directory has a new entry.
+                    // The outermost directory gained an entry, so reset its rescan count.
                     if let Some(outermost) = self.open.first_mut() {
                         outermost.rescans = 0;
                     }
@@ -153,7 +153,7 @@ impl Removal<'_> {
     }
 }
 
-/// Returns false if the entry is a directory.
+/// Removes an entry unless it is a directory. Returns false for a directory, and true if the entry is gone.
 fn unlink(directory: BorrowedFd<'_>, name: &CStr) -> io::Result<bool> {
     match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(true),

@@ -1,4 +1,4 @@
-//! Stores an attempt's artifacts and adds them to the cluster's index. Finds those of its run.
+//! Stores an attempt's artifacts, adds them to the cluster's index, and lists the artifacts of its run.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,7 +38,7 @@ pub(crate) enum UploadError {
 }
 
 impl UploadError {
-    /// `Lost` if another node may succeed, for example after a full disk.
+    /// Returns `Lost` if another node may succeed, for example after a full disk, and `Failed` otherwise.
     pub(crate) fn outcome(&self) -> Outcome {
         match self {
             Self::Files(Error::Io { source, .. }) if source.kind() == io::ErrorKind::QuotaExceeded => {
@@ -61,12 +61,12 @@ pub(crate) struct Upload {
     pub number: u64,
     pub overwrite: bool,
     pub retention_days: Option<u32>,
-    /// The attempt's loose files so far.
+    /// Loose files (files without an index entry) that the attempt has uploaded so far.
     pub earlier_files: Vec<Artifact>,
 }
 
 impl Upload {
-    /// The entry of this upload. After a restart of the node, it may be there from the start.
+    /// Returns this upload's index entry. After a node restart, the entry may exist before the upload begins.
     pub fn indexed_entry(&self) -> Option<ArtifactEntry> {
         self.entry().filter(|entry| entry.upload == self.number)
     }
@@ -75,7 +75,8 @@ impl Upload {
         self.node.replica.state().artifacts.get(&(self.attempt, self.name.as_str().into())).copied()
     }
 
-    /// Selects files and stores them on this node. Returns warnings, and no contents if there are no files.
+    /// Selects files and stores them on this node. Returns the warnings and the stored contents, which are
+    /// `None` if no file was selected.
     pub async fn store(
         &self,
         select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
@@ -97,7 +98,7 @@ impl Upload {
         stored.await?
     }
 
-    /// Stores files in the form that needs no entry in the index.
+    /// Stores the selected files as loose files, which need no index entry.
     pub async fn store_loose(
         self,
         select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
@@ -111,7 +112,7 @@ impl Upload {
         Ok(files)
     }
 
-    /// Refuses a name that is taken, before the files are packed in vain.
+    /// Fails if the artifact's name is taken. Checking early avoids packing the files for nothing.
     fn check_name(&self) -> Result<(), UploadError> {
         let state = self.node.replica.state();
         let mut all = catalog::run_artifacts(
@@ -129,7 +130,7 @@ impl Upload {
         Err(UploadError::NameTaken { name: other.name, owner: format!("job {job}") })
     }
 
-    /// Ends the upload at the first block that is over the quota, or when nobody waits for it any more.
+    /// Returns a callback that aborts the upload once it exceeds the repository's quota or `cancel` fires.
     fn quota_watcher(&self, cancel: CancellationToken) -> ProgressCallback {
         let freed = self.entry().map_or(0, |entry| entry.pack.stored_bytes());
         let used = self.node.replica.state().artifact_quota_used(self.attempt).saturating_sub(freed);
@@ -172,7 +173,7 @@ impl Upload {
     }
 }
 
-/// The artifacts that a step can download, by name.
+/// Returns the artifacts that a step can download, by name.
 pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, ListedArtifact> {
     catalog::run_artifacts(
         &ctx.node.replica.state(),
@@ -181,7 +182,7 @@ pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, ListedArt
     )
 }
 
-/// The job's directories without its container.
+/// Returns the directories that the job shares with the node. Leaves out the container's home directory.
 pub(crate) fn layout(node: &NodeServices, directories: &AttemptDirectory, workspace: &Workspace) -> Layout {
     let shared = |on_node: &Path, to: &str| SharedDirectory {
         on_node: on_node.to_owned(),
@@ -196,7 +197,7 @@ pub(crate) fn layout(node: &NodeServices, directories: &AttemptDirectory, worksp
     }
 }
 
-/// The job's directories, with its container if these paths need it.
+/// Returns the job's directory layout. Also opens the job's container if `paths` need its files.
 pub(super) async fn layout_for_paths(
     ctx: &StepContext,
     paths: &str,

@@ -19,7 +19,7 @@ use super::context::{RawInputs, StepContext};
 use super::inputs::check_inputs;
 use crate::steps::results::{BuiltinOutput, PostStep};
 
-/// Timeout for telling the cluster about a cache.
+/// Timeout for the Raft proposal that records a cache hit.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cache to save at the end of the job.
@@ -29,7 +29,7 @@ struct PendingCacheSave {
     path: String,
 }
 
-/// `actions/cache`.
+/// Runs `actions/cache`: restores a cache and, unless the key matched exactly, schedules a save.
 pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
     let (mut done, hit) = find_and_restore(ctx, with).await?;
     if !hit {
@@ -43,12 +43,12 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     Ok(done)
 }
 
-/// `actions/cache/restore`.
+/// Runs `actions/cache/restore`.
 pub(super) async fn restore(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
     Ok(find_and_restore(ctx, with).await?.0)
 }
 
-/// `actions/cache/save`.
+/// Runs `actions/cache/save`.
 pub(super) async fn save(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
     let inputs = check_inputs(ctx, BuiltinAction::CacheSave, with).await;
     save_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
@@ -61,7 +61,7 @@ pub(super) async fn post(ctx: &StepContext, _: &RawInputs, state: &str) -> Resul
     save_or_warn(ctx, &key, &path).await
 }
 
-/// A cache that cannot be saved only causes a warning.
+/// Saves a cache. A failure is logged as a warning and does not fail the step.
 async fn save_or_warn(ctx: &StepContext, key: &str, path: &str) -> Result<BuiltinOutput, String> {
     if let Err(why) = save_cache(ctx, key.trim(), path).await {
         ctx.output.warn(&format!("the cache was not saved: {why}")).await;
@@ -76,7 +76,7 @@ fn access(ctx: &StepContext) -> Result<CacheAccess, String> {
         .ok_or("this run belongs to no repository, so it has no caches")?)
 }
 
-/// Restores a cache if there is one. The flag says whether the first key matched exactly.
+/// Restores the best matching cache, if any. The returned flag is true if the primary key matched exactly.
 async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(BuiltinOutput, bool), String> {
     let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
     let (lookup_only, fail_on_miss) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
@@ -84,7 +84,7 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
     let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
         Ok(paths) => Some(paths),
         Err(error) if inputs.get("path").is_empty() => return Err(error.to_string()),
-        // It may be valid on GitHub, and a job works without its cache.
+        // The path may be valid on GitHub, and a job works without its cache, so only warn.
         Err(error) => {
             ctx.output.warn(&format!("cannot restore a cache: {error}")).await;
             None
@@ -138,7 +138,8 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
     Ok((done, hit))
 }
 
-/// Records the use of a cache. It decides which caches are removed first, and nothing else depends on it.
+/// Records a cache hit in the cluster. Errors are ignored, because the record only affects which caches are
+/// removed first.
 async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
     let CacheEntry { scope, key, version, .. } = entry.clone();
     let proposal = ctx.node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
@@ -149,7 +150,7 @@ async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
 
 /// Fetches a cache and restores its files.
 async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> Result<(), String> {
-    // The whole archive is verified first, because a job would go on with half of a cache.
+    // Verify the whole archive before unpacking it. Otherwise the job could continue with a partial cache.
     let archive = ctx.node.storage.obtain(entry.blob()).await.map_err(|e| e.to_string())?;
     let container_files = container_for(ctx, &paths).await?;
     let home =
@@ -168,7 +169,7 @@ async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> R
     unpacked.map_err(|e| e.to_string())
 }
 
-/// Saves the files that match the paths, and tells the cluster.
+/// Packs the files that match `path` and adds the cache to the cluster's index.
 async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), String> {
     key::check(key).map_err(|e| e.to_string())?;
     let paths = Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?;
@@ -218,7 +219,7 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), Stri
     Ok(())
 }
 
-/// Blocking.
+/// Archives the matching files from the workspace and the container. Blocking.
 fn pack(
     to: BlobWriter,
     workspace: &Path,
@@ -243,7 +244,7 @@ fn pack(
     archive.finish()
 }
 
-/// The job's container. None if all paths are in the workspace.
+/// Opens the job's container for file access. Returns `None` if all paths are in the workspace.
 async fn container_for(ctx: &StepContext, paths: &Paths) -> Result<Option<ContainerFiles>, String> {
     if paths.search_roots(Root::Home).is_empty() && paths.search_roots(Root::Container).is_empty() {
         return Ok(None);

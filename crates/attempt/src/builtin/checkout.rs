@@ -23,7 +23,7 @@ use super::fork_guard;
 use super::inputs::{ActionInputs, check_inputs};
 use crate::steps::results::BuiltinOutput;
 
-/// The container's path of the mirror's objects, which checkouts share.
+/// Where the container sees the mirror's git objects, which checkouts share instead of copying.
 pub(crate) const GIT_OBJECTS_MOUNT: &str = "/troupe-objects";
 
 /// Maximum number of lines in `sparse-checkout`.
@@ -31,11 +31,11 @@ const MAX_PATTERNS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CheckoutRequest {
-    /// Another repository than the run's own. Otherwise empty.
+    /// The repository to check out, as `OWNER/NAME`. Empty for the run's own repository.
     repository: String,
     /// For fetching submodules or another repository, and for pushing.
     credentials: Credentials,
-    /// Whether later steps can push.
+    /// Whether to keep the credentials in the checkout, so that later steps can push.
     persist: bool,
     path: String,
     git_ref: String,
@@ -56,7 +56,7 @@ enum SubmoduleDepth {
 }
 
 impl CheckoutRequest {
-    /// `own` has the names of the run's repository: the one here and the one on its forge.
+    /// Parses the action's inputs. `own` holds the names of the run's repository in Troupe and on its forge.
     fn from_inputs(inputs: &ActionInputs, own: [&str; 2]) -> Result<Self, String> {
         let text = |name| inputs.get(name).to_owned();
         let is_true_or_empty = |name| inputs.get(name).is_empty() || inputs.is_true(name);
@@ -78,7 +78,8 @@ impl CheckoutRequest {
             git_ref: text("ref"),
             depth: match inputs.get("fetch-depth") {
                 "" => 1,
-                // The published action fetches all commits for a negative number or a word.
+                // Like the published action, treat a negative number or a word as 0, which fetches all
+                // commits.
                 depth => depth.parse::<f64>().unwrap_or_default() as u32,
             },
             tags: inputs.is_true("fetch-tags"),
@@ -95,13 +96,14 @@ impl CheckoutRequest {
         })
     }
 
-    /// What later steps can push with.
+    /// Returns the credentials to leave for later steps. They are empty if `persist-credentials` is off.
     fn persisted_credentials(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
     }
 }
 
-/// A path relative to the workspace, without `.` and `..`. It may be absolute.
+/// Converts a relative or absolute `path` to a normalized path relative to the workspace. Fails if the path
+/// is outside the workspace.
 fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, String> {
     let whole = safe_fs::normalized(&Path::new(workspace).join(path));
     let rest =
@@ -109,7 +111,7 @@ fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, String> 
     Ok(rest.to_string_lossy().into_owned())
 }
 
-/// One pattern per line.
+/// Parses the `sparse-checkout` input, which has one pattern per line.
 fn parse_sparse_patterns(text: &str) -> Result<Vec<String>, String> {
     let all: Vec<String> =
         text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
@@ -122,7 +124,7 @@ fn parse_sparse_patterns(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Whether an earlier checkout is there. As on GitHub, `clean` matters only then.
+/// Returns whether `path` already holds a checkout. As on GitHub, `clean` matters only in that case.
 async fn holds_checkout(ctx: &StepContext, path: &str) -> Result<bool, String> {
     let (workspace, git) = (ctx.directories.workspace.clone(), Path::new(path).join(".git"));
     let exists = blocking(move || {
@@ -163,7 +165,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
     let (built_ref, built_commit) = ctx.event.ref_and_commit();
-    // The forge may not have the merge of a pull request, or may have another one by now.
+    // Use the merge stored with the event. The forge may lack that commit, or may have replaced it since.
     let names_merge =
         |merge: &Merge| commit == merge.commit || git_ref == merge.git_ref && !merge.object.is_empty();
     let merge = ctx.event.merge.as_deref().filter(|merge| git_ref.is_empty() || names_merge(merge));
@@ -182,7 +184,8 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
             repo: *id,
             url: url.clone(),
             credential_scope: credential_scope.clone(),
-            // Mirrors that were filled with credentials are shared, so a fork must not even try its own.
+            // Mirrors fetched with credentials are shared between jobs, so a fork's job must not fetch even
+            // with its own credentials.
             job_url: request
                 .credentials
                 .fetch_url(web.as_ref().unwrap_or(&url))?
@@ -200,7 +203,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         }
         None => node.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
     };
-    // An earlier job may have pushed a tag since this node has fetched the commit.
+    // An earlier job may have pushed a tag after this node fetched the commit.
     if (depth == 0 || tags)
         && let Err(error) = node.mirrors.refresh(&source, since).await
     {
@@ -210,11 +213,12 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     if merge.is_none() {
         fork_guard::check_commit(&node.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
     }
-    // The published action gives the ref as the step spells it.
+    // Like the published action, output the ref exactly as the step wrote it.
     let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
     let outputs = [("ref", spelled), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
-    // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
+    // An image built by the job's Docker engine may contain the workspace but never the mirror's objects. So
+    // a job with an engine does not share objects.
     let shares_objects = ctx.event.may_use(Resource::GitObjects) && ctx.engine.is_none();
     let staged = Checkout {
         objects_seen_at: shares_objects.then(|| node.path_in_job(&mirror.join("objects"), GIT_OBJECTS_MOUNT)),
@@ -241,7 +245,8 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
-/// Checks out. Unless it must be `clean`, the untracked files of an earlier checkout of the same repository stay.
+/// Writes the checkout. Unless `clean` is set, keeps the untracked files of an earlier checkout of the same
+/// repository.
 async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -> Result<(), String> {
     let record =
         ctx.directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&request.path))));
@@ -250,7 +255,8 @@ async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -
         let earlier = tokio::fs::read_to_string(&record).await.unwrap_or_default();
         request.over = match earlier.split_once(' ') {
             Some((earlier, from)) if from == mirror => Some(earlier.to_owned()),
-            // Another repository. The same one has a second mirror with its history.
+            // The earlier checkout was of another repository. Compare without the extension, because one
+            // repository can have a second mirror with its full history.
             Some((_, from)) if Path::new(from).with_extension("") != request.mirror.with_extension("") => {
                 None
             }
@@ -264,7 +270,7 @@ async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -
     written.map_err(|error| format!("cannot write {}: {error}", record.display()))
 }
 
-/// The URL of the run's repository on its forge's web server, if that is known.
+/// Returns the repository's web URL on its forge, if known.
 fn web_url(repo: &Repo) -> Option<CloneUrl> {
     let server = urls::forge_urls(repo).server;
     CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository(repo))).ok()
@@ -276,7 +282,7 @@ async fn check_out_other_repository(
     ctx: &StepContext,
     request: CheckoutRequest,
 ) -> Result<BuiltinOutput, String> {
-    // Not from the environment: the job could name any server there.
+    // Do not take the server from environment variables: the job could name any server there.
     let server =
         ctx.repo.as_ref().map(|(_, repo)| urls::forge_urls(repo).server).filter(|server| !server.is_empty());
     let server = server.ok_or("repository: the run's own repository has no URL with http or https")?;

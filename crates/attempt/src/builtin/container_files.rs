@@ -1,4 +1,4 @@
-//! Reads and writes files that only the job's container has, through the engine.
+//! Uses the container engine to read and write files that exist only in the job's container.
 
 use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
@@ -14,7 +14,7 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 use super::context::StepContext;
 use crate::node::services::NodeServices;
 
-/// The job's container.
+/// Access to the files in the job's container.
 #[derive(Clone)]
 pub(super) struct ContainerFiles {
     node: Arc<NodeServices>,
@@ -24,7 +24,8 @@ pub(super) struct ContainerFiles {
 }
 
 impl ContainerFiles {
-    /// None if this node runs jobs as plain processes.
+    /// Finds the job's container and its home directory. Returns `None` if this node runs jobs as plain
+    /// processes.
     pub(super) async fn open(ctx: &StepContext) -> Result<Option<Self>, String> {
         let Some(sidecars) = ctx.node.executor.sidecars() else { return Ok(None) };
         let found = ctx.node.find_job_container(ctx.attempt, ctx.fence).await.map_err(|e| e.to_string())?;
@@ -40,7 +41,7 @@ impl ContainerFiles {
         Ok(self.node.executor.sidecars().ok_or(io::ErrorKind::Unsupported)?)
     }
 
-    /// A tar archive of an absolute path. None if the path does not exist. Blocking.
+    /// Streams an absolute path as a tar archive. Returns `None` if the path does not exist. Blocking.
     pub(super) fn download_tar(&self, path: &Path) -> io::Result<Option<Box<dyn Read>>> {
         let downloaded =
             Handle::current().block_on(self.sidecars()?.download(&self.id, &path.to_string_lossy()));
@@ -48,15 +49,16 @@ impl ContainerFiles {
         Ok(Some(Box::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))))))
     }
 
-    /// Unpacks a tar archive at the root while `write` makes it on a blocking thread. The engine locks the
-    /// container meanwhile, so `write` must not call [`Self::download_tar`].
+    /// Runs `write` on a blocking thread and unpacks the tar archive it produces at the container's root. The
+    /// engine locks the container meanwhile, so `write` must not call [`Self::download_tar`].
     pub(super) async fn upload_tar(
         &self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
         let (to, from) = tokio::io::duplex(2 * CHUNK_BYTES);
         let uploaded = async {
-            // `write` may do other work first, and may have nothing for the container: then it has only zeros.
+            // Wait for the first chunk, because `write` may do other work first. Skip the upload if the
+            // archive is empty, which in tar means all zeros.
             let mut tar = ReaderStream::with_capacity(from, CHUNK_BYTES);
             let Some(first) = tar.try_next().await?.filter(|first| first[0] != 0) else { return Ok(()) };
             let tar = futures::stream::iter([Ok(first)]).chain(tar).boxed();
@@ -67,14 +69,15 @@ impl ContainerFiles {
             write(&mut to).and_then(|()| to.flush())
         });
         match tokio::join!(written, uploaded) {
-            // Either failure causes the other.
+            // Either failure can cause the other, so report both.
             (Err(written), Err(uploaded)) => Err(io::Error::other(format!("{uploaded}; {written}"))),
             (written, uploaded) => written.and(uploaded),
         }
     }
 }
 
-/// The home directory that steps see: from their environment, the container's environment, or /etc/passwd.
+/// Returns the home directory that steps see. Tries the step's `HOME`, the container's `HOME`, then
+/// `/etc/passwd`.
 async fn find_home(
     ctx: &StepContext,
     sidecars: &dyn SidecarExecutor,
@@ -103,7 +106,7 @@ async fn find_home(
         Ok::<_, io::Error>(users)
     });
     let users = read.await.map_err(|join| join.to_string())?.map_err(|e| format!("/etc/passwd: {e}"))?;
-    // For a user that the image does not know. The init uses the same default.
+    // Fallback for a user who is not in the image's `/etc/passwd`. The init uses the same default.
     let unknown = if user == "0" || user == "root" { "/root" } else { "/tmp" };
     Ok(home_from_passwd(&users, &user).unwrap_or_else(|| unknown.to_owned()))
 }

@@ -1,5 +1,5 @@
-//! Runs steps with a container of their own (`uses: docker://IMAGE`). It has the workspace, the network and
-//! the limits of the job's container, which waits meanwhile.
+//! Runs a step in a container of its own (`uses: docker://IMAGE`). That container has the same workspace,
+//! network and limits as the job's container, which waits meanwhile.
 //!
 //! The workspace is mounted at the job's own paths and at `/github/workspace`, as on GitHub.
 
@@ -27,10 +27,11 @@ use crate::node::services::NodeServices;
 use crate::node::toolkit;
 use crate::steps::results::ContainerStepOutput;
 
-/// GitHub's path of the files through which a step sets outputs and variables.
+/// Where a container step finds the files for setting outputs and variables. The path is the same on GitHub.
 const COMMAND_FILES_MOUNT: &str = "/github/file_commands";
 
-/// The error is a message for people.
+/// Runs a container step until it exits, or reattaches to it after a node restart. The error is a message for
+/// the user.
 pub(crate) async fn run(
     ctx: &StepContext,
     image: Image,
@@ -49,7 +50,7 @@ pub(crate) async fn run(
     let number = u16::try_from(ctx.order).map_err(|_| "the job has too many steps".to_owned())?;
     let part = ContainerRole::Step(number);
     let already_exists = find_container(node, ctx, &part).await?.is_some();
-    // From here on the container may exist, whatever happens to this step.
+    // From here on the container may exist, so it must be stopped if the step is abandoned.
     let mut stop = StopGuard { ctx, part: Some(part.clone()) };
     if already_exists {
         ctx.output.write_line("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
@@ -147,7 +148,7 @@ pub(crate) async fn run(
     Ok(ContainerStepOutput { exit_code: i32::try_from(exit.code).unwrap_or(i32::MAX), files, bad_files })
 }
 
-/// The step's container, if it was started before a restart.
+/// Returns the step's container if it was started before a node restart.
 async fn find_container(
     node: &NodeServices,
     ctx: &StepContext,
@@ -171,8 +172,8 @@ fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
     (entrypoint.map(|program| vec![program.to_owned()]), args)
 }
 
-/// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and backslashes escape only before
-/// them.
+/// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and a backslash is an
+/// escape only before a double quote.
 fn split_arguments(text: &str) -> Vec<String> {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
     let mut chars = text.trim().chars().peekable();
@@ -198,7 +199,7 @@ fn split_arguments(text: &str) -> Vec<String> {
     words
 }
 
-/// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
+/// Builds an action's image from its Dockerfile. The build output goes to the step's log.
 async fn build_image(
     ctx: &StepContext,
     sidecars: &dyn SidecarExecutor,
@@ -210,13 +211,14 @@ async fn build_image(
         Some(source) => (ctx.directories.actions.clone(), source.directory()),
         None => (ctx.directories.workspace.clone(), ".".to_owned()),
     };
-    // As on GitHub, the directory of the Dockerfile is what the build sees.
+    // As on GitHub, the build context is the directory that holds the Dockerfile.
     let whole = Path::new(&repository).join(directory).join(file);
     let (context, name) = (whole.parent().unwrap_or(Path::new("")), whole.file_name().unwrap_or_default());
     let (send, mut lines) = tokio::sync::mpsc::unbounded_channel();
     let say = move |line: Vec<u8>| drop(send.send(line));
     let (context, name) = (context.to_owned(), name.to_string_lossy().into_owned());
-    // The job may still change everything below. It must not lead the build to other files of this machine.
+    // The job can still change the files below `root`. Open the context safely, so that a symlink cannot
+    // point the build at other files of this machine.
     let opened = blocking(move || {
         safe_fs::open_beneath(safe_fs::open_root(&root)?.as_fd(), &context, OFlags::PATH | OFlags::DIRECTORY)
     })
@@ -238,7 +240,7 @@ async fn build_image(
     built.map_err(|error| format!("cannot build the image of {}: {error}", whole.display()))
 }
 
-/// The step's environment, with its inputs as `INPUT_` variables and the paths of the command files.
+/// Builds the step's environment, adding its inputs as `INPUT_` variables and the command files' paths.
 fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, String)> {
     let mut env = Vec::new();
     // If a name occurs twice, keep only the last value, because programs differ in which one they read.
@@ -270,8 +272,8 @@ fn create_command_files(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads the step's files. The second value has a bit for each file that is too large or cannot be read. Does
-/// not follow symbolic links that the step may have put there. Blocking.
+/// Reads the step's command files, without following symlinks that the step may have created. Also returns a
+/// bit mask of the files that are too large or unreadable. Blocking.
 fn read_command_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
     let root =
         safe_fs::open_root(directory).map_err(|e| format!("cannot open the files of the step: {e}"))?;
@@ -285,7 +287,8 @@ fn read_command_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
     Ok((all, bad))
 }
 
-/// A missing file counts as empty.
+/// Reads one command file. A missing file counts as empty. Returns `None` if the file is too large,
+/// unreadable or not a regular file.
 fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
     let opened = match safe_fs::open_beneath(root, Path::new(file), flags) {
@@ -300,8 +303,8 @@ fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
     (bytes.len() <= MAX_FILE).then_some(bytes)
 }
 
-/// Stops and removes the container of an abandoned step when dropped. Later work in the workspace waits for
-/// that.
+/// Stops and removes an abandoned step's container when dropped. Later work in the workspace waits until the
+/// container is gone.
 struct StopGuard<'a> {
     ctx: &'a StepContext,
     /// None once the container no longer needs to be stopped.
@@ -325,7 +328,8 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// Errors are only logged, because the end of the attempt removes the container at the latest.
+/// Stops and removes a step's container. Errors are only logged, because the attempt's cleanup also removes
+/// the container.
 async fn stop_and_remove(node: &NodeServices, id: &ContainerId) {
     for done in [node.executor.stop(id, node.options.grace).await, node.executor.remove(id).await] {
         if let Err(error) = done {
@@ -334,7 +338,7 @@ async fn stop_and_remove(node: &NodeServices, id: &ContainerId) {
     }
 }
 
-/// The image in `docker://IMAGE`.
+/// Returns `IMAGE` from `docker://IMAGE`.
 pub(crate) fn image_name(uses: &str) -> &str {
     uses.strip_prefix("docker://").unwrap_or(uses)
 }

@@ -1,4 +1,4 @@
-//! What a step that the node runs can use, and where its output goes.
+//! The context and the output channel for steps that the node runs itself.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -18,7 +18,7 @@ use crate::node::services::NodeServices;
 /// Evaluated inputs of an action, by name.
 pub(crate) type RawInputs = BTreeMap<String, String>;
 
-/// Everything that an action can use.
+/// The job data and node services available to a built-in action or a container step.
 #[derive(Clone)]
 pub(crate) struct StepContext {
     pub(crate) node: Arc<NodeServices>,
@@ -39,21 +39,23 @@ pub(crate) struct StepContext {
     pub(crate) engine: Option<Mount>,
     /// The git objects that checkouts share with the mirror.
     pub(crate) objects: Option<Mount>,
-    /// Number of the order, unique in the attempt.
+    /// The number of this step's order to the init. Unique within the attempt.
     pub(crate) order: u32,
     /// The step's environment, including the variables that no step can change.
     pub(crate) env: Vec<(String, String)>,
-    /// Loose files that earlier steps of this attempt uploaded.
+    /// Loose files (files without an index entry) that earlier steps of this attempt uploaded.
     pub(crate) uploaded: Vec<Artifact>,
     pub(crate) output: OutputSender,
-    /// Held while anything is written into the workspace, even after this future was dropped.
+    /// Hold a clone while writing to the workspace. Later work then waits for the write, even if the step's
+    /// future was dropped.
     pub(crate) write_guard: TaskTrackerToken,
 }
 
 impl StepContext {
-    /// The job's user and group on this machine. None if that is this process's user.
+    /// Returns the job's user and group ids on this machine, or `None` if the job runs as this process's
+    /// user.
     pub(super) async fn owner(&self) -> std::io::Result<Option<(u32, u32)>> {
-        // The init has created the spool as that user.
+        // The init created the spool as the job's user.
         let spool = tokio::fs::symlink_metadata(&self.directories.spool).await?;
         Ok((spool.uid() != rustix::process::geteuid().as_raw()).then(|| (spool.uid(), spool.gid())))
     }

@@ -1,5 +1,4 @@
-//! Lets the steps after a checkout push to its repository, as on GitHub: with credentials in the configuration of the
-//! checkout.
+//! Stores credentials in a checkout's git configuration, so that later steps can push, as on GitHub.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -14,15 +13,15 @@ use storage::traced::blocking;
 
 use super::context::StepContext;
 
-/// What a step can push with.
+/// The token and SSH inputs of a checkout step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Credentials {
     pub(super) token: String,
-    /// A private key for SSH, which takes precedence.
+    /// A private SSH key. Takes precedence over `token`.
     pub(super) key: String,
     /// The user for SSH. Empty for `git`.
     pub(super) user: String,
-    /// Lines as in `known_hosts`. Without them, the key that the server shows first is accepted.
+    /// Lines in `known_hosts` format. If empty, the first host key that the server presents is accepted.
     pub(super) known_hosts: String,
 }
 
@@ -36,8 +35,8 @@ pub(super) struct PushConfig {
 }
 
 impl Credentials {
-    /// The URL with the SSH key, or None without a key. An HTTP URL becomes one for SSH, because keys work only
-    /// there.
+    /// Returns `url` with the SSH key attached, or `None` if there is no key. An HTTP URL is converted to an
+    /// SSH URL first.
     fn with_key(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
         if self.key.is_empty() {
             return Ok(None);
@@ -47,7 +46,7 @@ impl Credentials {
         url.map(Some).map_err(|error| format!("ssh-key: the URL for SSH {error}"))
     }
 
-    /// The URL with these credentials. None if there are none that work with it.
+    /// Returns `url` with these credentials attached, or `None` if no credential suits the URL.
     pub(super) fn fetch_url(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
         if !self.key.is_empty() || self.token.is_empty() || !url.is_http() {
             return self.with_key(url);
@@ -86,7 +85,8 @@ impl Credentials {
         Ok(PushConfig { origin, config })
     }
 
-    /// Writes the key where only the steps can read it, and returns the command for SSH.
+    /// Writes the SSH key and known hosts where only the steps can read them. Returns the `ssh` command that
+    /// uses both.
     async fn store(&self, ctx: &StepContext, owner: Option<(u32, u32)>) -> io::Result<String> {
         let [_, temp] = ctx.directories.shared_mounts();
         let seen = ctx.node.path_in_job(&temp.from, &temp.to);
@@ -107,14 +107,14 @@ impl Credentials {
     }
 }
 
-/// Creates a file in a directory that the job can write to.
+/// Creates a file with mode 0600. Follows no symlink, because the job can write to the directory.
 fn write_private_file(
     directory: &OwnedFd,
     name: &str,
     text: &str,
     owner: Option<(u32, u32)>,
 ) -> io::Result<()> {
-    // An interrupted try of this step may have left it.
+    // An interrupted try of this step may have left the file behind.
     if let Err(error) = unlinkat(directory, name, AtFlags::empty())
         && error != Errno::NOENT
     {
@@ -128,19 +128,20 @@ fn write_private_file(
     File::from(file).write_all(text.as_bytes())
 }
 
-/// A setting in the format of git's configuration file.
+/// Formats one setting for git's configuration file.
 fn git_config(section: &str, name: &str, value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('"', "\\\"");
     format!("[{section}]\n\t{name} = \"{value}\"\n")
 }
 
-/// The URL up to its path.
+/// Returns the URL without its path.
 fn server_url(url: &str) -> &str {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url, |end| &url[..host + end])
 }
 
-/// The same repository over SSH, if the URL is one for HTTP. The port of the web server is not that of SSH.
+/// Converts an HTTP URL to the SSH URL of the same repository. Drops the port, which belongs to the web
+/// server. Other URLs are returned unchanged.
 fn to_ssh_url(url: &str, user: &str) -> String {
     let Some((_, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http")) else {
         return url.to_owned();

@@ -1,4 +1,4 @@
-//! `actions/download-artifact`.
+//! The built-in `actions/download-artifact`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -48,7 +48,7 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     if has_parts {
         let names: Vec<_> = chosen.iter().map(|one| base_name(&one.name)).collect();
         chosen = all.values().filter(|one| names.contains(&base_name(&one.name))).collect();
-        // The file that was uploaded last wins.
+        // Extract in upload order, so that a later upload overwrites an earlier file with the same path.
         chosen.sort_by_key(|one| one.entry.map(|entry| entry.id));
     }
     let (mut files, mut bytes) = (0, 0);
@@ -65,14 +65,14 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
-/// Whether an input is empty or has the value of a variable.
+/// Returns whether `input` is empty or equals the environment variable `variable`, ignoring case.
 fn is_empty_or_equals(ctx: &StepContext, inputs: &ActionInputs, input: &str, variable: &str) -> bool {
     let own = ctx.env.iter().rfind(|(name, _)| name == variable);
     inputs.get(input).is_empty() || own.is_some_and(|(_, own)| own.eq_ignore_ascii_case(inputs.get(input)))
 }
 
-/// The run that `run-id` names, unless it is this one. As on GitHub, that needs `github-token`. The token itself may
-/// be empty here.
+/// Returns the run that `run-id` names, or `None` for the current run. As on GitHub, `run-id` is ignored
+/// without the `github-token` input. Unlike on GitHub, that input may be empty.
 fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<RunId>, String> {
     let may_read_all = ctx.event.may_use(Resource::OtherArtifacts);
     if !inputs.has("github-token") {
@@ -87,7 +87,7 @@ fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<RunId>, 
         );
     }
     let (state, named) = (ctx.node.replica.state(), inputs.get("run-id"));
-    // The event names a rerun by the id of its first run.
+    // The event payload identifies a rerun by the id of the original run.
     let is_cause = |cause: &RunId| {
         state.runs.get(cause).is_some_and(|run| run.github_id(*cause, state.first_runs.get(cause)) == named)
     };
@@ -164,7 +164,7 @@ async fn download_artifact(
     written.await
 }
 
-/// Writes the files into a folder that only the container has.
+/// Extracts an artifact into a folder that exists only in the container.
 async fn write_into_container(
     container_files: &ContainerFiles,
     reader: Reader,
@@ -174,7 +174,8 @@ async fn write_into_container(
     let (container, files, top) = (container_files.clone(), reader.clone(), folder.clone());
     let prepared = blocking(move || {
         let header = job_tar_header(&container)?;
-        // The engine creates missing directories owned by root.
+        // The engine would create missing directories as root, so list them in the archive with the job's
+        // owner.
         let directories =
             if header.uid()? == 0 { Vec::new() } else { new_directories(&container, &files, &top)? };
         Ok((Box::new(header), directories))
@@ -199,7 +200,8 @@ async fn write_into_container(
     uploaded.await
 }
 
-/// A header with the job's user and group as the container sees them, and the time of this step. Blocking.
+/// Returns a tar header with the job's user and group ids inside the container. The ids and the modification
+/// time come from the spool. Blocking.
 fn job_tar_header(container_files: &ContainerFiles) -> io::Result<Header> {
     let gone = || io::Error::other(format!("the job has removed {SPOOL}"));
     let mut tar = tar::Archive::new(container_files.download_tar(SPOOL.as_ref())?.ok_or_else(gone)?);
@@ -210,8 +212,8 @@ fn job_tar_header(container_files: &ContainerFiles) -> io::Result<Header> {
     Ok(header)
 }
 
-/// The directories that the files need and the container lacks, parents first. An entry for an existing one
-/// would change its owner and mode. Blocking.
+/// Returns the directories that the artifact needs and the container lacks, parents first. Existing
+/// directories are left out, because a tar entry would change their owner and mode. Blocking.
 fn new_directories(
     container_files: &ContainerFiles,
     reader: &Reader,

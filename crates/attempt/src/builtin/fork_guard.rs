@@ -1,7 +1,7 @@
 //! Keeps `actions/checkout` from putting a fork's code into a run that has more rights than the fork.
 //!
-//! The published action knows only the pull request of the event. This also covers commits that no event names, such as
-//! one that a comment asks for.
+//! The published action checks only the event's pull request. This check also covers commits that no event
+//! names, such as a commit requested in a comment.
 
 use domain::{ClusterState, Event, EventKind, TrustLevel};
 use git::{Mirrors, Source};
@@ -10,13 +10,13 @@ use workflow::contexts;
 /// The input that turns this check off.
 pub(super) const ALLOW_UNSAFE_INPUT: &str = "allow-unsafe-pr-checkout";
 
-/// The pull request that an event is about, as its payload has it.
+/// The pull request described in an event's payload.
 struct PullRequest {
     number: String,
     /// Empty if the fork was deleted.
     head_repository: String,
     is_own: bool,
-    /// Its head and the forge's merge, perhaps abbreviated.
+    /// The ids of the head commit and of the forge's merge commit. Either may be abbreviated.
     commits: [String; 2],
 }
 
@@ -25,7 +25,8 @@ impl PullRequest {
         let payload = contexts::payload(event);
         let text = |path: &[&str]| contexts::text_at(&payload, &[&["pull_request"], path].concat());
         let head_repository = text(&["head", "repo", "full_name"]);
-        // On Gitea, everybody who may read a repository can open a pull request within it, without a branch.
+        // On Gitea, any reader of a repository can open a pull request in it without pushing a branch. Such a
+        // pull request counts as a fork's.
         let has_branch =
             !text(&["head", "ref"]).starts_with("refs/pull/") || !text(&["head", "label"]).is_empty();
         let is_own = has_branch
@@ -35,7 +36,7 @@ impl PullRequest {
         (!number.is_empty()).then_some(Self { number, head_repository, is_own, commits })
     }
 
-    /// Whether a step that asked for `git_ref` and got `commit` has named this pull request.
+    /// Returns whether a checkout of `git_ref` that resolved to `commit` refers to this pull request.
     fn matches_checkout(&self, git_ref: &str, commit: &str) -> bool {
         match git_ref.strip_prefix("refs/pull/").or_else(|| git_ref.strip_prefix("refs/merge-requests/")) {
             Some(rest) => rest.split('/').next() == Some(&self.number),
@@ -55,7 +56,8 @@ fn refusal_message(event: &Event, what: &str) -> String {
     )
 }
 
-/// Checks the inputs `repository` and `ref`, if the repository is not the run's own.
+/// Checks a checkout of another repository. Fails if `repository` or `git_ref` would bring a fork's pull
+/// request into a run with more rights.
 pub(super) fn check_repository(
     state: &ClusterState,
     event: &Event,
@@ -75,7 +77,7 @@ pub(super) fn check_repository(
     }
 }
 
-/// Checks the commit that the mirror has found for `wanted`.
+/// Checks that this run may check out `commit`, which the mirror resolved from `wanted`.
 pub(super) async fn check_commit(
     mirrors: &Mirrors,
     event: &Event,
@@ -106,7 +108,8 @@ pub(super) async fn check_commit(
     }
 }
 
-/// Whether a branch or tag has the commit, or the head that the forge has merged into it.
+/// Returns whether the commit is on a branch or tag. For a pull request's merge ref, checks the pull
+/// request's head instead.
 async fn belongs_to_repository(mirrors: &Mirrors, wanted: &Source, commit: &str) -> Result<bool, git::Error> {
     let is_branch_or_tag = ["refs/heads/", "refs/tags/"].iter().any(|kind| wanted.git_ref.starts_with(kind));
     match wanted.git_ref.strip_suffix("/merge").filter(|name| name.starts_with("refs/") && !is_branch_or_tag)

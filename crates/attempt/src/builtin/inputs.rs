@@ -1,4 +1,4 @@
-//! Checks the inputs of actions by name.
+//! Reads and validates the inputs of built-in actions.
 
 use domain::BuiltinAction;
 
@@ -8,23 +8,24 @@ use super::context::{RawInputs, StepContext};
 pub(super) struct ActionInputs(pub(super) Vec<(String, String)>);
 
 impl ActionInputs {
-    /// The value without surrounding white space. Empty if it was not given.
+    /// Returns the input's trimmed value, or an empty string if the input is missing.
     pub(super) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
     }
 
-    /// Lenient: any value other than `true` is false.
+    /// Returns whether the input is `true`, ignoring case. Any other value is false, not an error.
     pub(super) fn is_true(&self, name: &str) -> bool {
         self.get(name).eq_ignore_ascii_case("true")
     }
 
-    /// Whether the step names the input, perhaps with an empty value.
+    /// Returns whether the step sets the input, even to an empty value.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(known, _)| known == name)
     }
 }
 
-/// Returns the inputs that an action uses. Names those without effect in the log, and warns of all others.
+/// Returns the inputs that the action supports. Logs known inputs that have no effect, and warns about
+/// unknown inputs.
 pub(super) async fn check_inputs(ctx: &StepContext, what: BuiltinAction, with: &RawInputs) -> ActionInputs {
     let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
     let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));

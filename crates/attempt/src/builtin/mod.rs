@@ -17,7 +17,7 @@ use domain::BuiltinAction;
 use crate::steps::results::BuiltinOutput;
 use context::{RawInputs, StepContext};
 
-/// Runs an action. The error is a message for the person who pushed.
+/// Runs a built-in action. The error is a message for the user.
 pub(crate) async fn run(
     ctx: &StepContext,
     what: BuiltinAction,
@@ -45,7 +45,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Runs an action's work at the end of the job. `state` comes from the result of the action's main step.
+/// Runs an action's post step at the end of the job. `state` is what the action's main step saved.
 pub(crate) async fn post(
     ctx: &StepContext,
     what: BuiltinAction,

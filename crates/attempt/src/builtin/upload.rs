@@ -1,4 +1,4 @@
-//! `actions/upload-artifact`.
+//! The built-in `actions/upload-artifact`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -15,7 +15,7 @@ use super::context::{RawInputs, StepContext};
 use super::inputs::{check_inputs, parse_bool};
 use crate::steps::results::BuiltinOutput;
 
-/// Up to this version, a second upload with the same name adds its files.
+/// The last version of the action in which a second upload with the same name adds files to the artifact.
 pub(super) const LAST_APPENDING_VERSION: u16 = 3;
 
 pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Result<BuiltinOutput, String> {
@@ -38,12 +38,12 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     let is_plain_file = !inputs.get("archive").is_empty() && !parse_bool("archive", inputs.get("archive"))?;
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
-    let select = || selector(ctx, paths.to_owned(), hidden, is_plain_file, cancel.clone());
+    let select = || file_selector(ctx, paths.to_owned(), hidden, is_plain_file, cancel.clone());
     if is_plain_file {
         let select = select().await?;
         let names =
             spawn_blocking(move || select().map(|found| Vec::from_iter(found.paths().map(str::to_owned))));
-        // The artifact has the file's name.
+        // With `archive: false`, the artifact is named after its only file.
         match &names.await.map_err(|join| join.to_string())?.map_err(|e| e.to_string())?[..] {
             [] => {}
             [only] => upload.name.clone_from(only),
@@ -74,7 +74,7 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     Ok(BuiltinOutput::default())
 }
 
-/// Returns the loose files of the artifact. None if no file is selected.
+/// Stores and indexes the artifact. Returns its loose files, or `None` if no file was selected.
 async fn store(
     ctx: &StepContext,
     upload: &Upload,
@@ -90,12 +90,13 @@ async fn store(
     }
 }
 
-/// A stored artifact never changes. What is added to it becomes another one, with a name that no other step has.
+/// Returns a unique name for files appended to the artifact `name`. Stored artifacts never change, so each
+/// addition is stored as a separate artifact.
 fn part_name(name: &str, job: u16, order: u32) -> String {
     format!("{name}~{job}.{order}")
 }
 
-/// The name of the artifact that this one is a part of, or else its own.
+/// Returns the artifact name without the suffix that `part_name` adds.
 pub(super) fn base_name(name: &str) -> &str {
     let is_mark = |mark: &str| {
         mark.split_once('.')
@@ -104,7 +105,8 @@ pub(super) fn base_name(name: &str) -> &str {
     name.rsplit_once('~').filter(|(_, mark)| is_mark(mark)).map_or(name, |(whole, _)| whole)
 }
 
-/// An invalid value is only a warning, because workflows for release 0.1 may have any.
+/// Parses `retention-days`. An invalid value only causes a warning, because workflows written for release 0.1
+/// may contain any value.
 async fn parse_retention(ctx: &StepContext, days: &str) -> Option<u32> {
     let parsed = days.parse().ok();
     if parsed.is_none() && !days.is_empty() {
@@ -114,8 +116,8 @@ async fn parse_retention(ctx: &StepContext, days: &str) -> Option<u32> {
     parsed.filter(|days| *days > 0)
 }
 
-/// Returns the blocking work that selects the files.
-async fn selector(
+/// Returns a blocking closure that selects the files to upload.
+async fn file_selector(
     ctx: &StepContext,
     paths: String,
     hidden: bool,
@@ -128,7 +130,7 @@ async fn selector(
     Ok(move || {
         let stage = container_files.map(|container_files| {
             let take: FetchArchive = Box::new(move |path| {
-                // The next step must wait until the stage is removed.
+                // Hold the guard, so that the next step waits until the staging directory is removed.
                 let _write_guard = &write_guard;
                 Ok(container_files
                     .download_tar(path)?

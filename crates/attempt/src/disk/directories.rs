@@ -1,9 +1,9 @@
-//! The directory of an attempt on disk, and the FIFO through which the node talks to the init.
+//! An attempt's directory on disk, and the FIFOs between the node and the init.
 //!
-//! The job can write anything into `control/`, `temp/` and `workspace/`. So nothing below them is opened
-//! through a symbolic link, and nothing below them is mounted, because the engine follows links. Files that
-//! appear in the container's `control/` are kept outside of it ([`AttemptDirectory::shared_mounts`]) and mounted over
-//! placeholders.
+//! The job can write anything into `control/`, `temp/` and `workspace/`. So the node follows no symlink below
+//! them. It also uses nothing below them as a mount source, because the engine follows symlinks. Files that
+//! the node provides in the container's control directory are stored elsewhere
+//! ([`AttemptDirectory::shared_mounts`]) and mounted over placeholders.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -31,23 +31,22 @@ pub(crate) const TEMP_MOUNT: &str = "/troupe/temp";
 /// The workspace's parent, at a path that does not depend on the repository.
 pub(crate) const WORKSPACE_PARENT_MOUNT: &str = "/troupe/around";
 
-/// The path of all actions in the container.
+/// The container directory that holds the job's published actions.
 pub(crate) const ACTIONS_MOUNT: &str = "/troupe/actions";
 
-/// The path of all versions of Node.js in the container. Each has a directory `nodeVERSION`.
+/// The container directory that holds Node.js, with one `nodeVERSION` subdirectory per version.
 pub(crate) const RUNTIMES_MOUNT: &str = "/troupe/runtimes";
 
 /// The name of the socket in [`AttemptDirectory::engine`].
 pub(crate) const ENGINE_SOCKET: &str = "docker.sock";
-/// The event's payload, for the steps.
+/// The file from which steps read the event's payload.
 const EVENT_FILE: &str = "event.json";
-/// A directory for temporary files of the steps.
 const TEMP_DIRECTORY: &str = "temp";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
 const PAUSE_FILE: &str = "paused";
 
-/// What this node must know of pauses after a restart. Stored on disk where the job cannot write.
+/// An attempt's pause times. Stored where the job cannot write, so that a restarted node can recover them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PauseRecord {
     /// When the container was paused, in time since boot. Zero while it runs.
@@ -56,7 +55,7 @@ pub(crate) struct PauseRecord {
     pub(crate) total: Duration,
 }
 
-/// The paths of an attempt.
+/// The paths of an attempt's files on the node.
 #[derive(Debug, Clone)]
 pub(crate) struct AttemptDirectory {
     pub(crate) root: PathBuf,
@@ -66,16 +65,16 @@ pub(crate) struct AttemptDirectory {
     pub(crate) event: PathBuf,
     pub(crate) temp: PathBuf,
     pub(crate) workspace: PathBuf,
-    /// What the job sees as the parent of its workspace. The node never looks into it.
+    /// The job sees this directory as its workspace's parent. The node never reads its contents.
     pub(crate) workspace_parent: PathBuf,
     pub(crate) staging: PathBuf,
     /// The files of actions from other repositories.
     pub(crate) actions: PathBuf,
-    /// The runtimes of these actions, or links to them.
+    /// The Node.js runtimes that the actions need, or links to them.
     pub(crate) runtimes: PathBuf,
-    /// The socket of the job's own Docker engine.
+    /// The directory that holds the socket of the job's Docker engine.
     pub(crate) engine: PathBuf,
-    /// The files of the job's cache and artifact services, which start before the rest is prepared.
+    /// Files of the job's cache and artifact services, which start before the other directories are prepared.
     pub(crate) toolkit: PathBuf,
     pub(crate) spool: PathBuf,
 }
@@ -100,25 +99,27 @@ impl AttemptDirectory {
         }
     }
 
-    /// The directories that a new container must find empty.
+    /// Returns the directories that must be empty when a new container starts.
     fn job_directories(&self) -> [&PathBuf; 8] {
         let Self { control, workspace, workspace_parent, staging, temp, actions, runtimes, engine, .. } =
             self;
         [control, workspace, workspace_parent, staging, temp, actions, runtimes, engine]
     }
 
-    /// Mounts that every container of the attempt gets: the event and the temporary directory.
+    /// Returns the mounts that all of the attempt's containers get: the event file and the temporary
+    /// directory.
     pub(crate) fn shared_mounts(&self) -> [Mount; 2] {
         [(&self.event, EVENT_FILE), (&self.temp, TEMP_DIRECTORY)]
             .map(|(from, name)| Mount::writable(from.clone(), format!("{CONTROL_MOUNT}/{name}")))
     }
 
-    /// The home directory that container steps share. The job's own container cannot replace it by a link.
+    /// Returns the home directory that container steps share. The job's own container cannot replace it with
+    /// a symlink.
     pub(crate) fn step_home(&self) -> PathBuf {
         self.staging.join("home")
     }
 
-    /// The mount of the permit, for the init of the job's container.
+    /// Returns the read-only mount through which the init reads the permit.
     pub(crate) fn permit_mount(&self) -> Mount {
         Mount::read_only(self.permit.clone(), format!("{CONTROL_MOUNT}/{}", permit::FILE))
     }
@@ -144,8 +145,8 @@ impl AttemptDirectory {
         for file in [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE] {
             remove_file(&self.root.join(file))?;
         }
-        // The container may run as any user, so these directories are open to all. Other users of this
-        // machine cannot reach them: see `make`.
+        // The container may run as any user, so these directories are world-writable. Other users of this
+        // machine cannot reach them: see `create_root`.
         self.create_root()?;
         fs::write(self.root.join(FENCE_FILE), format!("{attempt} {fence}"))?;
         for directory in [&self.control, &self.workspace, &self.workspace_parent, &self.temp] {
@@ -175,7 +176,7 @@ impl AttemptDirectory {
     pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
         let path = self.control.join(Order::file(number));
         remove_file(&path)?;
-        // Create a new file, so that nothing is written through something that the job has put there.
+        // Use `create_new`, so that the write cannot go through a link that the job has put there.
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path)?;
         file.write_all(&order.encode())
     }
@@ -185,32 +186,33 @@ impl AttemptDirectory {
         fs::write(self.control.join(FORWARDS), text)
     }
 
-    /// Opens the FIFO that the init writes to when it has more than output to report. Needs a Tokio runtime.
+    /// Opens the FIFO through which the init wakes the node for events other than output. Needs a Tokio
+    /// runtime.
     pub(crate) fn open_wakeup_fifo(&self) -> io::Result<pipe::Receiver> {
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let fifo = File::from(rustix::fs::open(self.control.join(WAKEUP_FIFO), flags, Mode::empty())?);
         pipe::Receiver::from_file(fifo)
     }
 
-    /// Whether the init has started.
+    /// Returns whether the init has started, judging by whether its spool exists.
     pub(crate) fn init_has_started(&self) -> bool {
         fs::symlink_metadata(&self.spool).is_ok()
     }
 
     /// Overwrites the permit. Blocking.
-    pub(crate) fn permit(&self, permit: Permit) -> io::Result<()> {
+    pub(crate) fn write_permit(&self, permit: Permit) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(&self.permit, flags, Mode::empty())?);
         file.write_all_at(&permit.encode(), 0)
     }
 
-    /// Stores the state of pauses for a restart. Blocking.
+    /// Stores the pause times, so that they survive a node restart. Blocking.
     pub(crate) fn write_pause_record(&self, record: PauseRecord) -> io::Result<()> {
         let PauseRecord { since, total } = record;
         fs::write(self.root.join(PAUSE_FILE), format!("{} {}", since.as_millis(), total.as_millis()))
     }
 
-    /// Reads the stored state of pauses. Returns the default if it is missing or invalid. Blocking.
+    /// Reads the stored pause times. Returns the default if the file is missing or invalid. Blocking.
     pub(crate) fn read_pause_record(&self) -> PauseRecord {
         let text = fs::read_to_string(self.root.join(PAUSE_FILE)).unwrap_or_default();
         let mut millis = text.split(' ').map(|word| word.parse().map(Duration::from_millis));
@@ -254,7 +256,7 @@ fn parse_fence_file(text: &str) -> Option<(AttemptId, Fence)> {
     Some((attempt, Fence(fence.parse().ok()?)))
 }
 
-/// Removes everything except the log and a result that has not been reported. Blocking.
+/// Removes an attempt's files, except its log and any unreported result. Blocking.
 pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
     let stored = match fs::read_to_string(root.join(FENCE_FILE)) {
         Ok(text) => parse_fence_file(&text),
@@ -267,7 +269,7 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
     }
     let all = AttemptDirectory::new(root.to_owned());
     trash.discard(all.job_directories().into_iter().chain([&all.toolkit]))?;
-    // Remove the fence last: as long as it exists, the cleanup is repeated.
+    // Remove the fence file last: as long as it exists, the cleanup is retried.
     for file in
         [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE, VARIABLES, TOKEN, LogStore::REPLAY_LOG_FILE]
     {
@@ -276,7 +278,7 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
     remove_file(&root.join(FENCE_FILE))
 }
 
-/// No error if the file does not exist.
+/// Removes a file. A missing file is not an error.
 fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

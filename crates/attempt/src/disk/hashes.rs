@@ -19,13 +19,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::symlinks;
 
-/// Limits of one computation. The time limit is GitHub's.
+/// Limits for one `hashFiles` call. The time limit is the same as on GitHub.
 const LIMITS: HashLimits = HashLimits { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
-/// As the first pattern, this asks to follow links to directories.
+/// Passed as the first pattern, this option makes `hashFiles` follow symlinks to directories.
 const FOLLOW_LINKS_OPTION: &str = "--follow-symbolic-links";
-/// Maximum number of directory links on the way to one file.
+/// Maximum number of directory symlinks to follow in one path.
 const MAX_DEPTH: usize = 20;
-/// Size of one read, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +44,8 @@ pub(crate) fn hash_files(
     hash_within_limits(workspace, path_in_job, patterns, LIMITS, stop)
 }
 
-/// Reads a regular file of at most `limit` bytes in a workspace, through links that stay in it. Blocking.
+/// Reads a regular file of at most `limit` bytes from a workspace. Follows only symlinks that stay in the
+/// workspace. Blocking.
 pub(crate) fn read_workspace_file(
     workspace: &Path,
     path_in_job: &Path,
@@ -63,10 +63,10 @@ struct Pattern {
     is_exclusion: bool,
 }
 
-/// The hash in hexadecimal, or an empty string if nothing matches. Blocking.
+/// Returns the hash in hexadecimal, or an empty string if nothing matches. Blocking.
 ///
 /// # Errors
-/// A message for people.
+/// Returns a message for the user if a pattern is invalid, a read fails, a limit is exceeded or `stop` fires.
 fn hash_within_limits(
     workspace: &Path,
     path_in_job: &Path,
@@ -97,8 +97,8 @@ fn hash_within_limits(
             .rfind(|pattern| pattern.glob.is_match(path))
             .is_some_and(|pattern| !pattern.is_exclusion)
     };
-    // `files` has each file's name and real path. `left` has directories still to search, with the links that
-    // led there.
+    // `files` holds each match's visible path and real path. `left` holds the directories still to search,
+    // each with the symlinks followed to reach it.
     let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);
     while let Some((name, from, chain)) = left.pop() {
         let opened = match chain.is_empty() {
@@ -161,10 +161,11 @@ fn hash_within_limits(
     Ok(hex::encode(whole.finalize()))
 }
 
-/// The directory links that led to a place, each with its source and target.
+/// The directory symlinks followed so far. Each pair holds the directory where a search started and the
+/// directory where it found the next symlink.
 type LinkChain = Vec<(PathBuf, PathBuf)>;
 
-/// Whether a directory was already passed on the way. Following it would never end.
+/// Returns whether the search already passed through `directory`, in which case a symlink to it is a loop.
 fn was_visited(chain: &LinkChain, directory: &Path) -> bool {
     chain.iter().any(|(from, to)| directory.starts_with(from) && to.starts_with(directory))
 }
@@ -183,8 +184,7 @@ fn file_type_at(root: BorrowedFd<'_>, path: &Path) -> Option<FileType> {
     Some(FileType::from_raw_mode(rustix::fs::fstat(found).ok()?.st_mode))
 }
 
-/// Opens a regular file. Something else may have taken its place since it was listed, and opening it must not
-/// block.
+/// Opens a regular file without blocking, even if the job has replaced it with a FIFO since it was listed.
 fn open_regular_file(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
     let file = File::from(safe_fs::open_beneath(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?);
     match file.metadata()?.is_file() {

@@ -1,10 +1,16 @@
-//! The files of an attempt on its node.
+//! An attempt's files on its node.
 //!
-//! The directory of an attempt has `fence` (names the attempt), `control/` (files between the node and the
-//! container's init), `workspace/`, `permit`, `event.json`, `temp/`, `log`, during a checkout `staging/`, for
-//! published actions `actions/` and `runtimes/`, for the job's Docker engine `engine/`, and for its cache and
-//! artifact services `toolkit/`. Only `log` remains after the attempt. The directories go to the trash, which
-//! is emptied in the background.
+//! An attempt's directory holds:
+//!
+//! - `fence`, which identifies the attempt
+//! - `control/`, for files exchanged between the node and the init
+//! - `workspace/`, `permit`, `event.json`, `temp/` and `log`
+//! - `staging/`, used during a checkout
+//! - `actions/` and `runtimes/`, for published actions
+//! - `engine/`, for the job's Docker engine
+//! - `toolkit/`, for the job's cache and artifact services
+//!
+//! Only `log` remains after the attempt. The directories go to the trash, which is emptied in the background.
 
 pub(crate) mod directories;
 pub(crate) mod hashes;

@@ -1,5 +1,5 @@
-//! Stores what an attempt started with. A restarted node must use the same values, because the order of steps can
-//! depend on them. Blocking.
+//! Stores the values that an attempt started with. A restarted node must use the same values, because the
+//! sequence of steps can depend on them. All functions block.
 
 use std::fs;
 use std::io::{self, Write};
@@ -8,11 +8,12 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Files in the attempt's directory, where the job cannot write: the values of `vars`, and the token from the forge.
+/// Files in the attempt's directory, where the job cannot write. They hold the `vars` context and the forge
+/// token.
 pub(crate) const VARIABLES: &str = "variables.json";
 pub(crate) const TOKEN: &str = "token.json";
 
-/// The stored value, if there is one.
+/// Reads a stored value. Returns `None` if the file does not exist.
 pub(crate) fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Result<Option<T>> {
     match fs::read(attempt.join(file)) {
         Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
@@ -21,7 +22,7 @@ pub(crate) fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Resul
     }
 }
 
-/// Stores a value. Only this process's user can read it.
+/// Stores a value atomically, in a file that only this process's user can read.
 pub(crate) fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::Result<()> {
     let mut new = tempfile::NamedTempFile::new_in(attempt)?;
     new.write_all(&serde_json::to_vec(value)?)?;
@@ -30,7 +31,7 @@ pub(crate) fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::
     Ok(())
 }
 
-/// The stored value. If there is none, stores and returns `now`.
+/// Returns the stored value. If there is none, stores and returns `now`.
 pub(crate) fn read_or_write<T: Serialize + DeserializeOwned>(
     attempt: &Path,
     file: &str,

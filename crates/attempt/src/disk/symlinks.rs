@@ -11,11 +11,11 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{OFlags, readlinkat};
 use rustix::io::Errno;
 
-/// Maximum number of links on the way to one file, as in the kernel.
+/// Maximum number of symlinks to follow in one path. The kernel has the same limit.
 const MAX_LINKS: usize = 40;
 
-/// The path below `root` that `path` leads to, without links. None if it leaves the workspace, which the job
-/// sees at `path_in_job`, or if nothing is there.
+/// Resolves all symlinks in `path` and returns the result relative to `root`. Returns `None` if the path does
+/// not exist or leaves the workspace, which the job sees at `path_in_job`.
 pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
     let (mut remaining, mut at, mut links) = (components(path)?, PathBuf::new(), 0);
     while let Some(part) = remaining.pop_front() {
@@ -47,7 +47,7 @@ pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> 
     Some(at)
 }
 
-/// The components of a relative path, including `..`.
+/// Splits a relative path into its components, keeping `..`. Returns `None` for an absolute path.
 fn components(path: &Path) -> Option<VecDeque<OsString>> {
     let mut parts = VecDeque::new();
     for part in path.components() {
@@ -61,7 +61,7 @@ fn components(path: &Path) -> Option<VecDeque<OsString>> {
     Some(parts)
 }
 
-/// The target of a link. None if the file is not a link.
+/// Returns a symlink's target, or `None` if the file is not a symlink.
 fn read_link(root: BorrowedFd<'_>, directory: &Path, name: &OsStr) -> io::Result<Option<PathBuf>> {
     let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
     let directory = safe_fs::open_beneath(root, directory, OFlags::DIRECTORY | OFlags::PATH)?;

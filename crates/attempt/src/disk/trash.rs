@@ -20,13 +20,12 @@ use crate::metrics::{TRASH_DELETED, TRASH_WAITING};
 const DIRECTORY: &str = "trash";
 /// How many directories are deleted at the same time. Several slots fill the trash faster than one thread empties it.
 const MAX_PARALLEL_DELETIONS: usize = 4;
-/// The pause before a failed deletion is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct Trash {
     directory: PathBuf,
-    /// Says when the disk is low.
+    /// Decides when free disk space counts as low.
     budget: Budget,
     filled: Notify,
 }
@@ -36,7 +35,8 @@ impl Trash {
         Self { directory: attempts.join(DIRECTORY), budget, filled: Notify::new() }
     }
 
-    /// Moves these trees into the trash, or else deletes them. None of them need exist. Blocking.
+    /// Moves directory trees into the trash, skipping missing ones. Deletes them at once if the trash is
+    /// overfull or the move fails. Blocking.
     pub(crate) fn discard<'a>(&self, trees: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<()> {
         let is_overfull = self.is_overfull();
         if is_overfull {
@@ -55,21 +55,22 @@ impl Trash {
         result
     }
 
-    /// Jobs that write faster than the disk deletes must wait in the end, or they would fill it.
+    /// Returns whether disk space is low while the trash is not empty. Jobs must then wait for deletions, or
+    /// they could fill the disk faster than it is freed.
     fn is_overfull(&self) -> bool {
         DiskSpace::measure(&self.directory).is_ok_and(|disk| self.budget.is_low(disk))
             && fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
     }
 
     fn move_in(&self, tree: &Path) -> io::Result<()> {
-        // Workspaces are open to all users and may have secrets, so nobody else may enter the trash.
+        // Workspaces are world-readable and may contain secrets, so other users must not enter the trash.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         fs::rename(tree, self.directory.join(format!("{:032x}", rand::random::<u128>())))
     }
 
-    /// Deletes what is in the trash, also from before a restart, and what comes later, until it is stopped.
+    /// Keeps emptying the trash until `stop` fires. Also deletes what was left from before a restart.
     pub(crate) async fn keep_empty(&self, stop: CancellationToken) {
-        // Also ends the threads if this future is dropped.
+        // The guard also stops the deletion threads if this future is dropped.
         let stop = stop.child_token();
         let _stop_on_drop = stop.clone().drop_guard();
         let mut deletions = JoinSet::new();

@@ -14,9 +14,9 @@ use super::workspace::Workspace;
 /// The containers of a job as its workflow describes them, with the resources of each. Pure.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JobContainers {
-    /// Extras of the job's own container.
+    /// Options and volumes of the job's own container.
     pub(crate) extras: ContainerExtras,
-    /// Where the job's own container also sees the workspace.
+    /// Additional mounts of the workspace in the job's own container.
     pub(crate) folders: Vec<WorkspaceVolume>,
     /// Resources of the job's own container, without the services' share.
     pub(crate) resources: Resources,
@@ -24,15 +24,15 @@ pub(crate) struct JobContainers {
     pub(crate) credentials: Option<(String, String)>,
     /// A Docker engine for the job alone.
     pub(crate) engine: Option<JobEngine>,
-    /// Named volumes that the job gets only for itself.
+    /// Named volumes that start empty and end with the job, because the run may not share volumes.
     pub(crate) temporary_volumes: BTreeSet<String>,
     pub(crate) services: Vec<ServiceContainer>,
-    /// The job names no container, so its services must be reachable at `localhost`, as on a machine where
-    /// the engine publishes their ports.
+    /// True if the job names no container. Its services must then be reachable at `localhost`, as if the job
+    /// ran on the Docker host.
     pub(crate) is_on_host: bool,
 }
 
-/// Where steps expect the socket of an engine.
+/// Where steps expect the Docker socket.
 pub(crate) const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 
 #[derive(Debug, Clone)]
@@ -42,13 +42,13 @@ pub(crate) struct ServiceContainer {
     pub(crate) extras: ContainerExtras,
     pub(crate) folders: Vec<WorkspaceVolume>,
     pub(crate) resources: Resources,
-    /// Each port with the port at which it is reachable on the job's `localhost`.
+    /// Each service port, paired with the `localhost` port at which the job reaches it.
     pub(crate) ports: Vec<(ServicePort, u16)>,
 }
 
 impl JobContainers {
-    /// Builds the containers of a job from evaluated texts. Skips services without an image. The error is a
-    /// message that names the container.
+    /// Builds a job's containers from definitions whose expressions are already evaluated. Skips services
+    /// without an image. The error message names the container at fault.
     pub(crate) fn new(
         own: &Container,
         services: &[Service],
@@ -60,7 +60,8 @@ impl JobContainers {
         let named = |what: &str, error: Error| format!("{what}: {error}");
         let services: Vec<_> =
             services.iter().filter(|service| !service.container.image.is_empty()).collect();
-        // Together, the containers of a job must weigh no more than it has reserved.
+        // Split the job's reserved CPU evenly, so that its containers' CPU weights add up to no more than
+        // that.
         let count = 1 + services.len() as u32 + u32::from(has_engine);
         let (job, weight) =
             (size.limits, Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0));
@@ -112,15 +113,15 @@ impl JobContainers {
         })
     }
 
-    /// The credentials of a service that uses this image, if there are any.
+    /// Returns the registry credentials of a service that uses `image`, if any.
     pub(crate) fn service_credentials(&self, image: &str) -> Option<(String, String)> {
         let same = self.services.iter().filter(|service| service.container.image == image);
         same.map(|service| &service.container).find_map(credentials)
     }
 
-    /// The context `job`, without its status. If the job has a container, services are reachable by name and
-    /// keep their own ports.
-    pub(crate) fn context(&self, called: impl Fn(&ContainerRole) -> ContainerNames) -> Value {
+    /// Builds the `job` context, without `status`. If the job has a container, services are reachable by name
+    /// and keep their own ports.
+    pub(crate) fn job_context(&self, called: impl Fn(&ContainerRole) -> ContainerNames) -> Value {
         let container = |ContainerNames { id, network }: ContainerNames| {
             [("id", Value::text(id)), ("network", Value::text(network))]
         };
@@ -161,8 +162,8 @@ impl LocalPorts {
         Self { requested: requested.collect(), assigned: BTreeSet::new() }
     }
 
-    /// Assigns a `localhost` port to each port of a service: the requested one, or else the service's own. If
-    /// another service has that port, the next free one.
+    /// Assigns a `localhost` port to each of a service's ports. Prefers the requested host port, then the
+    /// container port, then the next free port above that.
     fn assign(&mut self, container: &Container) -> Result<Vec<(ServicePort, u16)>, Error> {
         let assign_port = |text: &String| {
             let port: ServicePort = text.parse()?;
@@ -209,15 +210,16 @@ pub(crate) fn credentials(container: &Container) -> Option<(String, String)> {
     (!user.is_empty() || !password.is_empty()).then(|| container.credentials.clone())
 }
 
-/// Where an engine keeps its images and containers. It cannot keep them in the file system of a container.
+/// Docker's data directory. It must be a volume, because Docker cannot store images on a container's own file
+/// system.
 const ENGINE_DATA: &str = "/var/lib/docker";
 
-/// The environment variable that tells the job's programs where the engine is.
+/// Returns `DOCKER_HOST`, which points the job's programs to its Docker engine.
 pub(crate) fn docker_host_variable() -> (String, String) {
     ("DOCKER_HOST".to_owned(), format!("unix://{DOCKER_SOCKET}"))
 }
 
-/// The container of the engine.
+/// Settings for the container that runs the job's Docker engine.
 #[derive(Debug, Clone)]
 pub(crate) struct JobEngine {
     pub(crate) extras: ContainerExtras,
@@ -225,8 +227,8 @@ pub(crate) struct JobEngine {
 }
 
 impl JobEngine {
-    /// The job's container shares the engine's network, so the engine gets the names that the job's container would
-    /// have there.
+    /// Builds the engine's settings. Moves the hostname and network aliases from `job` to the engine, because
+    /// the job's container joins the engine's network.
     pub(crate) fn new(job: &mut ContainerExtras, resources: Resources) -> Self {
         let mut extras =
             ContainerExtras { cpu_weight_millis: job.cpu_weight_millis, ..ContainerExtras::default() };
@@ -237,8 +239,8 @@ impl JobEngine {
     }
 }
 
-/// Removes the volume with which workflows mount the Docker socket of GitHub's runner. The socket of the job's own
-/// engine is at the same path.
+/// Removes the Docker socket volume that workflows written for GitHub's runners declare. The job's own engine
+/// already provides a socket at that path.
 pub(crate) fn remove_socket_volume(container: &mut Container) {
     let same = format!("{DOCKER_SOCKET}:{DOCKER_SOCKET}");
     container.volumes.retain(|volume| *volume != same);

@@ -1,7 +1,8 @@
 //! Volumes that are folders of the workspace, such as `${{ github.workspace }}/settings:/settings`.
 //!
-//! The engine follows links in the source of a mount whenever it starts a container or copies its files. So only
-//! services get folders below the workspace: they start before any step has run, and nothing is copied from them.
+//! The engine follows symlinks in a mount's source whenever it starts a container or copies its files. So
+//! only services may mount a subfolder of the workspace: they start before any step has run, and nothing is
+//! copied from them.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -15,7 +16,7 @@ use crate::disk::directories::AttemptDirectory;
 
 #[derive(Debug, Clone)]
 pub(crate) struct WorkspaceVolume {
-    /// Relative to the workspace. Empty for all of it.
+    /// Relative to the workspace. Empty for the whole workspace.
     path: PathBuf,
     to: String,
     read_only: bool,
@@ -43,7 +44,7 @@ impl WorkspaceVolume {
                     "{text:.200?}: only services can mount a part of the workspace"
                 )));
             }
-            // Checked as a named volume, which has the same rules for its place and mode.
+            // Parse the rest as a named volume, which has the same rules for the mount path and mode.
             let Volume { path: to, read_only, .. } =
                 Volume::parse(&format!("workspace:{rest}"), Some(domain::RepoId(0)))?;
             folders.push(Self { path, to, read_only });
@@ -51,7 +52,8 @@ impl WorkspaceVolume {
         Ok(folders)
     }
 
-    /// Refuses a folder within a writable one: a service could replace it by a link before the next one starts. Pure.
+    /// Fails if one folder is inside another, writable folder. A service could replace the inner folder with
+    /// a symlink before the next service starts. Pure.
     pub(crate) fn check_nesting(all: &[&Self]) -> Result<(), Error> {
         let is_within = |inner: &Self, outer: &Self| {
             !outer.read_only && inner.path != outer.path && inner.path.starts_with(&outer.path)
@@ -65,7 +67,7 @@ impl WorkspaceVolume {
         }
     }
 
-    /// Creates the folder, so that the engine does not give it to root. Blocking.
+    /// Creates the folder in advance, because the engine would create it owned by root. Blocking.
     pub(crate) fn create(&self, directories: &AttemptDirectory) -> io::Result<()> {
         let mut at = directories.workspace.clone();
         for part in &self.path {

@@ -29,7 +29,6 @@ const PASSED_PREFIX: &str = "given:";
 pub(crate) struct JobInputs {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) image: String,
-    /// The job's containers with their resources.
     pub(crate) containers: JobContainers,
     /// Environment of the container.
     pub(crate) env: BTreeMap<String, String>,
@@ -37,7 +36,7 @@ pub(crate) struct JobInputs {
     pub(crate) workspace: Workspace,
     /// The repository whose installed tools the job may use and change.
     pub(crate) tool_cache_repo: Option<RepoId>,
-    /// Log lines about secrets, volumes and an engine that this run is denied.
+    /// Log lines that tell the user which secrets, volumes or Docker engine this run is denied.
     pub(crate) restriction_notices: Vec<String>,
     pub(crate) event: Arc<Event>,
     pub(crate) repo: Option<(RepoId, Repo)>,
@@ -49,14 +48,14 @@ pub(crate) struct JobInputs {
     secrets: BTreeMap<String, String>,
     /// Path of the workflow file.
     workflow_path: Arc<str>,
-    /// Where the job sees published actions. It sees Node.js at `node_path_prefix` followed by the major version.
+    /// Where the job sees published actions. Node.js is at `node_path_prefix` followed by the major version.
     actions_path: String,
     node_path_prefix: String,
 }
 
 impl JobInputs {
-    /// Reads the input of an attempt. `variables` are the values of `vars`, and `tokens` were made for the job. The
-    /// error is a message for people, without secrets.
+    /// Reads an attempt's inputs from the replicated state. `variables` holds the `vars` context. The error
+    /// is a message for the user, with secrets masked.
     pub(crate) fn read(
         node: &NodeServices,
         attempt: AttemptId,
@@ -192,7 +191,7 @@ impl JobInputs {
         inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
         if let Some(sidecars) = node.executor.sidecars().filter(|_| spec.expressions) {
             let called = |part: &ContainerRole| sidecars.names(attempt, part, slot);
-            inputs.contexts.push(("job".to_owned(), inputs.containers.context(called)));
+            inputs.contexts.push(("job".to_owned(), inputs.containers.job_context(called)));
         }
         inputs.image = match container.image.is_empty() {
             true => node.options.image_for_job(
@@ -202,19 +201,19 @@ impl JobInputs {
             ),
             false => container.image,
         };
-        // Without expressions the log is not masked.
+        // Offer the services only to jobs that use expressions. Other jobs' logs are not masked and could
+        // leak the token.
         let caches = contexts::cache_access(&state, attempt.job).filter(|_| spec.expressions);
         if let Some((access, caches)) = tokens.toolkit.zip(caches) {
             inputs.has_toolkit = true;
             inputs.env.extend(access.variables(attempt, &caches));
-            // No secret of a repository can have this name.
+            // Register the token for masking, under a name that no repository secret can have.
             inputs.secrets.insert("the runtime token".to_owned(), access.secret);
         }
         inputs.env.extend(container.env);
         Ok(inputs)
     }
 
-    /// The inputs for sequencing the job's steps.
     pub(crate) fn sequencer_inputs(&self) -> steps::SequencerInput {
         steps::SequencerInput {
             spec: Arc::clone(&self.spec),
@@ -228,7 +227,8 @@ impl JobInputs {
         }
     }
 
-    /// How to search the job's output for commands and secrets. None for an ad hoc job.
+    /// Returns the settings for scanning the job's output for workflow commands and secrets. Returns `None`
+    /// for an ad hoc job.
     pub(crate) fn log_filter_settings(
         &self,
         node: &NodeServices,
@@ -256,7 +256,7 @@ impl JobInputs {
         self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, release })
     }
 
-    /// The credentials that the job has for an image, if any.
+    /// Returns the job's registry credentials for an image, if any.
     pub(crate) fn credentials_for(&self, image: &str) -> Option<(String, String)> {
         match self.image == image {
             true => self.containers.credentials.clone(),
@@ -264,8 +264,8 @@ impl JobInputs {
         }
     }
 
-    /// The repository whose objects the container may see. Only if a step may check it out. Jobs of a low
-    /// level see only the objects of what they check out.
+    /// Returns the repository whose mirror is mounted into the container. Returns `None` if no step can be a
+    /// checkout, or if the run's trust level limits it to the objects that it checks out.
     pub(crate) fn visible_mirror(&self) -> Option<RepoId> {
         let checks_out =
             |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
@@ -275,7 +275,8 @@ impl JobInputs {
     }
 }
 
-/// Replaces these secrets in a text by `***`. Searches only the original text: a secret `*` would multiply the stars.
+/// Replaces each secret in `text` with `***`. Searches only the original text, because a secret `*` would
+/// otherwise match the replacements too.
 fn mask_secrets(text: &str, secrets: &[String]) -> String {
     let mut is_secret = vec![false; text.len()];
     for secret in secrets {
@@ -293,7 +294,7 @@ fn mask_secrets(text: &str, secrets: &[String]) -> String {
     shown
 }
 
-/// A line for each secret that the job seems to ask for, but whose limits exclude its run.
+/// Returns a log line for each secret that the job appears to use but that is restricted to other runs.
 fn excluded_secret_notices(secrets: &JobSecrets, spec: &[u8], contexts: &str) -> Vec<String> {
     if secrets.excluded.is_empty() {
         return Vec::new();
@@ -305,12 +306,12 @@ fn excluded_secret_notices(secrets: &JobSecrets, spec: &[u8], contexts: &str) ->
         .collect()
 }
 
-/// Whether debug lines are wanted. Set in a secret, as on GitHub.
+/// Returns whether debug logging is on. As on GitHub, the secret `ACTIONS_STEP_DEBUG` enables it.
 fn is_debug_enabled(secrets: &BTreeMap<String, String>) -> bool {
     secrets.get("ACTIONS_STEP_DEBUG").is_some_and(|value| value == "true")
 }
 
-/// The secrets of a job's repository, by name. They enter a job only here.
+/// Decrypts the secrets that a job may use. This is the only place where stored secrets enter a job.
 fn open_secrets(
     node: &NodeServices,
     state: &ClusterState,

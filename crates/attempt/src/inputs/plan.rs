@@ -5,18 +5,18 @@ use std::time::Duration;
 use domain::{Action, DeferredAction, JobSpec, StepSpec};
 use init::wire;
 
-/// How long to wait for output after a step has ended, if a process that it left behind keeps its pipes open.
+/// How long to keep reading after a step has ended, if a leftover process holds the step's pipes open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of frames that the init writes for one order, without files: its own, and one for an order
-/// that it refused before.
+/// Maximum number of frames that the init writes per order, not counting output and files. Includes one frame
+/// for an order that the init refused earlier.
 const MAX_EVENTS_PER_ORDER: usize = 3;
-/// Maximum number of orders for one step: the step itself, the wait for it in the background, and what its action
-/// does before and after all steps.
+/// Maximum number of orders per step: the step itself, the wait for it if it runs in the background, and its
+/// action's pre and post steps.
 const MAX_ORDERS_PER_STEP: usize = 4;
 /// Assumed maximum number of steps in the actions that a job reads from its workspace.
 const MAX_LATE_STEPS: usize = 10_000;
 
-/// The settings for the whole job. `workspace` is the path that the init sees.
+/// Builds the init's job-wide settings. `workspace` is the path as the init sees it.
 pub(crate) fn init_plan(spec: &JobSpec, workspace: String, grace: Duration) -> wire::Plan {
     wire::Plan {
         workspace,
@@ -26,7 +26,7 @@ pub(crate) fn init_plan(spec: &JobSpec, workspace: String, grace: Duration) -> w
     }
 }
 
-/// Maximum number of frames, other than output and files, that an init can have reason to write.
+/// Returns the most frames that a well-behaved init can write for this job, not counting output and files.
 pub(crate) fn max_events(spec: &JobSpec) -> usize {
     let late = if may_have_action(&spec.steps, &|_| false) { MAX_LATE_STEPS } else { 0 };
     (count_steps(&spec.steps) + late) * MAX_ORDERS_PER_STEP * MAX_EVENTS_PER_ORDER + 1
@@ -40,7 +40,8 @@ fn count_steps(all: &[StepSpec]) -> usize {
     all.iter().map(count).sum()
 }
 
-/// Whether any step has a matching action. True for actions that are read from the workspace, which are not known yet.
+/// Returns whether any step's action may match `wanted`. Actions read from the workspace are not known yet,
+/// so they always count as a match.
 pub(crate) fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
     steps.iter().any(|step| {
         matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. }))
@@ -49,13 +50,13 @@ pub(crate) fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bo
     })
 }
 
-/// The longest time from a job's start to its last frame. The init enforces this itself.
+/// Returns the longest time from a job's start to its last frame. The init enforces this limit itself.
 pub(crate) fn max_duration(spec: &JobSpec, grace: Duration) -> Duration {
     Duration::from_secs(u64::from(spec.timeout_seconds)) + max_shutdown_time(grace)
 }
 
-/// The longest time that the init takes to end after it was told to: grace periods for the step and for
-/// `always` steps including the last one, and time for their output.
+/// Returns the longest time that the init needs to stop. Covers grace periods for the running step, for the
+/// `always` steps and for stopping the last of them, plus time to drain their output.
 pub(crate) fn max_shutdown_time(grace: Duration) -> Duration {
     grace * 3 + DRAIN_TIMEOUT * 2 + Duration::from_secs(1)
 }

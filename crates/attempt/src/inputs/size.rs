@@ -4,9 +4,9 @@ use domain::{Capacity, JobDefinition, Resources};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct JobSize {
-    /// The limits of all the job's containers together. 0 means no limit.
+    /// The combined limits of all the job's containers. 0 means no limit.
     pub(crate) limits: Resources,
-    /// What the job gets when all CPUs are busy.
+    /// The CPU share that the job is guaranteed when all CPUs are busy.
     pub(crate) reserved_cpu_millis: u32,
     /// Whether the job states no resources, so that the queue's policy decides them.
     pub(crate) is_unsized: bool,
@@ -15,7 +15,8 @@ pub(crate) struct JobSize {
 }
 
 impl JobSize {
-    /// `machine_cpus` are all that the machine has, which may be more than the node offers.
+    /// Computes a job's limits on this node. `machine_cpus` is the machine's CPU count, which may exceed what
+    /// the node offers.
     pub(crate) fn on_node(job: &JobDefinition, node: Capacity, machine_cpus: usize) -> Self {
         let mut limits = job.resources;
         if job.sizing.has_fair_memory {

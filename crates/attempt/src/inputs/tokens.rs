@@ -1,4 +1,5 @@
-//! The tokens that a job gets from its forge and its node. A restarted node goes on with those that the job began with.
+//! The tokens that a job gets from its forge and its node. They are stored, so that a restarted node reuses
+//! them.
 
 use std::io;
 use std::path::Path;
@@ -16,8 +17,8 @@ use crate::github_app::App;
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 
-/// A token made for one job, or why making it failed. None if the forge gives this cluster no tokens for the
-/// repository.
+/// The token created for one job, or the reason why creating it failed. `None` if this cluster gets no forge
+/// tokens for the repository.
 pub(crate) type ForgeToken = Option<Result<String, String>>;
 
 pub(crate) struct Tokens {
@@ -30,7 +31,7 @@ async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
     blocking(move || stored::read(&root, stored::TOKEN)).await
 }
 
-/// The permissions in a job's contexts, reduced to `read` for runs with a low trust level.
+/// Returns the job's token permissions, reduced to `read` for runs with a low trust level.
 fn permissions(contexts: &str, event: &Event) -> Permissions {
     let contexts: Json = serde_json::from_str(contexts).unwrap_or_default();
     let mut permissions: Permissions = match contexts.get("permissions") {
@@ -50,7 +51,7 @@ fn permissions(contexts: &str, event: &Event) -> Permissions {
     permissions
 }
 
-/// The tokens of the attempt with this directory.
+/// Returns the tokens stored in the attempt's directory `root`. Creates the forge token on first use.
 pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
     let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
     let (forge, toolkit) = tokio::join!(forge_token(node, attempt, root), toolkit);
@@ -68,7 +69,7 @@ async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io
     Ok(token)
 }
 
-/// Revokes the token of the attempt with this directory.
+/// Revokes the forge token stored in the attempt's directory `root`, if there is one.
 pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
     if let (Some(app), Ok(Some(Some(Ok(token))))) = (node.github_app.get(), read_stored_token(root).await) {
         app.revoke(&token);

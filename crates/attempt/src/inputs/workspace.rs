@@ -8,16 +8,17 @@ use expansion::contexts::urls;
 use crate::disk::directories::AttemptDirectory;
 use crate::node::services::NodeServices;
 
-/// GitHub's path of the workspace in container steps.
+/// Where container steps see the workspace, as on GitHub.
 pub(crate) const GITHUB_WORKSPACE: &str = "/github/workspace";
 
-/// GitHub's path of the home directory that all container steps of a job share.
+/// The home directory that a job's container steps share, as on GitHub.
 pub(crate) const GITHUB_HOME: &str = "/github/home";
 
 /// On GitHub's runners, the workspace is `NAME/NAME` below this directory.
 const GITHUB_WORK_DIRECTORY: &str = "/home/runner/work";
 
-/// The workspace is always at [`WORKSPACE`], and may also be at GitHub's path.
+/// A job's workspace paths. The workspace is always mounted at [`WORKSPACE`], and may also be mounted at the
+/// path that GitHub's runners use.
 #[derive(Debug, Clone)]
 pub(crate) struct Workspace {
     /// The value of `GITHUB_WORKSPACE`.
@@ -48,14 +49,14 @@ impl Workspace {
         }
     }
 
-    /// All mounts, for containers other than the job's own.
+    /// Returns all workspace mounts, for containers other than the job's own.
     pub(crate) fn all_mounts(&self, directories: &AttemptDirectory) -> Vec<Mount> {
         let mut all = vec![Mount::writable(directories.workspace.clone(), WORKSPACE)];
         all.extend(self.mounts.iter().cloned());
         all
     }
 
-    /// Rewrites the lines of a list of paths or globs that begin with [`WORKSPACE`] to begin with [`Self::path`].
+    /// Replaces the prefix [`WORKSPACE`] with [`Self::path`] in each line of a list of paths or globs.
     pub(crate) fn translate_paths(&self, paths: &str) -> String {
         let translate = |line: &str| {
             let (sign, path) = line.trim().strip_prefix('!').map_or(("", line.trim()), |path| ("!", path));
@@ -68,7 +69,8 @@ impl Workspace {
     }
 }
 
-/// The last part of `OWNER/NAME`. It comes from a URL, and becomes part of a mount's description.
+/// Returns `NAME` from `OWNER/NAME` with unsafe characters replaced, because the name comes from a URL and
+/// ends up in a mount specification.
 fn folder_name(repository: &str) -> String {
     let name = repository.rsplit('/').next().unwrap_or_default();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "-");

@@ -1,4 +1,4 @@
-//! Finds the devices of this machine behind the ids that the cluster has given to a job.
+//! Maps the device ids that the cluster assigned to a job to this machine's devices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use domain::Outcome;
 /// A node's devices of one kind.
 #[derive(Debug, Clone)]
 pub struct DeviceKind {
-    /// By the ids that the node announces. A device that jobs share has several.
+    /// The devices, keyed by the ids that the node announces. A device that jobs can share has several ids.
     pub devices: BTreeMap<Arc<str>, Device>,
-    /// Whether runs for forks may use them.
+    /// Whether runs from forks may use these devices.
     pub forks: bool,
 }
 

@@ -9,8 +9,8 @@ use metrics::{counter, gauge};
 
 use crate::metrics::{ENGINE_BUDGET, ENGINE_USED, EVICTIONS};
 
-/// Time between two checks of the budget and of the free space. Shorter than the budget's grace, so that every check
-/// renews what is in use before the grace ends.
+/// How often to check the disk budget and free space. Must be shorter than the budget's grace period, so that
+/// items in use are marked as used again before they can be evicted.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An image that a container needs.
@@ -31,8 +31,8 @@ impl ImageSource<'_> {
         }
     }
 
-    /// Sends a request that needs the pulled image. Until a container has the image, another node on the same engine
-    /// cannot know that it is wanted, and may remove it. It is pulled again then.
+    /// Sends a request that needs the image. If the image has disappeared, pulls it again and retries once.
+    /// Another node on the same engine may evict an image that no container uses yet.
     pub(crate) async fn with_repull<T, F>(self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -53,7 +53,7 @@ impl ImageSource<'_> {
 pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
 
 impl PinnedImages {
-    /// Pins an image until the result is dropped.
+    /// Protects an image from eviction until the returned value is dropped.
     pub(crate) fn pin(&self, image: &str) -> Arc<str> {
         let (pin, mut pins) = (Arc::from(image), self.0.lock().unwrap_or_else(PoisonError::into_inner));
         pins.retain(|pin| pin.strong_count() > 0);
@@ -67,7 +67,7 @@ impl PinnedImages {
     }
 }
 
-/// Evicts images and volumes whenever that is necessary. Never returns.
+/// Periodically evicts images and volumes to stay within the disk budget. Never returns.
 pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedImages) {
     let Some(sidecars) = executor.sidecars() else { return std::future::pending().await };
     let mut was_over = false;
@@ -85,7 +85,7 @@ pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedI
                 }
                 was_over = bytes > budget;
             }
-            // The runners report an engine that does not answer.
+            // Log at debug level only, because the runners already report an unreachable engine.
             Err(error) => tracing::debug!(%error, "cannot check the disk budget; trying again later"),
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

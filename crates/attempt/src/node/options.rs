@@ -22,11 +22,11 @@ pub struct Options {
     pub name: NodeName,
     /// Has one subdirectory per attempt. Must be the directory of the log store.
     pub attempts: PathBuf,
-    /// Says when the disk of `attempts` is low.
+    /// Decides when free space on the disk holding `attempts` counts as low.
     pub budget: Budget,
-    /// The image of jobs that name none.
+    /// The image for jobs that name no image.
     pub default_image: String,
-    /// The image for jobs that get a Docker engine of their own.
+    /// The image that runs a job's own Docker engine.
     pub engine_image: String,
     /// Images by label, for jobs that name no image.
     pub images: BTreeMap<String, String>,
@@ -36,7 +36,7 @@ pub struct Options {
     pub grace: Duration,
     /// Maximum number of processes and threads of one attempt.
     pub pids: u32,
-    /// Timeout for one run of git.
+    /// Timeout for one git command.
     pub git_timeout: Duration,
     /// Limits for the artifacts of one attempt.
     pub artifacts: Limits,
@@ -51,8 +51,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// The image of a job that names none. What is set for its repository or labels comes before any default, and
-    /// the queue's policy before this node's configuration. The policy is not for ad hoc jobs.
+    /// Chooses the image for a job that names none. The order is: the queue policy's image for the repository
+    /// or labels, this node's image for a label, the policy's default, this node's default. Ad hoc jobs
+    /// ignore the policy.
     pub(crate) fn image_for_job(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> String {
         let from_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
         let from_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
@@ -61,7 +62,7 @@ impl Options {
     }
 }
 
-/// Returns the secrets for a job of a repository whose run has this event.
+/// Returns a job's secrets, given its repository and the event that started its run.
 pub type SecretSource = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobSecrets + Send + Sync>;
 
 /// What attempts need for actions of other repositories.
@@ -69,12 +70,12 @@ pub type SecretSource = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobS
 pub struct PublishedActions {
     pub rules: Arc<ActionRules>,
     pub runtimes: Arc<Runtimes>,
-    /// Where actions are parsed that a running job needs.
+    /// Controls the isolated parsing of actions that are resolved while a job runs.
     pub isolation: Isolation,
 }
 
 impl PublishedActions {
-    /// Settings without a server for actions and without Node.js.
+    /// Returns settings that provide neither published actions nor Node.js.
     pub(crate) fn disabled() -> Self {
         let runtimes = Arc::new(Runtimes::new(nodejs::Options::default()));
         Self { rules: Arc::default(), runtimes, isolation: Isolation::default() }

@@ -25,7 +25,7 @@ use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::disk::trash::Trash;
 use crate::github_app::App;
 
-/// Where the cluster has agreed on a limit, its value replaces the one in `options`.
+/// The services that a node's attempts share. Limits agreed by the cluster override those in `options`.
 pub(crate) struct NodeServices {
     pub(crate) options: Options,
     pub(crate) replica: SharedReplica,
@@ -46,7 +46,7 @@ impl NodeServices {
         self.logs.attempt_dir(attempt)
     }
 
-    /// The path at which the job sees a directory of this machine.
+    /// Returns the path at which the job sees this machine's `directory`, which containers mount at `inside`.
     pub(crate) fn path_in_job(&self, directory: &Path, inside: &str) -> String {
         self.executor.path_in_job(directory, inside).to_string_lossy().into_owned()
     }
@@ -64,7 +64,8 @@ impl NodeServices {
         agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
     }
 
-    /// Caches beyond this size are deleted, so the largest value of any member counts.
+    /// Returns a repository's cache quota in bytes. Uses the largest value that any member has configured,
+    /// because caches over the quota are deleted.
     pub(crate) fn caches_quota(&self) -> u64 {
         self.options.caches_bytes.max(self.replica.state().largest_setting(&CACHES_REPOSITORY_MIB) << 20)
     }
@@ -86,7 +87,7 @@ impl NodeServices {
         state.devices.get(&job).into_iter().flat_map(|all| all.iter().cloned()).map(find).collect()
     }
 
-    /// The job's own container of an attempt with this fence.
+    /// Finds the attempt's job container, ignoring its services and container steps.
     pub(crate) async fn find_job_container(
         &self,
         attempt: AttemptId,
@@ -97,7 +98,7 @@ impl NodeServices {
             found.attempt == attempt && found.fence == fence && found.part == ContainerRole::Job
         };
         let mut found = all.into_iter().find(same);
-        // The engine goes on with a start that a killed process of this node has asked for.
+        // The engine may still be carrying out a start that this node requested before it was killed.
         if let Some(found) = found.as_mut().filter(|found| found.state == ListedState::Created)
             && self.executor.has_started(&found.id).await?
         {
@@ -115,7 +116,8 @@ impl NodeServices {
         }
     }
 
-    /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
+    /// Stops or removes all of an attempt's containers except the job's own. Retries until the executor
+    /// answers.
     pub(crate) async fn remove_sidecars(&self, attempt: AttemptId, fence: Fence) {
         while let Err(error) =
             self.try_remove_containers(attempt, fence, |part| *part != ContainerRole::Job).await
@@ -125,7 +127,8 @@ impl NodeServices {
         }
     }
 
-    /// A stopped container that cannot be removed is harmless, and is left to the next start of this node.
+    /// Tries once to remove the attempt's containers whose role matches `which`. A stopped container that
+    /// cannot be removed is harmless, so it is left until the node's next start.
     pub(crate) async fn try_remove_containers(
         &self,
         attempt: AttemptId,
@@ -133,7 +136,7 @@ impl NodeServices {
         which: impl Fn(&ContainerRole) -> bool,
     ) -> Result<(), containers::Error> {
         let mut all = self.executor.list().await?;
-        // The job's container shares the network of its engine. Podman removes the engine only after it.
+        // Remove the engine last. The job's container shares its network, so Podman refuses the other order.
         all.sort_by_key(|found| found.part == ContainerRole::Engine);
         let same =
             |found: &ListedContainer| found.attempt == attempt && found.fence == fence && which(&found.part);
@@ -169,5 +172,5 @@ impl NodeServices {
     }
 }
 
-/// Delay before asking an executor again that did not answer.
+/// Delay before retrying a request that the executor did not answer.
 pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);

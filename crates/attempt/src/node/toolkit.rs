@@ -21,11 +21,12 @@ use super::services::NodeServices;
 use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};
 use crate::disk::stored;
 
-/// Above Linux's range of ephemeral ports.
+/// The loopback port at which a job reaches the services. It is above Linux's ephemeral port range.
 const PORT: u16 = 61_087;
 const ACCESS_FILE: &str = "access.json";
 
-/// None for a container that an earlier release started without the services. Blocking.
+/// Starts the attempt's cache and artifact services. Returns `None` if an earlier release started the
+/// container without them. Blocking.
 pub(crate) fn start(
     node: &Arc<NodeServices>,
     attempt: AttemptId,
@@ -49,7 +50,8 @@ pub(crate) fn start(
     Server::start(job, &mounted_directory(&directories).join(TOOLKIT_SOCKET)).map(Some)
 }
 
-/// Jobs that run as plain processes share the machine's loopback network, so each gets an address of its own.
+/// Chooses the services' loopback address. Jobs that run as plain processes share the machine's network, so
+/// each gets a random address.
 fn choose_address(node: &NodeServices) -> SocketAddr {
     let host = match node.executor.sidecars() {
         Some(_) => Ipv4Addr::LOCALHOST,
@@ -58,7 +60,8 @@ fn choose_address(node: &NodeServices) -> SocketAddr {
     (host, PORT).into()
 }
 
-/// Needs no sync, because a crash of the machine also ends the job. Blocking.
+/// Creates and stores the services' address and token. The files are not synced, because a machine crash also
+/// ends the job. Blocking.
 fn create_access(directories: &AttemptDirectory, address: SocketAddr) -> io::Result<Access> {
     let (access, mounted) = (Access::new(address), mounted_directory(directories));
     directories.create_root()?;
@@ -71,7 +74,7 @@ fn create_access(directories: &AttemptDirectory, address: SocketAddr) -> io::Res
     Ok(access)
 }
 
-/// A file that a crash left incomplete counts as missing. Blocking.
+/// Reads the stored address and token. A file left incomplete by a crash counts as missing. Blocking.
 fn stored_access(directories: &AttemptDirectory) -> io::Result<Option<Access>> {
     match stored::read(&directories.toolkit, ACCESS_FILE) {
         Err(error) if error.raw_os_error().is_none() => Ok(None),
@@ -79,7 +82,7 @@ fn stored_access(directories: &AttemptDirectory) -> io::Result<Option<Access>> {
     }
 }
 
-/// None if the attempt has no services.
+/// Returns the address and token of the cache and artifact services, or `None` if the attempt has none.
 pub(crate) async fn read_access(directories: AttemptDirectory) -> io::Result<Option<Access>> {
     blocking(move || stored_access(&directories)).await
 }
@@ -88,7 +91,8 @@ fn mounted_directory(directories: &AttemptDirectory) -> PathBuf {
     directories.toolkit.join("mounted")
 }
 
-/// Mounts the socket's directory, not the socket, because a restarted node creates a new one.
+/// Returns the mount for the services' socket. It mounts the whole directory, because a restarted node
+/// creates a new socket.
 pub(crate) fn mount(directories: &AttemptDirectory) -> Mount {
     Mount::read_only(mounted_directory(directories), format!("{CONTROL_MOUNT}/{TOOLKIT}"))
 }

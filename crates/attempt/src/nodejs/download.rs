@@ -1,4 +1,4 @@
-//! Downloads the newest release of a major version.
+//! Downloads the latest Node.js release of a major version.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -16,7 +16,7 @@ use super::{Error, Libc, Options, Runtime, lists};
 
 /// Maximum size of an archive, in bytes. Releases have about 60 MB.
 const MAX_ARCHIVE_BYTES: u64 = 200 * 1000 * 1000;
-/// Maximum size of a list, in bytes.
+/// Maximum size of a checksum list or release index, in bytes.
 const MAX_LIST_BYTES: u64 = 4 * 1000 * 1000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,7 +35,7 @@ struct Archive {
 
 impl<'a> Download<'a> {
     /// # Errors
-    /// There is no URL for this runtime, or the certificates of this machine cannot be read.
+    /// Fails if no download URL is set for this runtime, or if this machine's certificates cannot be read.
     pub(super) fn new(options: &'a Options, runtime: Runtime) -> Result<Self, Error> {
         let url = match runtime.libc {
             Libc::Glibc => &options.url,
@@ -44,7 +44,7 @@ impl<'a> Download<'a> {
         if url.is_empty() {
             return Err(Error::NoUrl { major: runtime.major, name: runtime.to_string() });
         }
-        // An error means that a provider is installed already.
+        // An error only means that a crypto provider is already installed.
         drop(rustls::crypto::ring::default_provider().install_default());
         let http = Client::builder().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
         let http = http.map_err(|error| failed(runtime, url, root_cause(error)))?;
@@ -68,7 +68,7 @@ impl<'a> Download<'a> {
         if libc == Libc::Glibc {
             return official;
         }
-        // Prefer the version that images with glibc get, if it was built for musl.
+        // Prefer the version that glibc images get, if it has a musl build.
         let server = self.options.musl_url.trim_end_matches('/');
         if let Ok(Archive { version, .. }) = official
             && let Ok(same) = self.archive_in(&format!("{server}/{version}"), libc).await
@@ -82,7 +82,7 @@ impl<'a> Download<'a> {
         self.archive_in(&format!("{server}/{version}"), libc).await
     }
 
-    /// Finds this platform's archive in the directory of a release.
+    /// Finds this platform's archive in a release directory on the server.
     async fn archive_in(&self, directory: &str, libc: Libc) -> Result<Archive, Error> {
         let (major, platform) = (self.runtime.major, lists::platform(libc));
         let url = format!("{directory}/SHASUMS256.txt");
@@ -100,7 +100,8 @@ impl<'a> Download<'a> {
         String::from_utf8(list).map_err(|error| self.failed(url, error))
     }
 
-    /// Downloads an archive into a file without a name, of which a killed process leaves nothing.
+    /// Downloads an archive and verifies its checksum. Uses an unnamed file, so a killed process leaves
+    /// nothing behind.
     async fn download_archive(&self, archive: &Archive) -> Result<File, Error> {
         let (url, listed, cache) = (&archive.url, &archive.sha256, &self.options.cache);
         let disk = |error| self.write_error(url, &error);
@@ -115,7 +116,7 @@ impl<'a> Download<'a> {
         Ok(file)
     }
 
-    /// Writes the content of a URL and returns its SHA-256 in hexadecimal.
+    /// Downloads `url` into `to` and returns the content's SHA-256 in hexadecimal.
     async fn get(&self, url: &str, limit: u64, to: &mut (impl AsyncWrite + Unpin)) -> Result<String, Error> {
         let http = |error| self.failed(url, root_cause(error));
         let disk = |error| self.write_error(url, &error);
@@ -149,7 +150,7 @@ fn failed(runtime: Runtime, url: &str, why: impl Display) -> Error {
     Error::Download { major: runtime.major, name, url: without_password(url), why }
 }
 
-/// Removes credentials, because jobs show the error in their logs.
+/// Removes the credentials from a URL, because the URL appears in errors in job logs.
 fn without_password(url: &str) -> String {
     let Ok(mut url) = Url::parse(url) else { return url.to_owned() };
     // Fails only for URLs that cannot have a password.
@@ -157,7 +158,7 @@ fn without_password(url: &str) -> String {
     url.into()
 }
 
-/// The message of the root cause. The outer errors only say that a request failed.
+/// Returns the innermost error's message. The outer errors only say that a request failed.
 fn root_cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;

@@ -1,10 +1,10 @@
-//! Reads the lists that Node.js publishes beside its releases.
+//! Parses the checksum lists and the release index on Node.js download servers.
 
 use std::env::consts::ARCH;
 
 use super::Libc;
 
-/// This machine's platform, as archives are named.
+/// Returns this machine's platform as it appears in archive names, such as `linux-x64`.
 pub(super) fn platform(libc: Libc) -> String {
     let processor = match ARCH {
         "x86_64" => "x64",
@@ -26,7 +26,7 @@ pub(super) fn find_archive<'a>(list: &'a str, major: u16, platform: &str) -> Opt
     })
 }
 
-/// Finds the newest version that was built for a platform in an `index.tab`, which lists the newest first.
+/// Finds the latest release of `major` for `platform` in an `index.tab`, which lists releases newest first.
 pub(super) fn newest_version<'a>(index: &'a str, major: u16, platform: &str) -> Option<&'a str> {
     let start = format!("v{major}.");
     index.lines().find_map(|line| {

@@ -1,5 +1,5 @@
-//! Node.js for the JavaScript actions of jobs: from a directory of the administrator, or downloaded once and
-//! kept.
+//! Provides Node.js for JavaScript actions, either from an administrator's directory or from a cached
+//! download.
 
 mod download;
 mod lists;
@@ -16,7 +16,7 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 
 use download::Download;
 
-/// The C library of the image that a runtime is for.
+/// The C library that a Node.js build is linked against. It must match the job's image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Libc {
     Glibc,
@@ -28,19 +28,19 @@ pub struct Options {
     /// Directory with runtimes that the administrator provides: `node20/bin/node`, `node24/bin/node`,
     /// `node20-musl/bin/node`, `node24-musl/bin/node`. Empty if there is none.
     pub directory: PathBuf,
-    /// Where runtimes are downloaded from otherwise: a directory like <https://nodejs.org/dist>. Empty to
-    /// download none.
+    /// Base URL for downloading runtimes that `directory` lacks, such as <https://nodejs.org/dist>. Leave it
+    /// empty to disable these downloads.
     pub url: String,
-    /// The same for musl, like <https://unofficial-builds.nodejs.org/download/release>. Programs from there
-    /// need the package `libstdc++` in the image.
+    /// Base URL of the musl builds, such as <https://unofficial-builds.nodejs.org/download/release>. These
+    /// builds need the `libstdc++` package in the job's image.
     pub musl_url: String,
     /// Downloaded runtimes are kept here.
     pub cache: PathBuf,
-    /// Time limit for each request, including its answer.
+    /// Timeout for each request, including reading the response body.
     pub timeout: Duration,
 }
 
-/// Why there is no runtime. All callers that waited for the same download get the same error.
+/// Why a Node.js runtime is unavailable. All callers waiting for the same download get the same error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     #[error("cannot get Node.js {major} without a URL to download it from; {}", advice(name))]
@@ -53,7 +53,7 @@ fn advice(name: &str) -> String {
     format!("set `actions.node_directory` to a directory that has {name}/bin/node")
 }
 
-/// Shown as the name of its directory.
+/// A Node.js major version and C library. Displays as its directory name, such as `node24-musl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Runtime {
     major: u16,
@@ -72,7 +72,7 @@ type Search = BoxFuture<'static, Result<PathBuf, Error>>;
 #[derive(Debug)]
 pub struct Runtimes {
     options: Options,
-    // Callers share a search that has not ended, and with it one download. It is dropped with its last caller.
+    // Concurrent callers share one search, and so one download. A search is dropped with its last caller.
     searches: Mutex<HashMap<Runtime, WeakShared<Search>>>,
 }
 
@@ -82,10 +82,10 @@ impl Runtimes {
         Self { options, searches: Mutex::default() }
     }
 
-    /// A directory that has `bin/node` of this major version. Downloads it if needed.
+    /// Returns a directory that contains `bin/node` for this major version, downloading it if needed.
     ///
     /// # Errors
-    /// There is none, and it cannot be downloaded. The next call tries again.
+    /// Fails if the version is not installed and cannot be downloaded. The next call tries again.
     pub async fn node(&self, major: u16, libc: Libc) -> Result<PathBuf, Error> {
         self.search(Runtime { major, libc }).await
     }

@@ -1,4 +1,4 @@
-//! Takes a runtime out of a release's archive.
+//! Extracts Node.js from a release archive.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Read};
@@ -9,16 +9,16 @@ use flate2::read::GzDecoder;
 use tar::Archive;
 use tempfile::NamedTempFile;
 
-/// Maximum size of what is in an archive, in bytes. Releases have about 200 MB.
+/// Maximum unpacked size of an archive, in bytes. Releases unpack to about 200 MB.
 const MAX_UNPACKED_BYTES: u64 = 1 << 30;
 
-/// Unpacks `bin/node` and the license into a directory, and nothing else: actions bring their packages along.
+/// Unpacks only `bin/node` and the license into a directory, because actions bundle their own packages.
 /// Blocking.
 ///
 /// # Errors
-/// An I/O error, also if the archive is damaged. The directory has no `bin/node` then, unless it had one.
+/// Fails on an I/O error or a damaged archive. A failure never leaves a partial `bin/node`.
 pub(super) fn unpack(archive: impl Read, into: &Path) -> io::Result<()> {
-    // Jobs may run as any user, whatever this process's umask.
+    // Set the mode explicitly, regardless of the umask, because jobs may run as any user.
     for directory in [into, &into.join("bin")] {
         fs::create_dir_all(directory)?;
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
@@ -27,7 +27,7 @@ pub(super) fn unpack(archive: impl Read, into: &Path) -> io::Result<()> {
     let mut node = None;
     for entry in archive.entries()? {
         let entry = entry?;
-        // The first part is the name of the release.
+        // Skip the top-level directory, which is named after the release.
         let path: PathBuf = entry.path()?.components().skip(1).collect();
         if !entry.header().entry_type().is_file() {
             continue;
@@ -44,7 +44,7 @@ pub(super) fn unpack(archive: impl Read, into: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a file that is complete even after a power loss, once it is renamed.
+/// Writes and syncs a temporary file, so that the file is complete after a rename even if power is lost.
 fn write(mut from: impl Read, directory: &Path) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(directory)?;
     io::copy(&mut from, &mut file)?;

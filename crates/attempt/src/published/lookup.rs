@@ -20,7 +20,7 @@ use crate::disk::hashes;
 /// parsed only in a child process.
 struct WorkspaceFiles {
     workspace: PathBuf,
-    /// Where the job sees it.
+    /// Where the job sees the workspace.
     path_in_job: PathBuf,
     pins: ActionPins,
 }
@@ -55,7 +55,8 @@ impl Repository for WorkspaceFiles {
 }
 
 pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionRequest) -> ActionLookup {
-    // A step with a built-in action does not wait: its server may never be in reach.
+    // Do not retry for a step that has a built-in action: the published action's server may never be
+    // reachable.
     let timeout =
         if matches!(wanted.late, DeferredAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
     let until = Instant::now() + timeout;
@@ -69,7 +70,7 @@ pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionReque
     }
 }
 
-/// An error is transient, so the caller may retry.
+/// Tries once to resolve the action. Every error is transient, so the caller may retry.
 async fn try_resolve_action(
     provider: &ActionProvider,
     ActionRequest { late, inputs, .. }: ActionRequest,

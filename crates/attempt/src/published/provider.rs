@@ -1,4 +1,4 @@
-//! Puts the actions of other repositories, and the Node.js that runs them, where the job sees them.
+//! Makes published actions, and the Node.js that runs them, available in a job's container.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -22,23 +22,24 @@ pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const FETCH_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Only images of Alpine Linux have this file.
 const ALPINE_MARKER: &str = "/etc/alpine-release";
-/// The program that loads others in images with glibc.
+/// The dynamic loader's path in glibc images.
 const GLIBC_LOADER: &str = match cfg!(target_arch = "aarch64") {
     true => "/lib/ld-linux-aarch64.so.1",
     false => "/lib64/ld-linux-x86-64.so.2",
 };
 
-/// Actions for Node.js 20 run with the next version, as on GitHub, unless a job has this variable.
+/// As on GitHub, actions written for Node.js 20 run on Node.js 24 unless the job sets this variable to
+/// `true`.
 const KEEP_OLD_NODE_VARIABLE: &str = "ACTIONS_ALLOW_USE_UNSECURE_NODE_VERSION";
 pub(crate) const OLD_NODE: u16 = 20;
 pub(crate) const NEW_NODE: u16 = 24;
 
-/// What the steps of a job need besides its image.
+/// The published actions and Node.js versions that a job's steps need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ActionNeeds {
-    /// One for each repository and commit.
+    /// The actions' sources, with one entry per repository and commit.
     pub(crate) sources: Vec<ActionSource>,
-    /// Major versions.
+    /// The major versions of Node.js that the actions need.
     pub(crate) node: BTreeSet<u16>,
     /// Whether a step's action is resolved only when the job reaches it.
     has_late_actions: bool,
@@ -83,7 +84,7 @@ impl ActionNeeds {
     }
 }
 
-/// Gets actions and runtimes for one attempt, also while its container runs.
+/// Fetches actions and Node.js runtimes for one attempt, before or while its container runs.
 pub(crate) struct ActionProvider {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) published: PublishedActions,
@@ -126,14 +127,14 @@ impl ActionProvider {
             .map_err(|why| fetch_error(source, why))
     }
 
-    /// Puts what an action needs where the running container sees it.
+    /// Makes an action's files and Node.js runtime available in the running container.
     pub(crate) async fn add(&self, action: &Action) -> Result<(), String> {
         let (mut needed, AttemptDirectory { actions, runtimes, staging, .. }) =
             (ActionNeeds::default(), &self.directories);
         needed.add(action);
         for source in &needed.sources {
             let directory = source.directory();
-            // A step in the background may be using it.
+            // Do not replace an existing directory, because a background step may be using it.
             if tokio::fs::symlink_metadata(actions.join(&directory)).await.is_err() {
                 let (repository, staging) = (self.repository(source)?, staging.join("action"));
                 let added =
@@ -151,7 +152,8 @@ impl ActionProvider {
         Ok(())
     }
 
-    /// The runtime for actions of this version, and why it is older than on GitHub, if it is.
+    /// Returns the runtime directory for actions that declare `version`. If that runtime is older than the
+    /// one GitHub would use, also returns the reason.
     pub(crate) async fn node_runtime(
         &self,
         version: u16,
@@ -160,7 +162,8 @@ impl ActionProvider {
         let runtimes = &self.published.runtimes;
         let mut why_old = None;
         if version == OLD_NODE && !self.keeps_old_node {
-            // A download may take long to fail where the administrator provides the runtimes.
+            // If the administrator provides only the old version, do not try a download: it could be slow to
+            // fail.
             if runtimes.is_provided(OLD_NODE, libc).await && !runtimes.is_provided(NEW_NODE, libc).await {
                 why_old = Some(format!("`actions.node_directory` has only version {OLD_NODE}"));
             } else {
@@ -176,7 +179,8 @@ impl ActionProvider {
         }
     }
 
-    /// Makes a runtime appear without a mount of its own: for plain processes, and in a container that already runs.
+    /// Installs a runtime without adding a mount: as a symlink for plain processes, and as a copy for a
+    /// running container.
     pub(crate) async fn install_runtime(&self, runtime: PathBuf, name: &str) -> Result<(), String> {
         let (at, is_plain) = (self.directories.runtimes.join(name), self.node.executor.sidecars().is_none());
         let (staged, to) = (self.directories.staging.join(name), at.clone());
@@ -193,7 +197,7 @@ impl ActionProvider {
         let Some(sidecars) = self.node.executor.sidecars() else { return Ok(Libc::Glibc) };
         let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
         let has = |path| sidecars.image_has(&self.image, path);
-        // An image with glibc may also have musl installed, and the other way round.
+        // Check several files, because a glibc image may also have musl installed, and vice versa.
         let is_musl = has(ALPINE_MARKER).await? || has(&musl).await? && !has(GLIBC_LOADER).await?;
         Ok(if is_musl { Libc::Musl } else { Libc::Glibc })
     }

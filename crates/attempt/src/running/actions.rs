@@ -1,4 +1,4 @@
-//! Provides the published actions of a job, their Node.js and their tool cache, before its container starts.
+//! Prepares a job's published actions, Node.js runtimes and tool cache before its container starts.
 
 use std::path::Path;
 
@@ -15,10 +15,12 @@ use crate::published::provider::{
     ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT, NEW_NODE, OLD_NODE, fetch_error,
 };
 
-/// The volume for the tools that actions install. None if no action brings a program, or if the job mounts
-/// something else there. Each slot has its own, because an action may replace a tool that another job is using. So
-/// has each image, because a volume is filled from the image only once.
-pub(super) async fn tool_cache(
+/// Returns the volume for tools that actions install. Returns `None` if the job has no JavaScript action, may
+/// not use the tool cache, or mounts another volume at that path.
+///
+/// There is one volume per slot, because an action may replace a tool that another job is using. There is
+/// also one per image, because a volume is filled from the image only once.
+pub(super) async fn tool_cache_volume(
     running: &RunningAttempt,
     image: ImageSource<'_>,
 ) -> Result<Option<Volume>, StartError> {
@@ -32,8 +34,8 @@ pub(super) async fn tool_cache(
     Ok(Some(Volume::for_tools(repo, running.task.slot, &id, TOOL_CACHE)))
 }
 
-/// Fetches the actions that the job uses, and the Node.js that they need. Returns what the container must
-/// see of it, and lines for the log. `image` is that of the job.
+/// Fetches the job's actions and the Node.js versions that they need. Returns the mounts for the job's
+/// container and lines for the log. `image` is the job's image.
 pub(super) async fn fetch(
     running: &RunningAttempt,
     image: ImageSource<'_>,
@@ -42,7 +44,7 @@ pub(super) async fn fetch(
     if needed == ActionNeeds::default() {
         return Ok(Default::default());
     }
-    // Another node may have what this one cannot get.
+    // Report failures as `Lost`, because another node may be able to fetch what this node cannot.
     let lost = |why: String| StartError::Ended(Outcome::Lost, why);
     let (provider, AttemptDirectory { actions, runtimes, .. }) =
         (ActionProvider::new(&running.node, &running.inputs, &running.directories), &running.directories);
@@ -82,7 +84,8 @@ pub(super) async fn fetch(
     Ok((mounts, lines))
 }
 
-/// Retries after transient errors. The job is lost after a minute: another node may succeed.
+/// Retries a fetch after transient errors. After a minute, ends the attempt as lost so that another node can
+/// try.
 async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, StartError>
 where
     F: Future<Output = Result<Result<T, String>, StartError>>,

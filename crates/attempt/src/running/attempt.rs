@@ -1,4 +1,4 @@
-//! The state of a running attempt, and what all its phases need.
+//! The state of a running attempt, and helpers shared by its phases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,12 +41,12 @@ pub(super) struct RunningAttempt {
     pub(super) directories: AttemptDirectory,
     pub(super) log: LogPump,
     pub(super) permits: PermitWriter,
-    /// Pauses before a restart of this node.
+    /// The pause times that were stored before this node restarted.
     pub(super) pause_record: PauseRecord,
-    /// Whether the executor was asked to start a container. If so, one may exist whatever the executor
-    /// answered.
+    /// Whether the executor was asked to start a container. If so, a container may exist even if the request
+    /// failed.
     pub(super) start_requested: bool,
-    /// What the container sees of published actions.
+    /// Mounts that give the container its published actions and Node.js.
     pub(super) action_mounts: Vec<Mount>,
 }
 
@@ -58,7 +58,7 @@ impl RunningAttempt {
     pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptResult> {
         let attempt = task.attempt;
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
-        // A failure of this node's files is not the job's fault: another node may succeed.
+        // A disk error is not the job's fault, and another node may succeed.
         let disk_error = |error: std::io::Error| {
             let why = format!("cannot make {}: {error}", directories.root.display());
             AttemptResult::new(Outcome::Lost, why)
@@ -73,7 +73,7 @@ impl RunningAttempt {
             stored.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(disk_error)?;
         let token = tokens::obtain(&node, attempt, &directories.root).await.map_err(disk_error)?;
         let input = (Arc::clone(&node), task.slot, directories.clone());
-        // Both evaluate expressions, which can take seconds.
+        // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.
         let read = spawn_blocking(move || {
             let (node, slot, directories) = input;
             let inputs = JobInputs::read(&node, attempt, slot, &directories, &variables, token)?;
@@ -106,12 +106,13 @@ impl RunningAttempt {
         })
     }
 
-    /// Whether the job was cancelled or preempted, even if this node has not been told yet.
+    /// Returns whether the job was cancelled or preempted, even if the leader's stop request has not arrived
+    /// yet.
     pub(super) fn is_cancel_requested(&self) -> bool {
         self.node.replica.state().must_stop(self.task.attempt.job) || self.task.cancel.is_cancelled()
     }
 
-    /// Loose files that actions have uploaded.
+    /// Returns the loose files (files without an index entry) that actions have uploaded.
     pub(super) fn uploaded(&self) -> Vec<Artifact> {
         self.log.driver().map(|driver| driver.uploaded.clone()).unwrap_or_default()
     }
@@ -137,20 +138,21 @@ impl RunningAttempt {
         sent.is_ok()
     }
 
-    /// The objects of the mirror, without which git cannot read a checkout.
+    /// Returns the mount of the mirror's objects, which git needs to read a checkout that shares them.
     pub(super) fn git_objects_mount(&self) -> Option<Mount> {
         self.inputs
             .visible_mirror()
             .map(|repo| Mount::read_only(self.node.mirrors.dir(repo).join("objects"), GIT_OBJECTS_MOUNT))
     }
 
-    /// The job's time limit. The preparation before its first step may take as long, in total.
+    /// Returns the job's time limit. Preparation before the first step gets a separate limit of the same
+    /// length.
     pub(super) fn time_limit(&self) -> Duration {
         Duration::from_secs(u64::from(self.inputs.spec.timeout_seconds))
     }
 
-    /// Ends the attempt if its preparation takes longer than the job's time limit. `activity` completes "timed
-    /// out ...".
+    /// Runs a preparation task, and ends the attempt as timed out if `deadline` passes. `activity` completes
+    /// the message "timed out ...".
     pub(super) async fn with_deadline<T>(
         &self,
         deadline: Instant,
@@ -167,8 +169,8 @@ impl RunningAttempt {
         })
     }
 
-    /// Repeats a request until the executor answers, the attempt is ended, or there were too many tries. A
-    /// running request is never abandoned, because only its answer tells for certain what happened.
+    /// Retries a request until the executor answers, the attempt is stopped, or the retries run out. Never
+    /// abandons an in-flight request, because only the response tells whether it took effect.
     pub(super) async fn retry_executor<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, StartError>
     where
         F: Future<Output = Result<T, Error>>,
@@ -207,7 +209,7 @@ impl RunningAttempt {
         }
     }
 
-    /// Runs work that can be abandoned at any time when the attempt is ended.
+    /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed.
     pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, StartError> {
         tokio::select! {
             done = work => Ok(done),
@@ -216,7 +218,7 @@ impl RunningAttempt {
         }
     }
 
-    /// Lets a container use the job's own engine, if it has one.
+    /// Returns the mount of the Docker socket, if the job has its own engine.
     pub(super) fn engine_socket(&self) -> Option<Mount> {
         let socket = || Mount::writable(self.directories.engine.join(ENGINE_SOCKET), DOCKER_SOCKET);
         self.inputs.containers.engine.is_some().then(socket)

@@ -15,7 +15,8 @@ use crate::node::images::ImageSource;
 /// The directory of the socket in the engine's container.
 const SOCKET_DIRECTORY: &str = "/troupe/engine";
 
-/// Starts the job's own engine and waits until it answers, at most until the deadline. None if the job gets none.
+/// Starts the job's own Docker engine and waits until it answers or the deadline passes. Returns `None` if
+/// the job has no engine.
 pub(super) async fn start(
     running: &mut RunningAttempt,
     deadline: Instant,
@@ -43,7 +44,8 @@ pub(super) async fn start(
         part: ContainerRole::Engine,
         image: image.clone(),
         permit: running.directories.permit.clone(),
-        // The engine mounts directories of the job at the paths that the job knows.
+        // Mount the job's directories at the paths that the job uses, so that its bind mounts work in this
+        // engine.
         mounts: workspace
             .into_iter()
             .chain([socket, parent])
@@ -67,7 +69,7 @@ pub(super) async fn start(
     Ok(Some(id))
 }
 
-/// Adds to the log why the job's own engine is gone, if it is: the steps have only seen failed connections.
+/// Logs the exit code of the job's Docker engine if it has exited. The steps only see failed connections.
 pub(super) async fn log_early_exit(running: &mut RunningAttempt) {
     let node = Arc::clone(&running.node);
     let Some(sidecars) = node.executor.sidecars().filter(|_| running.inputs.containers.engine.is_some())

@@ -30,37 +30,37 @@ use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
 use crate::steps::outcome::{StopCause, conclude};
 
-/// Pause between two reads of the spool: none while there is more data, short after output, longer without
-/// output. The longest pause is most of the time that a line takes to reach a follower.
+/// Delay between two reads of the spool. It is skipped while data remains, and grows while the job is silent.
+/// The maximum dominates the latency of live logs.
 const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(40));
 
-/// State of a running attempt besides its container.
+/// The state of the loop that follows a container.
 struct FollowState {
-    /// The init writes to this FIFO when it has more than output to report. None if it cannot be read; then
-    /// the spool is only polled.
+    /// The FIFO through which the init signals events other than output. `None` if the FIFO cannot be read,
+    /// in which case the node relies on polling the spool.
     wakeup: Option<pipe::Receiver>,
     /// The init has written to the FIFO since the last read of the spool.
     was_woken: bool,
-    /// The last wakeup came without data. The job can cause this without end, so wakeups are
-    /// ignored until there is data again.
+    /// Set when a wakeup brought no data. The job could send such wakeups endlessly, so they are ignored
+    /// until data arrives.
     ignores_wakeups: bool,
     /// Output of a step that the node itself runs.
     output: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
-    /// Why this node ends the container, if it does.
+    /// Why this node is stopping the container, if it is.
     cause: Option<StopCause>,
-    /// The init must end by this time. Then the executor ends the container.
+    /// If the init has not exited by this time, the executor stops the container.
     exit_deadline: Instant,
     /// The delay before the next read of the spool. None while there is more data.
     poll_delay: Option<Duration>,
     node_steps: NodeSteps,
     lookups: LookupTask,
-    /// Requests to stop the container, as tasks, because the executor may hang.
+    /// In-flight requests to stop the container. They run as tasks, because the executor may hang.
     stops: JoinSet<Result<(), Error>>,
     pausing: PauseTracker,
 }
 
 impl FollowState {
-    /// Stops everything that the node does for a step.
+    /// Aborts the step and the lookup that the node is running for the job.
     fn abort_node_work(&mut self) {
         self.node_steps.abort();
         self.lookups = LookupTask::default();
@@ -100,20 +100,20 @@ pub(super) async fn follow_container(
     let exit = loop {
         poll_spool(running, &mut state).await;
         let killed = matches!(state.cause, Some(StopCause::Killed));
-        // Do not resume a paused container only to kill it: the attempt may be over, and the next one may
-        // already run.
+        // Do not resume a paused container only to kill it: the job's next attempt may already be running
+        // elsewhere.
         if !killed {
             pausing::pause_or_resume(running, id, &mut state.pausing, state.cause.is_some()).await;
         }
-        // Biased and with one read of the spool per turn, so that a job that writes without end can still
-        // be ended.
+        // The select is biased and the spool is read once per iteration, so that a job with endless output
+        // can still be stopped.
         tokio::select! {
             biased;
             () = running.task.kill.cancelled(), if !killed => {
                 state.cause = Some(StopCause::Killed);
                 state.abort_node_work();
-                // Tell the init here too, not only below: an engine that hangs in an earlier stop must
-                // not keep the job alive.
+                // Tell the init right away. The branch below waits for earlier stop requests, and a hung
+                // engine must not keep the job alive.
                 running.send_to_init("kill");
                 state.exit_deadline = Instant::now();
             }
@@ -144,7 +144,7 @@ pub(super) async fn follow_container(
             Ok(()) = running.task.paused.changed() => {}
             Some((paused, result)) = state.pausing.next_response() => {
                 let paused_for = pausing::handle_response(running, &mut state.pausing, paused, result).await;
-                // A container that is about to end has its own time limit.
+                // Extend the deadline by the pause, unless the container is already being stopped.
                 state.exit_deadline += if state.cause.is_none() { paused_for } else { Duration::ZERO };
             }
             () = tokio::time::sleep_until(state.exit_deadline),
@@ -162,7 +162,7 @@ pub(super) async fn follow_container(
             }
             Some((stream, bytes)) = state.output.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
             () = wait_for_wakeup(&mut state.wakeup), if !state.ignores_wakeups => state.was_woken = true,
-            () = sleep_if_idle(state.poll_delay) => {}
+            () = wait_for_next_poll(state.poll_delay) => {}
         }
     };
     faults::at(Point::Exited).await;
@@ -190,8 +190,8 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     if more {
         return;
     }
-    // Only when all data has been read: the rest of the spool may show that an order was already given
-    // before a restart.
+    // Send orders only after reading the whole spool, which may show that an order was already sent before a
+    // restart.
     if let Some((number, order)) = running.log.take_next_order()
         && let Err(cause) = send_order(running, number, order).await
     {
@@ -215,7 +215,8 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
             state.node_steps.skip(number);
             running.send_to_init(&format!("host {number} {code}"));
         }
-        // An order to run after a cancel takes the cancel into account.
+        // A cancel does not block this step: an order issued after the cancel has already taken it into
+        // account.
         (Some(order), None)
             if matches!(state.cause, None | Some(StopCause::Cancelled))
                 && state.node_steps.is_ready_for(order.number) =>
@@ -226,7 +227,8 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     }
 }
 
-/// Whether the node may still work for a step. After a cancel, only for steps that were ordered after it.
+/// Returns whether the node may still do work for a step. After a cancel, only steps ordered after the cancel
+/// qualify.
 fn may_work_for_step(running: &RunningAttempt, cause: Option<&StopCause>) -> bool {
     match cause {
         None => true,
@@ -247,13 +249,14 @@ async fn send_order(running: &mut RunningAttempt, number: u32, order: wire::Orde
     }
 }
 
-/// When the init must have ended by the job's own limit. The init enforces the limit itself; this is for
-/// an init that hangs. Restarts with the node: only the wall clock could tell how long the job has run.
+/// Returns the deadline for the init to exit under the job's time limit. This is a fallback for a hung init,
+/// which normally enforces the limit itself. The deadline starts over when the node restarts, because only
+/// the wall clock could tell how long the job has run.
 fn exit_deadline(running: &RunningAttempt) -> Instant {
     Instant::now() + plan::max_duration(&running.inputs.spec, running.node.options.grace)
 }
 
-/// Asks the init to end. Returns when it must have ended.
+/// Asks the init to cancel the job. Returns the deadline by which the init must exit.
 fn request_cancel(running: &RunningAttempt) -> Instant {
     let was_sent = running.send_to_init("cancel");
     let allowed = if was_sent { plan::max_shutdown_time(running.node.options.grace) } else { Duration::ZERO };
@@ -366,13 +369,13 @@ async fn log_step_output(
 async fn wait_for_wakeup(wakeup: &mut Option<pipe::Receiver>) {
     let Some(fifo) = wakeup else { return std::future::pending().await };
     let mut bytes = [0; 256];
-    // The job can damage the FIFO. If reading fails, do without it.
+    // The job can damage the FIFO. If reading fails, fall back to polling.
     if fifo.read(&mut bytes).await.is_err() {
         *wakeup = None;
     }
 }
 
-async fn sleep_if_idle(delay: Option<Duration>) {
+async fn wait_for_next_poll(delay: Option<Duration>) {
     if let Some(delay) = delay {
         tokio::time::sleep(delay).await;
     }

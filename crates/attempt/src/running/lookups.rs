@@ -19,7 +19,7 @@ use crate::steps::outcome::StopCause;
 
 const PANICKED: &str = "the node's part of this panicked (see the node's log)";
 
-/// The running lookup, if any. Dropping this cancels it.
+/// The running lookup, if any. Dropping this value cancels the lookup.
 #[derive(Default)]
 pub(super) struct LookupTask(JoinSet<ReplayEntry>);
 
@@ -28,7 +28,7 @@ impl LookupTask {
         self.0.is_empty()
     }
 
-    /// Waits for the answer. None if nothing is running.
+    /// Waits for the running lookup's result. Returns `None` if no lookup is running.
     pub(super) async fn next(&mut self) -> Option<ReplayEntry> {
         self.0.join_next().await?.ok()
     }
@@ -74,7 +74,7 @@ pub(super) async fn drain(running: &mut RunningAttempt) -> Result<(), StopCause>
         if running.log.pump().await.map_err(StopCause::from_log_error)? {
             continue;
         }
-        // Only a step could use an action, and no more steps run.
+        // Skip action lookups, because no more steps will run.
         let lookup = running
             .log
             .driver()

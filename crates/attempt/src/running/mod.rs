@@ -27,7 +27,7 @@ use crate::steps::outcome::{StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use attempt::{RunningAttempt, StartError};
 
-/// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither.
+/// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
 pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
     let caches = contexts::cache_access(&node.replica.state(), attempt.job);
@@ -36,7 +36,7 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
         let node = Arc::clone(&node);
         match blocking(move || toolkit::start(&node, attempt, fence, caches)).await {
             Ok(started) => server = started,
-            // The adopted container may be running, and may never use these services.
+            // Carry on: the adopted container may still be running, and may never need these services.
             Err(error) if task.adopted => {
                 tracing::warn!(%attempt, %error, "cannot restart the cache and artifact services of a job")
             }
@@ -58,8 +58,8 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     result
 }
 
-/// When this returns, nothing of the attempt runs any more, so it may be given to another
-/// node.
+/// Runs an attempt to its end. On return, none of its containers is running, so the job can safely go to
+/// another node.
 async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
     match RunningAttempt::open(Arc::clone(&node), task).await {
@@ -103,7 +103,7 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     results::store(owned, outcome, reason).await
 }
 
-/// The job for which this attempt was stopped. None if the attempt's own job was cancelled.
+/// Returns the job that preempted this attempt, or `None` if the attempt was cancelled instead.
 async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
     let (replica, id) = (&running.node.replica, running.task.attempt.job);
     let is_preemptible = replica.state().jobs.get(&id)?.requirements().preemptible;
@@ -115,7 +115,8 @@ async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
     state.jobs.get(&id).filter(|job| !job.cancel_requested).and(state.preempted.get(&id).copied())
 }
 
-/// Ends an attempt whose start failed. If a start was requested, the container may have run all the same.
+/// Returns the outcome of an attempt whose start failed. If the executor was asked to start the container,
+/// the container may have run despite the error.
 async fn conclude_failed_start(
     running: &mut RunningAttempt,
     outcome: Outcome,
@@ -139,13 +140,13 @@ async fn conclude_failed_start(
     (outcome, reason)
 }
 
-/// The result of an attempt whose container no longer exists.
+/// Returns the outcome of an attempt whose container no longer exists.
 fn conclude_gone(running: &mut RunningAttempt, cause: Option<StopCause>) -> (Outcome, String) {
     let gone = Err(Error::Gone(String::new()));
     conclude(cause, running.steps_outcome(), &gone, running.is_cancel_requested(), running.inputs.size)
 }
 
-/// Adds a warning if the job's own annotations leave room for it.
+/// Adds a warning annotation, unless that would exceed the job's annotation limits.
 fn annotate(all: &mut Vec<Annotation>, message: String) {
     let bytes: usize = all.iter().map(|one| one.message.len() + one.title.len() + one.file.len()).sum();
     if all.len() < limits::MAX_ANNOTATIONS && bytes + message.len() <= limits::MAX_ANNOTATION_BYTES {

@@ -1,7 +1,7 @@
-//! Runs the steps that the node does itself, outside of the job's container.
+//! Runs the steps that the node executes itself, outside the job's container.
 //!
-//! Such a step starts when the spool says that the init has started its order. The job can forge that, so
-//! only one step runs at a time, each order runs once, and no step outlives its order.
+//! Such a step starts when the spool shows that the init has reached its order. The job can forge spool
+//! frames, so only one step runs at a time, each order runs once, and no step outlives its order.
 
 use std::panic::AssertUnwindSafe;
 
@@ -13,26 +13,27 @@ use tracing::Instrument;
 
 use crate::steps::driver::NodeStepOutput;
 
-/// The error is a message for the person who pushed.
+/// The result of a step that the node ran. The error is a message for the user.
 pub(super) type NodeStepResult = Result<NodeStepOutput, String>;
 
 /// The steps of one attempt that the node runs.
 #[derive(Default)]
 pub(super) struct NodeSteps {
-    /// The last step that was started.
+    /// The order number of the last step started.
     last: Option<u32>,
     tasks: JoinSet<(u32, NodeStepResult)>,
-    /// Writes to the workspace that cannot be aborted, and work left to do after a step.
+    /// Tracks workspace writes that cannot be aborted, and cleanup after a step.
     writes: TaskTracker,
 }
 
 impl NodeSteps {
-    /// Whether a step may start: nothing of an earlier step is left, and this step comes after it.
+    /// Returns whether `step` may start: all earlier steps and their cleanup have finished, and its number is
+    /// higher than theirs.
     pub(super) fn is_ready_for(&self, step: u32) -> bool {
         self.tasks.is_empty() && self.writes.is_empty() && self.last.is_none_or(|last| step > last)
     }
 
-    /// The step that is running.
+    /// Returns the running step's order number.
     pub(super) fn running_step(&self) -> Option<u32> {
         self.last.filter(|_| !self.tasks.is_empty())
     }
@@ -57,7 +58,7 @@ impl NodeSteps {
         self.writes.spawn(work.in_current_span());
     }
 
-    /// Skips a step that ran before a restart.
+    /// Marks a step as done because it ran before a restart.
     pub(super) fn skip(&mut self, step: u32) {
         self.last = Some(step);
     }
@@ -77,7 +78,7 @@ impl NodeSteps {
         self.tasks.abort_all();
     }
 
-    /// Aborts the running step and waits until nothing of it is left.
+    /// Aborts the running step and waits for its writes and cleanup to finish.
     pub(super) async fn shutdown(&mut self) {
         self.tasks.shutdown().await;
         self.writes.close();

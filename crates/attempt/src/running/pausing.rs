@@ -1,5 +1,5 @@
-//! Pauses and resumes an attempt's container with its run. Paused time does not count towards the time
-//! limits.
+//! Pauses and resumes an attempt's container when its run is paused or resumed. Paused time does not count
+//! towards time limits.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::disk::directories::PauseRecord;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 use crate::steps::driver::ReplayEntry;
 
-/// State of pausing. Requests to the executor may take long, so they run as tasks.
+/// Tracks whether a container is paused. Requests to the executor can be slow, so they run as tasks.
 pub(super) struct PauseTracker {
     /// When the container was paused, in time since boot. None while it runs.
     since: Option<Duration>,
@@ -32,7 +32,7 @@ pub(super) struct PauseTracker {
 }
 
 impl PauseTracker {
-    /// State of a container that was found paused or running.
+    /// Starts tracking a container, which may already be paused after a node restart.
     pub(super) fn new(is_paused: bool, record: PauseRecord) -> Self {
         let since =
             is_paused.then(|| if record.since.is_zero() { clock::since_boot() } else { record.since });
@@ -50,7 +50,7 @@ impl PauseTracker {
         self.since.is_some()
     }
 
-    /// Waits for the next answer of the executor. None if there is no open request.
+    /// Waits for the executor's next response. Returns `None` if no request is in flight.
     pub(super) async fn next_response(&mut self) -> Option<(bool, Result<(), Error>)> {
         self.requests.join_next().await?.ok()
     }
@@ -70,7 +70,7 @@ pub(super) async fn pause_or_resume(
         return;
     }
     if let Some(since) = pausing.since.filter(|_| !should_pause) {
-        // Do this before the container resumes: its init must know at once how long it was paused.
+        // Update the permit first, so that the init knows the pause's length as soon as it resumes.
         let total = pausing.earlier_total + clock::since_boot().saturating_sub(since);
         store_record(running, PauseRecord { since: Duration::ZERO, total }).await;
         running.permits.set_paused_total(total).await;
@@ -86,7 +86,7 @@ pub(super) async fn pause_or_resume(
     pausing.requests.spawn(task.in_current_span());
 }
 
-/// Handles the executor's answer. Returns by how much the job's time limit is extended.
+/// Handles the executor's response to a pause or resume. Returns the time to add to the job's deadline.
 pub(super) async fn handle_response(
     running: &mut RunningAttempt,
     pausing: &mut PauseTracker,
@@ -107,11 +107,11 @@ pub(super) async fn handle_response(
     pausing.is_uncertain = false;
     match (paused, pausing.since) {
         (true, None) => {
-            (pausing.since, pausing.earlier_total) = (Some(now), running.permits.paused());
+            (pausing.since, pausing.earlier_total) = (Some(now), running.permits.paused_total());
             store_record(running, PauseRecord { since: now, total: pausing.earlier_total }).await;
         }
         (true, Some(_)) => {}
-        (false, _) => (pausing.since, pausing.earlier_total) = (None, running.permits.paused()),
+        (false, _) => (pausing.since, pausing.earlier_total) = (None, running.permits.paused_total()),
     }
     running.log.set_paused_since(paused.then(clock::now));
     paused_for

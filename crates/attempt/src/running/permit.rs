@@ -1,6 +1,6 @@
-//! Writes the permit: until when an attempt's container may run without hearing from its node. It follows the
-//! node's lease and is rewritten at each renewal. If the node is dead, suspended or blocked by its engine, it
-//! writes nothing, and the init ends the container.
+//! Writes the permit, a file that says how long an attempt's container may run without hearing from its node.
+//! The permit is rewritten each time the node's lease is renewed. If the node dies, is suspended or is
+//! blocked by its engine, the permit expires and the init ends the container.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -24,14 +24,14 @@ pub(super) struct PermitWriter {
 
 struct PermitFile {
     directories: AttemptDirectory,
-    /// Cancelled before this node takes a new lease after losing one.
+    /// The attempt's lease. Its kill token fires before a node that lost its lease takes a new one.
     lease: Lease,
     /// Total time for which the attempt was paused.
     paused: Mutex<Duration>,
 }
 
 impl PermitWriter {
-    /// Starts writing as soon as the file exists.
+    /// Starts the task that renews the permit. Writes take effect once the permit file exists.
     pub(super) fn start(
         attempt: AttemptId,
         directories: AttemptDirectory,
@@ -64,7 +64,7 @@ impl PermitWriter {
         Self { file, _renewals: renewals }
     }
 
-    pub(super) fn paused(&self) -> Duration {
+    pub(super) fn paused_total(&self) -> Duration {
         *self.file.paused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -92,14 +92,16 @@ impl PermitFile {
         permit_for_lease(self.lease.end(), paused)
     }
 
-    /// Blocking. The lock orders the writes, and each one writes the current values.
+    /// Writes the current lease end and paused time. The lock keeps a stale write from overtaking a newer
+    /// one. Blocking.
     fn write(&self) -> std::io::Result<()> {
         let paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        self.directories.permit(permit_for_lease(self.lease.end(), *paused))
+        self.directories.write_permit(permit_for_lease(self.lease.end(), *paused))
     }
 }
 
-/// Converts a lease to time since boot. Without a lease, the permit has already expired.
+/// Builds a permit that expires with the lease, measured in time since boot. Without a lease, the permit is
+/// already expired.
 fn permit_for_lease(lease: Option<Instant>, paused: Duration) -> Permit {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let until = lease

@@ -42,7 +42,7 @@ pub(super) async fn store(
     AttemptResult { outcome, reason, steps, artifacts: stored, log_bytes, outputs, annotations }
 }
 
-/// Stores the files of `x-troupe.artifacts`. Returns those that the report must list.
+/// Stores the files named in `x-troupe.artifacts`. Returns any loose files, which the report must list.
 async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, UploadError> {
     let upload = Upload {
         node: Arc::clone(&running.node),
@@ -72,7 +72,8 @@ async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, 
     let Some(contents) = contents else { return Ok(Vec::new()) };
     let added = running.task.kill.run_until_cancelled(upload.add_to_index(contents)).await;
     match added.unwrap_or(Err(UploadError::NoLease)) {
-        // The report is stored until the cluster is back, so loose files save the job from running again.
+        // Fall back to loose files. They are listed in the report, which is retried until the cluster is
+        // back, so the job need not run again.
         Err(error) if error.outcome() == Outcome::Lost => upload.store_loose(select).await.or(Err(error)),
         added => added,
     }

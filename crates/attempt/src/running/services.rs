@@ -20,13 +20,13 @@ use crate::node::images::ImageSource;
 /// Pause between two health checks of a service. Short at first, because most services are ready soon.
 const HEALTH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// Lines of a service's log that are copied into the job's log if the service fails.
+/// How many of a failed service's last log lines are copied into the job's log.
 const FAILURE_LOG_LINES: u32 = 200;
 
-/// Maximum total size of those lines.
+/// Size limit for the log lines copied from a failed service.
 const FAILURE_LOG_BYTES: usize = 64 * 1024;
 
-/// Starts the services and waits until they are healthy, at most until the deadline.
+/// Starts the services and waits until they are healthy or the deadline passes.
 pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Result<(), StartError> {
     if !running.inputs.containers.has_services() {
         return Ok(());

@@ -16,7 +16,8 @@ use crate::node::images::ImageSource;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 use crate::node::toolkit;
 
-/// Returns the container, started now or before a restart, and whether it is paused.
+/// Starts the job's container, or adopts the one from before a restart. Returns its id and whether it is
+/// paused.
 pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(ContainerId, bool), StartError> {
     if running.task.adopted {
         match find_adopted_container(running).await {
@@ -52,7 +53,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
         .with_deadline(deadline, &format!("pulling image {image}"), running.retry_executor(|| source.pull()))
         .await?;
     faults::at(Point::Pulled).await;
-    let tools = actions::tool_cache(running, source).await?;
+    let tools = actions::tool_cache_volume(running, source).await?;
     running.inputs.containers.extras.volumes.extend(tools);
     let (published, lines) =
         running.with_deadline(deadline, "fetching actions", actions::fetch(running, source)).await?;
@@ -73,7 +74,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     faults::at(Point::Accepted).await;
     running.start_requested = true;
     if running.may_have_sidecars() {
-        // Left by an earlier process. No step has used them.
+        // Remove containers left from before a restart. No step has used them yet.
         node.remove_sidecars(running.task.attempt, running.task.fence).await;
     }
     services::start(running, deadline).await?;

@@ -1,5 +1,5 @@
-//! Decides the next step of an attempt from the events so far: reports of the init, commands in the output,
-//! and the node's own notes.
+//! Decides an attempt's next step from the events so far: the init's frames, workflow commands in the output,
+//! and the node's replay log entries.
 //!
 //! The same events in the same order always give the same result, so that a restarted node can continue.
 //! Pure.
@@ -27,14 +27,14 @@ const NOT_STARTED: StepResult = StepResult {
     started_at: Timestamp(0),
     finished_at: Timestamp(0),
 };
-/// Maximum length of the reason for a job's end, in characters, because the job can influence it.
+/// Length limit for the reason why a job ended. The job can influence that text.
 const MAX_REASON_CHARS: usize = 1000;
 /// Longer computed step names are truncated.
 const MAX_NAME_CHARS: usize = 100;
-/// Maximum total size of summaries, in bytes.
+/// Maximum total size of a job's step summaries, in bytes.
 const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
 
-/// What the node stores in the replay log for a restart.
+/// An entry in the replay log, from which a restarted node rebuilds the state of the steps.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum ReplayEntry {
     /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
@@ -47,7 +47,7 @@ pub(crate) enum ReplayEntry {
     Action(Vec<usize>, ActionLookup),
 }
 
-/// What the sequencer must know to continue.
+/// A value that the node must look up before the sequencer can continue.
 #[derive(Debug, Clone)]
 pub(crate) enum Lookup {
     /// The result of `hashFiles` for these patterns.
@@ -89,9 +89,9 @@ pub(crate) struct StepDriver {
     started: bool,
     /// The result of the current order, if the node ran it.
     node_result: Option<(u32, Result<NodeStepOutput, String>)>,
-    /// Number of the last order given to the init.
+    /// The number of the last order sent to the init.
     last_sent_order: u32,
-    /// Whether the init ends without a further order.
+    /// Whether the init will exit by itself, without a `Finish` order.
     init_will_exit: bool,
     stopping: bool,
     command_files: [Vec<u8>; 5],
@@ -100,7 +100,8 @@ pub(crate) struct StepDriver {
     pending_lookup: Option<Lookup>,
     /// Time of the last frame.
     last_frame_at: Timestamp,
-    /// The background step that the last frame was about, and when that really happened.
+    /// If the last frame was about a background step: that step and the frame's own timestamp, which can be
+    /// earlier than `last_frame_at`.
     joined: Option<(u16, Timestamp)>,
     /// Total paused time up to the last frame.
     paused_ms: u64,
@@ -109,7 +110,7 @@ pub(crate) struct StepDriver {
 }
 
 impl StepDriver {
-    /// State of a job that has not started.
+    /// Creates the driver for a job that has not started yet.
     pub(crate) fn new(inputs: SequencerInput) -> Self {
         let steps = vec![NOT_STARTED; inputs.spec.steps.len()];
         let limit_ms = u64::from(inputs.spec.timeout_seconds) * 1000;
@@ -140,7 +141,8 @@ impl StepDriver {
         self.pending_lookup.as_ref()
     }
 
-    /// Whether the job is cancelled or out of time, and the next orders take that into account.
+    /// Returns whether the sequencer knows that the job was cancelled or timed out. Later orders take that
+    /// into account.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping
     }
@@ -207,8 +209,8 @@ impl StepDriver {
         }
     }
 
-    /// Detects that another step has started than the current order's. That happens if the job's input, such
-    /// as a secret, changed while the node was restarted.
+    /// Records a mismatch if the init started a different step than the current order names. This happens if
+    /// the job's inputs, such as a secret, changed during a node restart.
     fn check_expected_step(&mut self, reported: u16) {
         if let Some(open) = self.order.as_ref().filter(|open| open.step != reported) {
             let (reported, ordered) = (reported + 1, open.step + 1);
@@ -218,7 +220,7 @@ impl StepDriver {
         }
     }
 
-    /// Why this node cannot continue the job, if so.
+    /// Returns why this node cannot continue the job, if the replayed events did not match its steps.
     pub(crate) fn mismatch(&self) -> Option<&str> {
         self.mismatch.as_deref()
     }
@@ -234,14 +236,14 @@ impl StepDriver {
         let mut written = std::mem::take(&mut self.command_files);
         let mut answer = BuiltInResult::default();
         if !matches!(order.what, StepWork::Run { .. }) {
-            // The job's own report about a step that the node ran does not count.
+            // The node ran this step, so ignore any command files reported from inside the container.
             (written, bad_files) = Default::default();
             let answered = self.node_result.take().filter(|(number, _)| *number == order.number);
             match answered.map(|(_, output)| output) {
                 Some(Ok(NodeStepOutput::Native(done))) => {
                     answer.outputs = done.outputs.into_iter().collect();
                     answer.post = done.post.map(|p| PostState { on_success: p.on_success, state: p.state });
-                    // An artifact replaces an earlier one of the same name as a whole.
+                    // An upload replaces all files of an earlier artifact with the same name.
                     let replaced = |old: &Artifact| done.artifacts.iter().any(|new| new.name == old.name);
                     self.uploaded.retain(|old| !replaced(old));
                     self.uploaded.extend(done.artifacts);
@@ -264,7 +266,7 @@ impl StepDriver {
         }
     }
 
-    /// Determines the next order. Returns notes about steps for the log.
+    /// Determines the next order. Returns the step notices to write to the log.
     pub(crate) fn advance(&mut self) -> Vec<(Timestamp, StepNotice)> {
         if self.order.is_none() && self.end.is_none() {
             match self.next() {
@@ -291,10 +293,10 @@ impl StepDriver {
         }
     }
 
-    /// The next order, or None while a `hashFiles` result is missing.
+    /// Asks the sequencer what to do next. Returns `None` while a `hashFiles` result is missing.
     fn next(&mut self) -> Option<NextAction> {
         let files = KnownHashes { known: &self.hashes, pending_lookup: RefCell::default() };
-        // Work on a copy, because a missing result means that nothing has happened yet.
+        // Work on a copy, so that the sequencer stays unchanged if a `hashFiles` result is missing.
         let mut sequencer = self.sequencer.clone();
         let next = sequencer.next(&files);
         self.pending_lookup = files.pending_lookup.into_inner().map(Lookup::Hash);
@@ -303,14 +305,15 @@ impl StepDriver {
         }
         self.sequencer = sequencer;
         match &next {
-            // The step's condition is evaluated again with the answer.
+            // Keep the hashes, because the step's condition is evaluated again once the action is resolved.
             NextAction::Read(wanted) => self.pending_lookup = Some(Lookup::Action(wanted.clone())),
             _ => self.hashes.clear(),
         }
         Some(next)
     }
 
-    /// Applies a note to the steps' results. Returns the note, or a message in its place.
+    /// Applies a notice to the step results. Returns the notice, or a warning if its summary exceeds the size
+    /// limit.
     fn apply_note(&mut self, note: StepNotice) -> StepNotice {
         let at = self.time_of(&note);
         match &note {
@@ -350,14 +353,15 @@ impl StepDriver {
         note
     }
 
-    /// Removes a computed name that must not be shown. The step then has the name in its specification.
+    /// Removes a computed step name that contains a secret. The step falls back to the name in its
+    /// specification.
     pub(crate) fn clear_name(&mut self, step: u16) {
         if let Some(result) = self.progress.steps.get_mut(usize::from(step)) {
             result.name.clear();
         }
     }
 
-    /// The number and content of the next order for the init. Marks it as given.
+    /// Returns the next order for the init with its number, and marks the order as sent.
     pub(crate) fn take_next_order(&mut self, expressions: bool) -> Option<(u32, wire::Order)> {
         let (number, order) = match (&self.order, &self.end) {
             (Some(order), _) if !self.started => (order.number, to_wire(order, expressions)),
@@ -379,13 +383,13 @@ impl StepDriver {
         self.sequencer.count() + 1
     }
 
-    /// The current order, if the node must run it itself.
+    /// Returns the current order if the init has reached it and the node must run it.
     pub(crate) fn node_order(&self) -> Option<&StepOrder> {
         let order = self.order.as_ref().filter(|_| self.started)?;
         (!matches!(order.what, StepWork::Run { .. })).then_some(order)
     }
 
-    /// The result of that order, once it is known.
+    /// Returns the order number and exit code of the step that the node ran, once that step has finished.
     pub(crate) fn node_exit_code(&self) -> Option<(u32, i32)> {
         let order = self.node_order()?;
         let (number, output) = self.node_result.as_ref().filter(|(number, _)| *number == order.number)?;
@@ -397,7 +401,8 @@ impl StepDriver {
         Some((*number, code))
     }
 
-    /// The results of all steps at the end of the job. A step that was still running gets the job's outcome.
+    /// Returns the final results of all steps. A step that was still running gets the job's outcome, and a
+    /// step that never started is skipped.
     pub(crate) fn close_steps(&mut self, outcome: Outcome, at: Timestamp) -> Vec<StepResult> {
         let mut steps = std::mem::take(&mut self.progress.steps);
         for step in &mut steps {
@@ -411,10 +416,10 @@ impl StepDriver {
     }
 }
 
-/// Patterns with their results of `hashFiles`.
+/// Known `hashFiles` results, each with its patterns.
 type Hashes = Vec<(Vec<String>, Result<String, String>)>;
 
-/// Answers `hashFiles` from known results, and remembers the first question without an answer.
+/// Answers `hashFiles` from known results, and records the first call whose result is missing.
 struct KnownHashes<'a> {
     known: &'a Hashes,
     pending_lookup: RefCell<Option<Vec<String>>>,

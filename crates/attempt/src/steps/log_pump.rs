@@ -14,7 +14,7 @@ use workflow::steps::StepNotice;
 use super::driver::{ReplayEntry, StepDriver};
 use crate::work::AttemptProgress;
 
-/// The only writer of an attempt's log. The log can be sealed once it is dropped.
+/// The only writer of an attempt's log. The log can be sealed once this writer is dropped.
 pub(crate) struct LogPump {
     attempt: AttemptId,
     logs: LogStore,
@@ -25,18 +25,19 @@ pub(crate) struct LogPump {
     expressions: bool,
 }
 
-/// The log and the state of the steps. They change together, so that a note about a step comes after the
-/// step's output.
+/// The log and the state of the steps. They are updated together, so that a step's notices follow its output
+/// in the log.
 struct PumpState {
     copier: SpoolCopier,
     driver: StepDriver,
-    /// Number of notes about steps that the log has.
+    /// How many step start and finish notices have been handled. Used to skip those that the log already has
+    /// after a restart.
     logged_notes: usize,
-    /// Whether the events are those from before a restart.
+    /// Whether events from before a restart are being replayed.
     is_replaying: bool,
 }
 
-/// What a closed log adds to the attempt's result.
+/// The parts of an attempt's result that are known once its log is closed.
 pub(crate) struct LogSummary {
     pub(crate) steps: Vec<StepResult>,
     pub(crate) log_bytes: u64,
@@ -50,11 +51,11 @@ impl Drop for LogPump {
 }
 
 impl PumpState {
-    /// Handles events in order, and checks after each one what comes next.
+    /// Applies events in order, advancing the driver after each event that can change the next step.
     fn apply_events(&mut self, events: Vec<Event>) -> Result<(), Error> {
         for event in events {
-            // These events alone cannot change what comes next: a part of a file, a command, or stored data
-            // that the driver did not ask for.
+            // File chunks, workflow commands and node data that the driver is not waiting for cannot change
+            // the next step by themselves.
             let may_advance = match &event {
                 Event::InitFrame(frame) => !matches!(frame.kind, wire::FrameKind::File { .. }),
                 Event::NodeData(_) => self.driver.pending_lookup().is_some(),
@@ -85,7 +86,7 @@ impl PumpState {
                 }
                 StepNotice::Script { step, text } => {
                     if !self.is_replaying {
-                        // Masked before it is indented, because a secret may span lines.
+                        // Mask before indenting, because a secret may span several lines.
                         let lines = self.copier.masked(text.trim_end());
                         let shown: String = lines.lines().flat_map(|line| ["  $ ", line, "\n"]).collect();
                         self.copier.write_message(at, step, &shown, None)?;
@@ -102,8 +103,8 @@ impl PumpState {
                     (step, Some(Content::StepFinished { exit_code, signal, outcome }))
                 }
             };
-            // A message is written with the note that follows it. If the log already has the note, it has the
-            // message too.
+            // Messages are written together with the next start or finish notice. So if the log already has
+            // that notice, it has the messages too.
             let Some(content) = content else { continue };
             if self.logged_notes == self.copier.notes() {
                 self.copier.write_message(at, step, &message, Some(content))?;
@@ -119,7 +120,7 @@ impl PumpState {
 }
 
 impl PumpState {
-    /// Annotations with secrets masked, because people see them.
+    /// Returns the job's annotations with secrets masked.
     fn annotations(&self) -> Vec<Annotation> {
         let mut all = self.driver.annotations();
         all.iter_mut().for_each(|one| one.message = self.copier.masked(&one.message));
@@ -128,7 +129,8 @@ impl PumpState {
 }
 
 impl LogPump {
-    /// Opens the log where an earlier process left it, and restores the state of the steps.
+    /// Opens the log. After a restart, continues the existing log and replays its events to restore the state
+    /// of the steps.
     pub(crate) async fn open(
         logs: &LogStore,
         attempt: AttemptId,
@@ -148,8 +150,8 @@ impl LogPump {
             state.advance()?;
             state.apply_events(replayed)?;
             state.is_replaying = false;
-            // Check this only here. Later, a mismatch can only come from data that the job itself wrote into
-            // its spool.
+            // Check for a mismatch only after the replay. A later mismatch can only come from the job writing
+            // into its own spool.
             match state.driver.mismatch() {
                 Some(why) => Err(write_error(why.to_owned())),
                 None => Ok(state),
@@ -161,7 +163,7 @@ impl LogPump {
         Ok(Self { attempt, logs: logs.clone(), state: Some(state), progress, paused, expressions })
     }
 
-    /// Copies new data, up to one MiB. Returns false if there was none.
+    /// Copies up to 1 MiB of new data from the spool to the log. Returns false if there was none.
     pub(crate) async fn pump(&mut self) -> Result<bool, Error> {
         let progressed = self
             .with_state(|state| {
@@ -187,19 +189,19 @@ impl LogPump {
         });
     }
 
-    /// Records since when the container is paused. None if it runs.
+    /// Publishes the time at which the container was paused, or `None` if it is running.
     pub(crate) fn set_paused_since(&mut self, since: Option<Timestamp>) {
         self.paused = Some(since);
         self.publish_progress();
     }
 
-    /// The next order for the init. Returned only once.
+    /// Returns the next order for the init. Each order is returned only once.
     pub(crate) fn take_next_order(&mut self) -> Option<(u32, wire::Order)> {
         let expressions = self.expressions;
         self.state.as_mut()?.driver.take_next_order(expressions)
     }
 
-    /// The state of the steps. None after a write panicked.
+    /// Returns the step driver, or `None` after a write has panicked.
     pub(crate) fn driver(&self) -> Option<&StepDriver> {
         self.state.as_ref().map(|state| &state.driver)
     }
@@ -208,7 +210,7 @@ impl LogPump {
         self.state.as_mut().map(|state| std::mem::take(&mut state.driver.summaries)).unwrap_or_default()
     }
 
-    /// Stores what the node did, also for a restart.
+    /// Appends an entry to the replay log and applies it to the driver.
     pub(crate) async fn record(&mut self, entry: ReplayEntry) -> Result<(), Error> {
         self.with_state(move |state| {
             let bytes = entry.encode();
@@ -218,7 +220,7 @@ impl LogPump {
         .await
     }
 
-    /// Writes a message of the node into the log.
+    /// Writes a `troupe:` message to the job's log.
     pub(crate) async fn write_message(&mut self, step: u16, message: &str) {
         let line: Arc<str> = format!("troupe: {message}\n").into();
         if let Err(error) =
@@ -242,12 +244,12 @@ impl LogPump {
         .await
     }
 
-    /// Replaces secrets in a text by `***`.
+    /// Replaces each secret in `message` with `***`.
     pub(crate) fn masked(&self, message: &str) -> String {
         self.state.as_ref().map_or_else(|| message.to_owned(), |state| state.copier.masked(message))
     }
 
-    /// Copies the rest, syncs it to disk, and ends the log.
+    /// Syncs and closes the log. Returns the final step results and annotations.
     pub(crate) async fn close(mut self, outcome: Outcome) -> LogSummary {
         if let Err(error) = self.with_state(|state| state.copier.sync()).await {
             tracing::warn!(attempt = %self.attempt, %error, "cannot sync the log of an attempt; a power failure could damage it");

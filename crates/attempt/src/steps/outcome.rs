@@ -23,7 +23,7 @@ pub(crate) enum StopCause {
 }
 
 impl StopCause {
-    /// An error of the log, caused either by the job's spool or secrets, or by this node's own files.
+    /// Classifies a log error as the job's fault (its spool or secrets) or the node's fault (its own files).
     pub(crate) fn from_log_error(error: logs::Error) -> Self {
         match error {
             logs::Error::BadSpool { .. } | logs::Error::Unmasked { .. } => {
@@ -35,24 +35,24 @@ impl StopCause {
 }
 
 impl StopCause {
-    /// An order could not be written: the container has ended and its directory is gone, the job has put
-    /// something in the way, or this node's disk is full.
+    /// Classifies a failure to write an order. A full or failing disk is the node's fault. Anything else,
+    /// such as a missing or blocked control directory, counts as the job's fault.
     pub(crate) fn from_order_error(number: u32, error: &std::io::Error) -> Self {
         let why = format!("cannot give its init order {number}: {error}");
         if disk::is_disk_failure(error) { Self::NodeFailure(why) } else { Self::InvalidData(why) }
     }
 }
 
-/// Exit codes of a container that was ended from outside before its init could report it: by KILL, by TERM,
-/// or with its machine, which the engine reports as 255.
+/// Exit codes of a container that was stopped from outside before its init could report: SIGKILL, SIGTERM, or
+/// a machine shutdown, which the engine reports as 255.
 const EXTERNAL_KILL_CODES: [i64; 3] = [128 + 9, 128 + 15, 255];
 
 /// Exit codes of an init whose permit ran out because the node did not renew it.
 const PERMIT_EXPIRED_CODES: [i64; 2] =
     [permit::EXPIRED_EXIT_CODE as i64, permit::EXPIRED_BEFORE_START_EXIT_CODE as i64];
 
-/// Returns the outcome and the reason. The init's report counts first, because it saw the steps. But a cancel
-/// that nobody requested means that the node or the container was ended from outside, so the job counts as
+/// Returns the attempt's outcome and reason. The init's report normally wins, because the init saw the steps.
+/// But a cancel that nobody requested means that the container was stopped from outside, so the attempt is
 /// lost.
 pub(crate) fn conclude(
     cause: Option<StopCause>,

@@ -1,4 +1,5 @@
-//! The interface between a runner and what runs its attempt: containers on a node, or a fake in tests.
+//! The interface through which a runner executes an attempt. Nodes implement it with containers, and tests
+//! with a fake.
 
 mod start;
 
@@ -14,25 +15,24 @@ pub use start::StartRequest;
 pub struct Task {
     pub attempt: AttemptId,
     pub fence: Fence,
-    /// Counted from 0.
+    /// The node's slot that the attempt occupies, counted from 0.
     pub slot: u16,
     /// Whether the attempt started before this node restarted.
     pub adopted: bool,
-    /// Must be confirmed by the cluster before the attempt starts.
+    /// The start request, which the cluster must confirm before the attempt runs.
     pub start: StartRequest,
     /// The attempt must stop at this time. Updated when the lease is renewed. None if it may not run.
     pub lease: watch::Receiver<Option<Instant>>,
     /// Whether the attempt must be paused, because its run is.
     pub paused: watch::Receiver<bool>,
-    /// Cancelled when the attempt must end with its grace period.
+    /// Fires when the attempt must stop gracefully.
     pub cancel: CancellationToken,
-    /// Cancelled when the attempt must end at once, because its job may soon run on another node.
+    /// Fires when the attempt must stop at once, because its job may soon run on another node.
     pub kill: CancellationToken,
     /// Receives the attempt's progress.
     pub progress: watch::Sender<AttemptProgress>,
 }
 
-/// The progress of a running attempt.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AttemptProgress {
     /// The steps so far.
@@ -57,7 +57,7 @@ pub struct AttemptResult {
 }
 
 impl AttemptResult {
-    /// An end with an outcome and a reason, and nothing else.
+    /// Creates a result without steps, artifacts or outputs.
     #[must_use]
     pub fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
         Self {
@@ -89,22 +89,24 @@ pub struct SurvivorsError {
 }
 
 pub trait Work: Send + Sync + 'static {
-    /// Runs an attempt from its preparation to its end. A failure of any kind is an end with a reason.
+    /// Runs an attempt from preparation to completion. Every failure is reported as an outcome with a reason.
     fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult>;
-    /// Lists what attempts have left on this node, each attempt once.
+    /// Lists the attempts that left a container or directory on this node, without duplicates.
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>>;
     /// Removes everything that an attempt used, except its log. Its files may be deleted later, by
     /// [`Work::free_space`].
     fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()>;
-    /// Removes what belongs to no attempt and is no longer needed: networks of slots from number `slots`
-    /// upwards, and mirrors and volumes of removed repositories. Call it only when the local state is recent.
+    /// Removes unused resources that belong to no attempt: the networks of slots numbered `slots` and higher,
+    /// and the mirrors and volumes of removed repositories. Call only when the local state is up to date.
     /// Failures are logged.
     fn tidy(&self, slots: u16) -> BoxFuture<'_, ()>;
-    /// Deletes the files of cleaned attempts, and what exceeds the disk budget, until it is stopped.
+    /// Runs until `stop` fires, deleting the files of cleaned-up attempts and whatever exceeds the disk
+    /// budget.
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(stop.cancelled_owned())
     }
-    /// The images and sources that are here. None if they cannot be listed now.
+    /// Lists the images and repository mirrors on this node. Returns `None` if they cannot be listed right
+    /// now.
     fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
         Box::pin(std::future::ready(Some(NodeContents::default())))
     }

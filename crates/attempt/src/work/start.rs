@@ -1,7 +1,7 @@
-//! Asks the cluster, just before an attempt starts, whether it still belongs to this node. The local copy of
-//! the state may be out of date.
+//! Asks the cluster, just before an attempt starts, whether the attempt still belongs to this node. The local
+//! copy of the state may be stale.
 //!
-//! Once the cluster agrees, the placement cannot be withdrawn. Only the end of the node's lease ends it.
+//! Once the cluster confirms, the placement cannot be withdrawn until the node's lease ends.
 
 use domain::{AttemptId, AttemptReport, Fence, NodeId, Progress};
 use expansion::clock;

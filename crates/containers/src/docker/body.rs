@@ -1,6 +1,6 @@
-//! Builds the engine's description of a container. Everything that a workflow file can ask for passes through
-//! here. It can never ask for privileges or namespaces of the host, or for host directories and devices other
-//! than those that the node gives it.
+//! Builds the request body that creates a container. Every container setting from a workflow file passes
+//! through here. A workflow cannot get extra privileges or host namespaces, and gets only the host
+//! directories and devices that the node assigns.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -48,16 +48,17 @@ pub(super) fn job_container(
         working_dir: Some("/workspace".into()),
         env: Some(variables(spec.env.iter(), &spec.extras.options)),
         labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &ContainerRole::Job)),
-        host_config: Some(host(binds, spec.resources, spec.pids, &network)),
+        host_config: Some(host_config(binds, spec.resources, spec.pids, &network)),
         ..Default::default()
     };
-    extend(&mut body, &spec.extras, spec.resources, spec.node)?;
-    name(&mut body, network, spec.extras.options.aliases);
+    apply_extras(&mut body, &spec.extras, spec.resources, spec.node)?;
+    set_network_aliases(&mut body, network, spec.extras.options.aliases);
     Ok(body)
 }
 
-/// The container of a service or a container step, which runs `argv` under the init's guard.
-pub(super) fn beside(
+/// Builds the request body for a service or a container step. The container runs `argv` under
+/// `troupe-init guard`.
+pub(super) fn sidecar_container(
     spec: SidecarSpec,
     node: NodeId,
     init: &Path,
@@ -73,12 +74,12 @@ pub(super) fn beside(
         cmd: Some(guarded),
         env: Some(variables(spec.env.iter().map(|(name, value)| (name, value)), &spec.extras.options)),
         labels: Some(container_labels(node, spec.attempt, spec.fence, spec.slot, &spec.part)),
-        // The guard forwards this signal.
+        // `troupe-init guard` forwards this signal to its child.
         stop_signal: Some("SIGTERM".into()),
-        host_config: Some(host(binds, spec.resources, spec.pids, &network)),
+        host_config: Some(host_config(binds, spec.resources, spec.pids, &network)),
         ..Default::default()
     };
-    extend(&mut body, &spec.extras, spec.resources, node)?;
+    apply_extras(&mut body, &spec.extras, spec.resources, node)?;
     if spec.workdir.is_some() {
         body.working_dir = spec.workdir;
     }
@@ -86,7 +87,7 @@ pub(super) fn beside(
     if let ContainerRole::Service(service) = spec.part {
         aliases.insert(0, service);
     }
-    name(&mut body, network, aliases);
+    set_network_aliases(&mut body, network, aliases);
     Ok(body)
 }
 
@@ -98,7 +99,7 @@ fn variables<'a>(
     from_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {
+fn host_config(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {
     let memory = i64::from(resources.memory_mib) * 1024 * 1024;
     let log = [("max-size", "1m"), ("max-file", "1"), ("compress", "false")];
     let log = HashMap::from(log.map(|(k, v)| (k.to_owned(), v.to_owned())));
@@ -119,8 +120,9 @@ fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> H
     }
 }
 
-/// Adds what a workflow file asks for, within the memory and CPU limits of the container.
-fn extend(
+/// Applies the workflow's options, volumes and devices. Fails if the options exceed the container's memory or
+/// CPU limit.
+fn apply_extras(
     body: &mut ContainerCreateBody,
     ContainerExtras { options, volumes, devices, cpu_weight_millis }: &ContainerExtras,
     max: Resources,
@@ -138,10 +140,11 @@ fn extend(
     }
     let host = body.host_config.get_or_insert_default();
     super::devices::add(host, devices);
-    // The engine's own 64 MiB are too few for browsers and databases. What is stored there counts as memory.
+    // Default to half the memory limit, because Docker's 64 MiB is too small for browsers and databases.
+    // Shared memory counts towards the limit.
     let half = (max.memory_mib > 128).then(|| u64::from(max.memory_mib) << 19);
     host.shm_size = options.shm_bytes.or(half).map(saturating_i64);
-    // The engine's default is 1024, and its least weight 2.
+    // One CPU maps to Docker's default weight of 1024. The minimum weight is 2.
     host.cpu_shares = cpu_weight_millis.map(|millis| (i64::from(millis) * 1024 / 1000).max(2));
     host.readonly_rootfs = options.read_only.then_some(true);
     host.tmpfs = (!options.tmpfs.is_empty()).then(|| options.tmpfs.iter().cloned().collect());
@@ -181,8 +184,8 @@ fn extend(
     Ok(())
 }
 
-/// Sets the names by which other containers of the network find this one.
-fn name(body: &mut ContainerCreateBody, network: String, aliases: Vec<String>) {
+/// Sets the host names under which other containers on the network reach this container.
+fn set_network_aliases(body: &mut ContainerCreateBody, network: String, aliases: Vec<String>) {
     if !aliases.is_empty() {
         let endpoint = EndpointSettings { aliases: Some(aliases), ..Default::default() };
         let endpoints_config = Some(HashMap::from([(network, endpoint)]));
@@ -190,7 +193,8 @@ fn name(body: &mut ContainerCreateBody, network: String, aliases: Vec<String>) {
     }
 }
 
-/// The engine's name for a repository's volume. No job of another repository can name it.
+/// Returns the engine's name for a repository's volume. The prefix keeps jobs of other repositories from
+/// naming the volume.
 pub(super) fn volume(node: NodeId, repo: RepoId, name: &str) -> String {
     format!("troupe-{node}-{repo}-{name}")
 }
@@ -224,7 +228,7 @@ fn mounts(all: &[Mount]) -> Result<Vec<String>, Error> {
     all.iter().map(|mount| bind(&mount.from, &mount.to, mode(mount))).collect()
 }
 
-/// A bind in the engine's notation. Colons separate its parts, so a path with a colon cannot be mounted.
+/// Formats a bind mount as `FROM:TO:MODE`. Fails unless `from` is an absolute UTF-8 path without a colon.
 fn bind(from: &Path, to: &str, mode: &str) -> Result<String, Error> {
     match from.to_str() {
         Some(path) if path.starts_with('/') && !path.contains(':') => Ok(format!("{path}:{to}:{mode}")),

@@ -1,7 +1,7 @@
-//! Builds images from directories, once for the same content.
+//! Builds images from directories, reusing the image if the content is unchanged.
 //!
-//! A build gets no more than a job: its steps have the job's limits and run in a network behind the firewall
-//! guard that no job and no other build is in. It can use the images that a job without credentials can use.
+//! A build has no more rights than a job. It runs with the job's limits, in a firewalled network of its own.
+//! It can use only the images that a job without credentials can use.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -25,12 +25,12 @@ use super::labels::NODE;
 use super::networks::build_network;
 use crate::eviction::Kind;
 
-/// The name of all built images; the tag tells them apart. No registry can have this host name, so no job can
-/// pull another image under the name of one.
+/// The repository name of all built images, which differ by tag. No registry can have this host name, so a
+/// job cannot replace a built image by pulling one.
 const REPOSITORY: &str = "troupe.invalid/action";
-/// The time in microseconds in which a build may use its quota of CPU time. It is the kernel's default.
+/// The period to which a build's CPU quota applies, in microseconds. This is the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
-/// Maximum characters shown of an instruction in a base image.
+/// Maximum characters of a base image's `ONBUILD` instruction to quote in an error.
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// Receives the engine's output.
@@ -91,8 +91,8 @@ impl Engine {
         Ok(name)
     }
 
-    /// The node is part of the name, as it is of the labels: nodes that share an engine must not remove each
-    /// other's images.
+    /// Derives the image's name from its build context. The hash includes the node id, so that nodes sharing
+    /// an engine do not remove each other's images.
     fn image_name(&self, dockerfile: &str, parcel: &BuildContext) -> String {
         let all = Sha256::new().chain_update(format!("{}\0{dockerfile}\0", self.node));
         let all =
@@ -100,8 +100,8 @@ impl Engine {
         format!("{REPOSITORY}:{}", &hex::encode(all.finalize())[..40])
     }
 
-    /// The ids of the images that a Dockerfile uses, by their names. The build uses the ids: another job may
-    /// pull a different image with the same name before the build comes to it.
+    /// Resolves the Dockerfile's base images to ids, keyed by name. The build uses the ids, because another
+    /// job may pull a different image under the same name in the meantime.
     async fn bases(&self, dockerfile: &Dockerfile) -> Result<HashMap<String, String>, Error> {
         let mut ids = HashMap::new();
         for name in dockerfile.images() {
@@ -117,8 +117,8 @@ impl Engine {
         Ok(ids)
     }
 
-    /// Dropping this future ends the build in the engine too. It has no time limit of its own: a step may be
-    /// silent for as long as the job may run.
+    /// Runs the build in the engine. Dropping the future aborts the build. There is no timeout here, because
+    /// a build step may be silent for as long as the job may run.
     async fn build_once(
         &self,
         options: query::BuildImageOptions,
@@ -128,13 +128,13 @@ impl Engine {
         resources: Resources,
         lines: OutputSink<'_>,
     ) -> Result<(), Error> {
-        let before = self.images.foreign().await;
+        let before = self.images.list_foreign_images().await;
         let failed =
             |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.to_string() };
         let files = tokio::fs::File::from_std(build_context::reopen(files).map_err(failed)?);
         let last = Bytes::from(build_context::trailer(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));
-        let docker = limited(
+        let docker = client_with_build_limits(
             &self.images.long_timeout_client,
             resources,
             options.networkmode.as_deref().unwrap_or_default(),
@@ -142,7 +142,7 @@ impl Engine {
         let mut output = docker.build_image(options, None, Some(bollard::body_try_stream(body)));
         while let Some(part) = output.next().await {
             let part = part.map_err(|e| classify_error::build_error(&e))?;
-            // Each stage leaves an image, and all but the last have neither a name nor a label.
+            // Record each stage's image as this node's. Only the last stage gets a name and a label.
             if let Some(stage) = part.aux.as_ref().and_then(|image| image.id.as_deref()) {
                 self.images.claim(stage, before.as_ref()).await?;
                 self.ledger.add_bases(stage, bases);
@@ -155,8 +155,8 @@ impl Engine {
     }
 
     /// The names of all images that this node has built.
-    pub(super) async fn built(&self) -> Result<Vec<String>, Error> {
-        let mut filters = self.mine();
+    pub(super) async fn built_image_names(&self) -> Result<Vec<String>, Error> {
+        let mut filters = self.node_label_filter();
         filters.insert("reference".to_owned(), vec![REPOSITORY.to_owned()]);
         let options = query::ListImagesOptions { filters: Some(filters), ..Default::default() };
         let all = self.docker.list_images(Some(options)).await;
@@ -165,16 +165,17 @@ impl Engine {
     }
 }
 
-/// A client whose builds have these limits. They are added to the address of the request, because the
-/// library's type for them has no room for 2 GiB.
-fn limited(docker: &Docker, resources: Resources, network: &str) -> Docker {
-    // Podman ignores `networkmode`, and would run the steps in this machine's own network. Docker ignores this.
+/// Returns a client that applies these limits to builds. The limits go directly into the request URL, because
+/// bollard's option type cannot hold 2 GiB or more.
+fn client_with_build_limits(docker: &Docker, resources: Resources, network: &str) -> Docker {
+    // Podman ignores `networkmode` and would use the host's network, so set `nsoptions` too. Docker ignores
+    // `nsoptions`.
     let namespaces = format!(r#"[{{"Name":"network","Host":false,"Path":"{network}"}}]"#);
     let escaped: String = namespaces.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    // Podman does not say which images the steps leave, so it is told to leave none. Docker ignores `layers`.
-    let limits = format!("&nsoptions={escaped}&layers=false{}", limits(resources));
+    // Podman does not report intermediate images, so tell it to keep none. Docker ignores `layers`.
+    let limits = format!("&nsoptions={escaped}&layers=false{}", limit_parameters(resources));
     docker.clone().with_request_modifier(move |mut request| {
-        // An address with options stays valid with more of them.
+        // Appending parameters to a URL that already has a query cannot make it invalid.
         if let Ok(address) = format!("{}{limits}", request.uri()).parse() {
             *request.uri_mut() = address;
         }
@@ -182,22 +183,23 @@ fn limited(docker: &Docker, resources: Resources, network: &str) -> Docker {
     })
 }
 
-/// The limits of a build as options of its request. Swap is not used, as in jobs.
-fn limits(Resources { cpu_millis, memory_mib }: Resources) -> String {
+/// Formats a build's limits as URL query parameters. Swap is disabled, as it is for jobs.
+fn limit_parameters(Resources { cpu_millis, memory_mib }: Resources) -> String {
     let mut text = String::new();
     if memory_mib > 0 {
         let bytes = u64::from(memory_mib) << 20;
         text.push_str(&format!("&memory={bytes}&memswap={bytes}"));
     }
     if cpu_millis > 0 {
-        // The engine takes no quota below one millisecond.
+        // The engine rejects a quota below one millisecond.
         let quota = (u64::from(cpu_millis) * CPU_PERIOD / 1000).max(1000);
         text.push_str(&format!("&cpuperiod={CPU_PERIOD}&cpuquota={quota}"));
     }
     text
 }
 
-/// The text of one part of the engine's output. None for the progress of a download: it would fill the log.
+/// Returns the log text for one message from the build. Returns `None` for download progress, which would
+/// flood the log.
 fn output_text(part: BuildInfo) -> Option<String> {
     if part.progress_detail.is_some_and(|progress| progress.current.is_some()) {
         return None;

@@ -1,8 +1,8 @@
-//! Packs a directory for the engine's build endpoint. Equal names, modes and contents give equal bytes, so
-//! that their digest can name the image. Blocking.
+//! Packs a directory as a build context. The same names, modes and contents always give the same bytes, so
+//! the archive's digest can name the image. Blocking.
 //!
-//! The archive is written before the build starts, so later changes to the directory cannot make the image differ
-//! from its name. The rewritten Dockerfile is appended last.
+//! The archive is complete before the build starts, so the image matches its name even if the directory
+//! changes later. The rewritten Dockerfile is appended last.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,24 +23,24 @@ const MAX_BYTES: u64 = 512 << 20;
 const MAX_PATH_BYTES: usize = 32 << 20;
 /// Maximum size of a Dockerfile in bytes.
 const MAX_DOCKERFILE: usize = 1 << 20;
-/// The time of every file, because a checkout sets its own: 1 January 2000. Zip archives, such as Python's
-/// packages, cannot store a time before 1980.
+/// The modification time given to every file, because real times differ between checkouts. It is 1 January
+/// 2000, because zip archives such as Python packages cannot store times before 1980.
 const FIXED_MTIME: u64 = 946_684_800;
-/// The unit of a tar archive.
+/// The tar block size, in bytes.
 const BLOCK: usize = 512;
 
 enum EntryKind {
     Directory,
     File,
-    /// Has the target.
+    /// A symlink with its target.
     Link(Vec<u8>),
 }
 
-/// An archive without its end, which [`trailer`] returns.
+/// A tar archive that still lacks the Dockerfile and the end marker, which [`trailer`] supplies.
 pub(super) struct BuildContext {
     /// An unlinked temporary file. Read it with [`reopen`].
     pub(super) files: File,
-    /// Does not depend on the Dockerfile.
+    /// The SHA-256 of the archive, which excludes the Dockerfile.
     pub(super) digest: [u8; 32],
     /// The text of the Dockerfile. None if there is no such file.
     pub(super) dockerfile: Option<String>,
@@ -72,7 +72,7 @@ pub(super) fn trailer(name: &str, text: &str) -> io::Result<Vec<u8>> {
     tar.into_inner()
 }
 
-/// Opens a file again, at its start and with a position of its own. It needs no name for that.
+/// Reopens a file with an independent read position at its start. Works for unlinked files.
 pub(super) fn reopen(file: &File) -> io::Result<File> {
     File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
@@ -81,7 +81,8 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |source| Error::Io { path: path.to_owned(), source }
 }
 
-/// Everything below a directory, sorted. Sockets, pipes and devices are left out: git has none either.
+/// Lists everything below a directory, sorted by path. Skips sockets, pipes and devices, which git cannot
+/// store either.
 fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, EntryKind>, Error> {
     let (mut all, mut bytes) = (BTreeMap::new(), 0);
     safe_fs::walk(root, |entry| {
@@ -107,7 +108,7 @@ fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, EntryKind>, Error> {
     Ok(all)
 }
 
-/// Opens a file that may have become a pipe since it was listed. Opening must not wait for a writer.
+/// Opens a file without blocking, even if it was replaced with a FIFO since it was listed.
 fn open(root: BorrowedFd<'_>, path: &Path) -> Result<File, Error> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
     safe_fs::open_beneath(root, path, flags).map(File::from).map_err(io_error(path))

@@ -1,14 +1,14 @@
-//! Decides whose fault an engine's error is: the job's, this machine's, or a temporary fault.
+//! Classifies an engine error as the job's fault, this machine's fault, or temporary.
 //!
-//! The engine's status alone does not tell: one version answers 400 where another answers 500, and a registry
-//! that is down is also a 500. So known error texts decide. An unknown error counts as temporary: it is
-//! retried, at last on another node. Pure but for the library's error type.
+//! The HTTP status is not enough: one engine version answers 400 where another answers 500, and a registry
+//! outage is also a 500. So known error texts decide. An unknown error counts as temporary and is retried,
+//! eventually on another node. Pure, apart from using bollard's error type.
 
 use bollard::errors::Error as Bollard;
 
 use super::super::Error;
 
-/// How Podman says that a text is no name of an image.
+/// Podman's error text for an invalid image name.
 pub(super) const INVALID_NAME: &str = "normalizing image";
 
 /// Errors that only the job's image or its resources can cause.
@@ -27,7 +27,7 @@ const JOB_ERRORS: [&str; 12] = [
     "memory limit too low",
 ];
 
-/// Errors because this machine lacks something. Another machine may have it.
+/// Errors caused by something that this machine lacks. The job may succeed on another node.
 const MACHINE_ERRORS: [&str; 9] = [
     "address pools",
     "no available IPv4 addresses",
@@ -38,12 +38,12 @@ const MACHINE_ERRORS: [&str; 9] = [
     // The first process of every container is the node's own init.
     "exec: \"/troupe-init\"",
     "mount source path",
-    // It lacks a capability that a job's own engine is to have.
+    // The machine cannot grant a capability that is configured for a job's own engine.
     "unable to apply caps",
 ];
 
-/// Errors about a device that the node offers but the engine cannot provide. They fail the job: as a fault of the
-/// machine, they would also keep jobs without devices away from it.
+/// Errors about a device that the node offers but the engine cannot provide. They fail the job, because
+/// blaming the machine would also keep jobs without devices off this node.
 const DEVICE_ERRORS: [&str; 5] = [
     "stat /dev/",
     "could not select device driver",
@@ -72,13 +72,13 @@ const TEMPORARY_ERRORS: [&str; 11] = [
 
 /// Whether a pull that failed with this text may succeed a little later.
 pub(super) fn is_temporary(error_text: &str) -> bool {
-    any(&TEMPORARY_ERRORS, error_text)
+    contains_any(&TEMPORARY_ERRORS, error_text)
 }
 
 /// Whether this pull error means that the registry is unavailable, not that it refused.
 pub(super) fn is_outage(error_text: &str) -> bool {
     is_temporary(error_text)
-        || any(&["dial tcp", "connection refused", "no such host", "pull stalled"], error_text)
+        || contains_any(&["dial tcp", "connection refused", "no such host", "pull stalled"], error_text)
 }
 
 /// The HTTP status of the engine's answer. None when there was no answer.
@@ -103,16 +103,16 @@ pub(super) fn error_text(error: &Bollard) -> String {
     }
 }
 
-/// As much of a container's output as fits into a message.
+/// Trims a container's output to a length that fits into an error message.
 pub(super) fn excerpt(output: &str) -> String {
     output.trim().chars().take(1000).collect()
 }
 
-fn any(known: &[&str], error_text: &str) -> bool {
+fn contains_any(known: &[&str], error_text: &str) -> bool {
     known.iter().any(|known| error_text.contains(known))
 }
 
-/// An error of a request that the job cannot have caused.
+/// Converts the error of a request that the job cannot have caused to fail.
 pub(super) fn request_error(action: &'static str, error: &Bollard) -> Error {
     match status(error) {
         Some(code) => Error::Unreachable(format!("cannot {action} (status {code}): {}", error_text(error))),
@@ -120,54 +120,54 @@ pub(super) fn request_error(action: &'static str, error: &Bollard) -> Error {
     }
 }
 
-/// An error of creating or starting a container.
+/// Classifies an error from creating or starting a container.
 pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
     let (status, why) = (status(error), error_text(error));
     match status {
         None => request_error(action, error),
-        Some(_) if any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
-        Some(_) if any(&DEVICE_ERRORS, &why) => Error::Refused {
+        Some(_) if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        Some(_) if contains_any(&DEVICE_ERRORS, &why) => Error::Refused {
             action: "give the job its devices",
             why: format!("{why}; check node.devices and the drivers on this node"),
         },
         Some(404) if why.to_lowercase().contains("no such image") => Error::ImageGone(why),
         Some(404 | 409) => request_error(action, error),
-        Some(500..) if !any(&JOB_ERRORS, &why) => request_error(action, error),
+        Some(500..) if !contains_any(&JOB_ERRORS, &why) => request_error(action, error),
         Some(_) => Error::Refused { action, why },
     }
 }
 
-/// An error of a pull: the registry's, unless the engine itself failed.
+/// Classifies a pull error. Blames the registry unless the engine itself failed.
 pub(super) fn pull_error(image: &str, error: &Bollard) -> Error {
     stream_error("pull an image", error, |why| Error::ImageMissing { image: image.to_owned(), why })
 }
 
-/// An error of a build: the Dockerfile's, unless the engine itself failed.
+/// Classifies a build error. Blames the Dockerfile unless the engine itself failed.
 pub(super) fn build_error(error: &Bollard) -> Error {
     let action = "build an image";
     stream_error(action, error, |why| Error::Refused { action, why })
 }
 
-/// An error of a request with progress reports. The engine also answers 500 when others are at fault, such as
-/// a registry or a Dockerfile.
+/// Classifies an error from a streaming request. The engine also answers 500 when a registry or a Dockerfile
+/// is at fault. `others` builds the error for those cases.
 fn stream_error(action: &'static str, error: &Bollard, others: impl FnOnce(String) -> Error) -> Error {
     let why = error_text(error);
     let output =
         matches!(error, Bollard::DockerResponseServerError { .. } | Bollard::DockerStreamError { .. });
     match output {
-        true if any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
-        true if !any(&SHUTDOWN_ERRORS, &why) => others(why),
+        true if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        true if !contains_any(&SHUTDOWN_ERRORS, &why) => others(why),
         _ => request_error(action, error),
     }
 }
 
 /// Ignores errors that say the container is already in the wanted state or has ended.
 pub(super) fn ignore_already_done(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
-    // Not every engine version has a separate status for this.
+    // Match the text, because some engine versions have no distinct status for these cases.
     let is_already_done = |e: &Bollard| {
         ["is not paused", "is already paused", "is not running"]
             .iter()
-            .any(|is_already_done| error_text(e).contains(is_already_done))
+            .any(|text| error_text(e).contains(text))
     };
     match done {
         Err(e) if !matches!(status(&e), Some(404 | 409)) && !is_already_done(&e) => {

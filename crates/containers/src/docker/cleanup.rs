@@ -1,4 +1,4 @@
-//! Removes everything that the engine has of a node that will not come back.
+//! Removes all engine objects that belong to a node that will not come back.
 
 use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
@@ -10,11 +10,11 @@ use super::engine::Engine;
 use super::responses::parse_leniently;
 
 impl DockerExecutor {
-    /// Removes all containers, networks, volumes and built images of this node and returns what it found. Call it until the
-    /// result is empty: something in use stays.
+    /// Removes this node's containers, networks, volumes and built images, and lists what it found. Objects
+    /// in use are not removed, so call this until the list is empty.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::Machine`], [`Error::Refused`].
+    /// Returns [`Error::Unreachable`] if the engine cannot list or remove an object.
     pub async fn remove_all(&self) -> Result<Vec<String>, Error> {
         self.engine()?.remove_all().await
     }
@@ -24,7 +24,7 @@ impl Engine {
     async fn remove_all(&self) -> Result<Vec<String>, Error> {
         let mut removed_objects = Vec::new();
         let options =
-            query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
+            query::ListContainersOptions { all: true, filters: Some(self.node_label_filter()), ..Default::default() };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         for id in all.map_err(|e| request_error("list containers", &e))?.into_iter().filter_map(|c| c.id) {
             let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
@@ -32,13 +32,13 @@ impl Engine {
             ignore_missing_or_in_use(removed, "remove the container")?;
             removed_objects.push(format!("the container {id}"));
         }
-        let options = query::ListNetworksOptions { filters: Some(self.mine()) };
+        let options = query::ListNetworksOptions { filters: Some(self.node_label_filter()) };
         let all = self.docker.list_networks(Some(options)).await;
         for name in all.map_err(|e| request_error("list networks", &e))?.into_iter().filter_map(|n| n.name) {
             ignore_missing_or_in_use(self.docker.remove_network(&name).await, "remove the network")?;
             removed_objects.push(format!("the network {name}"));
         }
-        let options = query::ListVolumesOptions { filters: Some(self.mine()) };
+        let options = query::ListVolumesOptions { filters: Some(self.node_label_filter()) };
         let all = self.docker.list_volumes(Some(options)).await;
         let all = all.map_err(|e| request_error("list volumes", &e))?.volumes;
         for name in all.unwrap_or_default().into_iter().map(|volume| volume.name) {
@@ -46,7 +46,7 @@ impl Engine {
             ignore_missing_or_in_use(removed, "remove a volume")?;
             removed_objects.push(format!("the volume {name}"));
         }
-        for name in self.built().await? {
+        for name in self.built_image_names().await? {
             let removed = self.docker.remove_image(&name, None::<query::RemoveImageOptions>, None).await;
             ignore_missing_or_in_use(removed.map(drop), "remove an image")?;
             removed_objects.push(format!("the image {name}"));

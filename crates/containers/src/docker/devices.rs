@@ -6,11 +6,12 @@ use bollard::models::{DeviceMapping, DeviceRequest, HostConfig};
 
 use crate::Device;
 
-/// The driver for the Container Device Interface. It is the only one that is not just for GPUs.
+/// The Container Device Interface driver. All other drivers are only for GPUs.
 const CDI: &str = "cdi";
 
 pub(super) fn add(host: &mut HostConfig, devices: &BTreeSet<Device>) {
-    // One request per driver: NVIDIA's passes the ids in a variable, which a second request would replace.
+    // Send one request per driver. NVIDIA's driver passes the ids in an environment variable, which a second
+    // request would overwrite.
     let mut by_driver = BTreeMap::<&str, Vec<String>>::new();
     for device in devices {
         match device {

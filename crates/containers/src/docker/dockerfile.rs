@@ -1,8 +1,8 @@
-//! Checks a Dockerfile before the engine reads it. The engine downloads the sources of `ADD` from the host's
+//! Checks a Dockerfile before the engine reads it. The engine downloads `ADD` sources over the host's
 //! network, which would bypass the firewall. Pure.
 //!
-//! The engine gets what was understood here, with one instruction in each line and ids in place of the names
-//! of images. So versions of the engine that read a Dockerfile in different ways cannot find another meaning.
+//! The engine gets a rewritten Dockerfile with one instruction per line and image ids in place of names. So
+//! an engine version that parses Dockerfiles differently still runs exactly what was checked.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,7 +17,7 @@ const UNKNOWN_COPY_ERROR: &str = "the image or stage that COPY names cannot be k
 #[derive(Debug)]
 pub(super) struct Dockerfile(Vec<Instruction>);
 
-/// One instruction.
+/// One instruction, split around the image or stage name that it uses.
 #[derive(Debug, Default)]
 struct Instruction {
     before: String,
@@ -28,8 +28,10 @@ struct Instruction {
 }
 
 impl Dockerfile {
+    /// Parses and checks a Dockerfile.
+    ///
     /// # Errors
-    /// What is wrong in which line, and what to write instead.
+    /// Returns a message with the line number, the problem and what to write instead.
     pub(super) fn read(text: &str) -> Result<Self, String> {
         let mut reader = Reader::default();
         let lines = instructions(text)?.into_iter().map(|(number, text)| {
@@ -43,7 +45,7 @@ impl Dockerfile {
         self.0.iter().filter(|line| line.is_image).map(|line| line.name.as_str()).collect()
     }
 
-    /// The text for the engine, with these ids in place of the names of images.
+    /// Renders the Dockerfile for the engine, replacing image names with `ids`.
     pub(super) fn render(&self, ids: &HashMap<String, String>) -> String {
         let text = |line: &Instruction| {
             let id = ids.get(&line.name).filter(|_| line.is_image);
@@ -53,10 +55,10 @@ impl Dockerfile {
     }
 }
 
-/// Checks an instruction that a base image adds to every build that uses it.
+/// Checks an `ONBUILD` instruction inherited from a base image.
 ///
 /// # Errors
-/// What is wrong.
+/// Fails if the instruction would download something, copies from another image, or spans several lines.
 pub(super) fn check_trigger(text: &str) -> Result<(), &'static str> {
     check_add(text)?;
     let copies = split(text).0.eq_ignore_ascii_case("COPY") && Reader::default().copy(text)?.is_image;
@@ -66,16 +68,16 @@ pub(super) fn check_trigger(text: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Splits a Dockerfile into instructions with the numbers of their first lines. Comments and empty lines may
-/// stand between the parts of one instruction.
+/// Splits a Dockerfile into instructions, each with its starting line number. Skips comments and empty lines,
+/// even inside a continued instruction.
 fn instructions(text: &str) -> Result<Vec<(usize, String)>, String> {
     let (mut all, mut open) = (Vec::new(), None);
     for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = line.trim_end();
         let start = line.trim_start();
         if let Some(comment) = start.strip_prefix('#') {
-            let error_text: String = comment.to_ascii_lowercase().split_whitespace().collect();
-            if error_text == "escape=`" {
+            let words: String = comment.to_ascii_lowercase().split_whitespace().collect();
+            if words == "escape=`" {
                 return Err(format!("line {}: the escape character of a Dockerfile can only be \\", at + 1));
             }
         }
@@ -101,15 +103,15 @@ fn split(text: &str) -> (&str, &str) {
     text.split_once(char::is_whitespace).map_or((text, ""), |(keyword, rest)| (keyword, rest.trim()))
 }
 
-/// The engine removes quotes from words too.
+/// Removes all quotes, as the engine does when it parses a word.
 fn unquoted(text: &str) -> String {
     text.replace(['"', '\''], "")
 }
 
-/// Fails if the engine would download something for an instruction, or store an instruction that does.
+/// Fails if the instruction is an `ADD` or `ONBUILD ADD` that could make the engine download something.
 fn check_add(text: &str) -> Result<(), &'static str> {
     let (keyword, rest) = split(text);
-    // The engine ignores case, and takes some letters of other alphabets for Latin ones.
+    // The engine ignores case in keywords, and case folding turns some non-ASCII letters into ASCII ones.
     if !keyword.is_ascii() {
         return Err("an instruction begins with a letter that is not ASCII");
     }
@@ -120,30 +122,30 @@ fn check_add(text: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Whether all sources of an `REMOTE_ADD_ERROR` are files beside the Dockerfile.
+/// Returns whether all sources of an `ADD` are files in the build context.
 fn is_local(arguments: &str) -> bool {
     let mut rest = arguments;
     while rest.starts_with("--") {
         rest = split(rest).1;
     }
-    // The last word is the target, which may have variables. In a JSON list, a comma comes before it. A list
-    // may follow what remains of a flag with spaces.
+    // The last word is the destination, which may contain variables. In the JSON form it follows a comma.
+    // Look for `[` anywhere, because part of a flag that contains spaces may precede the list.
     let is_list = rest.contains('[');
     let end = rest.rfind(|c: char| c.is_whitespace() || is_list && c == ',').unwrap_or(rest.len());
     let sources = unquoted(&rest[..end]);
-    let mut error_text = sources.split(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
+    let mut words = sources.split(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
     let is_git = |word: &str| word.starts_with("git@") || word.starts_with("github.com/");
-    !sources.contains("://") && !sources.contains(['$', '\\']) && !error_text.any(is_git)
+    !sources.contains("://") && !sources.contains(['$', '\\']) && !words.any(is_git)
 }
 
 /// The variables and stages that earlier instructions defined.
 #[derive(Debug, Default)]
 struct Reader {
-    /// Variables for `UNKNOWN_FROM_ERROR`, from `ARG` before the first `UNKNOWN_FROM_ERROR`.
+    /// Variables available to `FROM`, defined by `ARG` before the first `FROM`.
     variables: HashMap<String, String>,
     /// The names of earlier stages.
     stages: Vec<String>,
-    /// The name of the current stage, which may be empty. None before the first `UNKNOWN_FROM_ERROR`.
+    /// The current stage's name, which may be empty. `None` before the first `FROM`.
     current: Option<String>,
 }
 
@@ -190,10 +192,10 @@ impl Reader {
 
     fn from(&mut self, text: &str) -> Result<Instruction, &'static str> {
         self.stages.extend(self.current.take());
-        let mut error_text = text.split_whitespace().skip(1).filter(|word| !word.starts_with("--"));
-        let word = error_text.next().unwrap_or_default();
+        let mut words = text.split_whitespace().skip(1).filter(|word| !word.starts_with("--"));
+        let word = words.next().unwrap_or_default();
         // After the image comes `AS NAME`.
-        self.current = Some(error_text.nth(1).unwrap_or_default().to_ascii_lowercase());
+        self.current = Some(words.nth(1).unwrap_or_default().to_ascii_lowercase());
         let name =
             self.expand_variables(&unquoted(word)).filter(|name| !name.is_empty() && !name.contains('\\'));
         let name = name.ok_or(UNKNOWN_FROM_ERROR)?;
@@ -216,7 +218,7 @@ impl Reader {
         if name.is_empty() || name.contains('$') {
             return Err(UNKNOWN_COPY_ERROR);
         }
-        // Stages have numbers too.
+        // A stage can also be referred to by its number.
         let is_image = name.parse::<i64>().is_err() && !self.is_stage(&name);
         let (before, after) = split_around(text, flag);
         Ok(Instruction { before: format!("{before}--from="), name, is_image, after: after.to_owned() })
@@ -227,7 +229,7 @@ impl Reader {
     }
 }
 
-/// What is before and after the first word that begins like this one.
+/// Returns the text before and after the first occurrence of `word` that follows white space.
 fn split_around<'a>(text: &'a str, word: &str) -> (&'a str, &'a str) {
     let begins = |(at, _): &(usize, &str)| text[..*at].ends_with(char::is_whitespace);
     let at = text.match_indices(word).find(begins).map_or(text.len(), |(at, _)| at);

@@ -37,7 +37,7 @@ pub(super) struct Engine {
     pub(super) reachable: Option<Vec<Reachable>>,
     pub(super) engine_capabilities: Vec<String>,
     pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
-    /// Whether an image, by its id, has a path.
+    /// Caches whether an image contains a path, keyed by image id and path.
     pub(super) paths: Mutex<HashMap<(String, String), bool>>,
 }
 
@@ -71,13 +71,13 @@ impl Engine {
         })
     }
 
-    /// Filters for objects that belong to this node.
-    pub(super) fn mine(&self) -> HashMap<String, Vec<String>> {
+    /// Returns the label filter that selects this node's engine objects.
+    pub(super) fn node_label_filter(&self) -> HashMap<String, Vec<String>> {
         HashMap::from([("label".to_owned(), vec![format!("{NODE}={}", self.node)])])
     }
 
-    /// Sets the default user when the workflow names none. That user has no home directory in the image, so
-    /// HOME is /tmp.
+    /// Sets the default user if the workflow names none. That user has no home directory in the image, so
+    /// `HOME` defaults to `/tmp`.
     pub(super) fn apply_default_user(&self, options: &mut ContainerOptions) {
         if let (Some(user), None) = (&self.user, &options.user) {
             options.user = Some(user.clone());

@@ -1,6 +1,7 @@
-//! Removes images and volumes that this node created, while they exceed their budget or the engine's disk is low.
+//! Removes images and volumes that this node created when they exceed their budget or the engine's disk is
+//! low on space.
 //!
-//! No removal is forced, so the engine itself refuses to remove what any container uses.
+//! Removals are never forced, so the engine refuses to remove anything that a container uses.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
 /// State kept between eviction passes.
 #[derive(Debug, Default)]
 pub(super) struct Evictor {
-    /// Whether the engine was scanned for images and volumes of an earlier process.
+    /// Whether the engine has been scanned for images and volumes left from before a restart.
     has_searched: bool,
     /// Where the engine keeps its data.
     root: Option<PathBuf>,
@@ -29,7 +30,7 @@ pub(super) struct Evictor {
 }
 
 impl Engine {
-    /// See [`crate::Beside::evict`].
+    /// Runs one eviction pass. Keeps the `needed` images and calls `removed` for each item that it removes.
     pub(super) async fn evict(
         &self,
         needed: &[String],
@@ -37,7 +38,8 @@ impl Engine {
     ) -> Result<Usage, Error> {
         let mut evictor = self.evictor.lock().await;
         let grace = u64::try_from(self.budget.grace.as_micros()).unwrap_or(u64::MAX);
-        // A build needs its base images and earlier stages until it ends, and has no container for most of them.
+        // Keep everything used since the oldest running build began. A build needs its base images and
+        // earlier stages, and no container protects most of them.
         let idle_since =
             ledger::now().min(self.builds.oldest_start().unwrap_or(u64::MAX)).saturating_sub(grace);
         let mut disk = self.disk_space(&mut evictor).await?;
@@ -47,7 +49,8 @@ impl Engine {
         let shared = self.update_ledger().await?;
         evictor.has_searched = true;
         self.touch_used_items(needed).await?;
-        // Measuring can take minutes, and a low disk needs no sizes.
+        // Measuring volumes can take minutes. Skip it when disk space is low, because eviction is needed
+        // regardless of size.
         if !disk.is_some_and(|disk| self.budget.is_low(disk)) {
             self.measure_volumes(&mut evictor.volumes).await;
             // Somebody may have started a container meanwhile.
@@ -75,7 +78,8 @@ impl Engine {
         Ok(Usage { bytes, budget: self.budget.limit(disk) })
     }
 
-    /// A node that runs in a container does not see the engine's directory. Its own disk is the best guess then.
+    /// Measures the disk that holds the engine's data. Falls back to the node's own disk if that directory is
+    /// not visible, as when the node runs in a container.
     async fn disk_space(&self, evictor: &mut Evictor) -> Result<Option<DiskSpace>, Error> {
         if evictor.root.is_none() {
             let about = self.docker.info().await.map_err(|e| request_error("report its settings", &e))?;
@@ -86,7 +90,8 @@ impl Engine {
         Ok(tokio::task::spawn_blocking(measure).await.unwrap_or_default())
     }
 
-    /// Makes the ledger agree with the engine. Returns the ids of the images that somebody else has named.
+    /// Syncs the ledger with the engine. Returns the ids of images that have a name this node did not give
+    /// them.
     async fn update_ledger(&self) -> Result<BTreeSet<String>, Error> {
         let before = self.ledger.items();
         let (mut present, mut shared) = (BTreeSet::new(), BTreeSet::new());
@@ -105,7 +110,7 @@ impl Engine {
             present.insert(image.id);
         }
         let volumes =
-            self.docker.list_volumes(Some(query::ListVolumesOptions { filters: Some(self.mine()) })).await;
+            self.docker.list_volumes(Some(query::ListVolumesOptions { filters: Some(self.node_label_filter()) })).await;
         for volume in volumes.map_err(|e| request_error("list volumes", &e))?.volumes.unwrap_or_default() {
             self.ledger.add(Kind::Volume, &volume.name, []);
             present.insert(volume.name);
@@ -121,7 +126,8 @@ impl Engine {
         Ok(shared)
     }
 
-    /// All containers count, also those of other nodes and of people.
+    /// Marks the `needed` images as used, along with the images and volumes of every container on the engine,
+    /// whoever created it.
     async fn touch_used_items(&self, needed: &[String]) -> Result<(), Error> {
         for image in needed.iter().chain(self.images.own()) {
             if let Some(id) = self.images.local_id(image).await? {
@@ -140,7 +146,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns the item's name, or None if it stays because it is wanted after all.
+    /// Removes an image or volume and returns its name. Returns `None` if the item turns out to be in use.
     async fn remove_item(&self, item: &Item) -> Result<Option<String>, Error> {
         let (mut names, mut steps) = (Vec::new(), Vec::new());
         if item.kind == Kind::Image {
@@ -151,7 +157,7 @@ impl Engine {
             }
         }
         names.push(item.id.clone());
-        // A job that asks for the item from now on waits, and then creates it again.
+        // Take the locks, so that a job asking for the item waits for the removal and then recreates it.
         let locks: Vec<_> = names.iter().map(|name| self.images.image_lock(name)).collect();
         let Ok(_guard) = locks.iter().map(|image_lock| image_lock.try_lock()).collect::<Result<Vec<_>, _>>()
         else {
@@ -160,7 +166,7 @@ impl Engine {
         if self.ledger.last_use(item.kind, &item.id) != Some(item.used) {
             return Ok(None);
         }
-        // The engine deletes an image with its last name.
+        // The engine deletes an image when its last name is removed.
         for name in &names {
             if !self.remove_if_unused(item.kind, name).await? {
                 return Ok(None);
@@ -175,10 +181,11 @@ impl Engine {
         Ok(names.first().cloned())
     }
 
-    /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
-    /// pruning would also take a base that has lost its tag.
+    /// Returns a build's intermediate images, newest first, back to its base image or an earlier stage. The
+    /// engine's own pruning is not used, because it would also remove a base image that has lost its tag.
     async fn intermediate_images(&self, id: &str) -> Result<Vec<String>, Error> {
-        // Podman's builds leave none, and its histories name unrelated images that have the same files.
+        // Podman's builds leave no intermediate images, and its history lists unrelated images with the same
+        // files.
         if self.images.is_podman().await? {
             return Ok(Vec::new());
         }
@@ -195,9 +202,9 @@ impl Engine {
         Ok(history.into_iter().skip(1).map(|step| step.id).take_while(is_step).collect())
     }
 
-    /// Returns false if a container uses it, or another image is built on it.
+    /// Removes an image or volume. Returns false if a container or another image depends on it.
     async fn remove_if_unused(&self, kind: Kind, name: &str) -> Result<bool, Error> {
-        // The engine answers when all files are deleted.
+        // Use the long timeout, because the engine answers only after deleting all files.
         let docker = &self.images.long_timeout_client;
         let removed: Result<(), Bollard> = match kind {
             Kind::Image => {

@@ -1,11 +1,11 @@
-//! Keeps job containers from the node's own ports and from link-local and metadata addresses, with firewall
-//! rules on the engine's machine. The rules match all bridges whose names start with [`BRIDGE_PREFIX`], and so
-//! cover all nodes of a machine.
+//! Sets firewall rules on the engine's host that block job containers from the node's own ports and from
+//! link-local and metadata addresses. The rules match every bridge whose name starts with [`BRIDGE_PREFIX`],
+//! so they cover all nodes on a machine.
 //!
-//! A container in the host's network namespace sets the rules with the host's own iptables. So a node need
-//! not be root and may itself run in a container. The container's image is empty and made here: with these
-//! rights, no file of a job's image may run. DNS is always allowed, because clouds serve it at such
-//! addresses.
+//! A helper container in the host's network namespace sets the rules with the host's own iptables. So a node
+//! need not be root and may itself run in a container. The helper uses an empty image created here, because
+//! no file from a job's image may run with these rights. DNS is always allowed, because clouds serve it at
+//! the blocked addresses.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv6Addr};
@@ -22,24 +22,24 @@ use super::engine::Engine;
 use crate::Error;
 use egress::{METADATA_V4, METADATA_V6};
 
-/// Prefix of the names of job bridges. The kernel allows 15 characters.
+/// Name prefix of the job networks' bridges. The kernel limits interface names to 15 characters.
 const BRIDGE_PREFIX: &str = "trp-";
 const LINK_LOCAL_V4: &str = "169.254.0.0/16";
 const LINK_LOCAL_V6: &str = "fe80::/10";
-/// Where the container sees the host's files.
+/// Where the helper container sees the host's files.
 const HOST_ROOT: &str = "/machine";
-/// Maximum lines shown of the container's output when it fails.
+/// Maximum lines of the helper container's output to show when it fails.
 const ERROR_OUTPUT_LINES: u32 = 100;
 
-/// Name and tag of the image without files.
+/// Name and tag of the helper container's empty image.
 const EMPTY_IMAGE: (&str, &str) = ("troupe-empty", "1");
 /// A tar archive without files.
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
-/// Set the rules again after this time: reloading the host's own firewall removes them.
+/// How often to set the rules again, because reloading the host's own firewall removes them.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(540);
-/// Retry after this time when setting the rules fails.
+/// Delay before retrying after the rules could not be set.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Timeout for running the container.
+/// Timeout for setting the rules, including creating the helper container.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn bridge_name(network: &str) -> String {
@@ -47,9 +47,9 @@ pub(super) fn bridge_name(network: &str) -> String {
     format!("{BRIDGE_PREFIX}{}", &digest[..11])
 }
 
-/// A shell script for the host that replaces the earlier rules. IPv6 rules are set only where the host has an
-/// IPv6 firewall. No here-documents: older shells write those to a file, and the host's files are read-only
-/// here.
+/// Builds the shell script that replaces the host's earlier rules. Sets IPv6 rules only if the host has an
+/// IPv6 firewall. The script avoids here-documents, because older shells write them to a file and the host's
+/// files are mounted read-only.
 fn script(allowed: &[Reachable]) -> String {
     let (v4, v6) = (rules_v4(allowed), rules_v6(allowed));
     format!(
@@ -66,8 +66,8 @@ fn script(allowed: &[Reachable]) -> String {
     )
 }
 
-/// Podman has no chain for the rules of others, and puts its own before them. So forwarded packets are also dropped in
-/// an earlier table, which cannot reject.
+/// Builds the extra script for Podman, which has no `DOCKER-USER` chain and inserts its own rules first. The
+/// script also filters forwarded packets in the earlier `mangle` table, which can drop but not reject.
 fn script_for_podman(allowed: &[Reachable]) -> String {
     let commands = |(tool, rules): (&str, String)| {
         let forwarded =
@@ -95,8 +95,8 @@ fn rules_v6(allowed: &[Reachable]) -> String {
     rules(allowed, &closed, IpAddr::is_ipv6)
 }
 
-/// Two chains in the format of iptables-restore: one for packets to the host itself, one for packets that it
-/// forwards.
+/// Builds two chains in `iptables-restore` format: one for packets to the host itself, one for forwarded
+/// packets.
 fn rules(allowed: &[Reachable], closed: &[String], is_of_family: fn(&IpAddr) -> bool) -> String {
     let mut text = String::from("*filter\n:TROUPE-NODE - [0:0]\n:TROUPE-CLOSED - [0:0]\n");
     let mut add = |rule: String| writeln!(text, "-A {rule}").unwrap_or_default();
@@ -129,11 +129,11 @@ fn rules(allowed: &[Reachable], closed: &[String], is_of_family: fn(&IpAddr) -> 
     text + "COMMIT\n"
 }
 
-/// The last try to set the rules.
+/// The result of the last try to set the rules, and when the next try is due.
 #[derive(Debug)]
 pub(super) struct FirewallAttempt {
     next: Instant,
-    /// Why the rules are not set.
+    /// The reason for the failure, or `None` if the rules are set.
     refusal: Option<String>,
 }
 
@@ -144,8 +144,9 @@ impl FirewallAttempt {
 }
 
 impl Engine {
-    /// Sets the rules, and again from time to time. No job may start while this fails.
-    pub(super) async fn guard(&self) -> Result<(), Error> {
+    /// Sets the firewall rules if a refresh or retry is due, and otherwise returns the last result. No job
+    /// may start while this fails.
+    pub(super) async fn ensure_firewall_rules(&self) -> Result<(), Error> {
         let Some(allowed) = &self.reachable else { return Ok(()) };
         let mut last = self.guarded.lock().await;
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.next) {
@@ -160,7 +161,7 @@ impl Engine {
         let set = tokio::time::timeout(SETUP_TIMEOUT, self.set_rules(allowed)).await;
         let (pause, refusal) = match set.map_err(|_| timed_out()).flatten() {
             Ok(()) => (REFRESH_INTERVAL, None),
-            // A slow engine does not remove rules that are set.
+            // Rules that were set earlier stay in force while the engine is unreachable.
             Err(Error::Unreachable(_)) if last.as_ref().is_some_and(|last| last.refusal.is_none()) => {
                 (RETRY_DELAY, None)
             }
@@ -177,11 +178,11 @@ impl Engine {
         self.remove(&name).await?;
         let image = self.empty_image().await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let mut body = self.guard_body(image, script(allowed) + &more);
+        let mut body = self.firewall_container_body(image, script(allowed) + &more);
         self.adapt(&mut body).await?;
         let created = self.docker.create_container(Some(options), body).await;
         created.map_err(|e| start_error("create the container that sets firewall rules", &e))?;
-        let done = self.run_guard(&name).await;
+        let done = self.run_firewall_container(&name).await;
         self.remove(&name).await?;
         done
     }
@@ -205,7 +206,7 @@ impl Engine {
         Ok(name)
     }
 
-    async fn run_guard(&self, name: &str) -> Result<(), Error> {
+    async fn run_firewall_container(&self, name: &str) -> Result<(), Error> {
         let started = self.docker.start_container(name, None).await;
         started.map_err(|e| start_error("start the container that sets firewall rules", &e))?;
         let exit = self.wait_for_exit(name.to_owned()).await?;
@@ -217,7 +218,7 @@ impl Engine {
         Err(Error::Refused { action: "set firewall rules", why })
     }
 
-    fn guard_body(&self, image: String, script: String) -> ContainerCreateBody {
+    fn firewall_container_body(&self, image: String, script: String) -> ContainerCreateBody {
         let init = self.init.display();
         let binds =
             [format!("{init}:/troupe-init:ro"), format!("/:{HOST_ROOT}:ro"), format!("/run:{HOST_ROOT}/run")];

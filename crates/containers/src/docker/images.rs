@@ -1,5 +1,5 @@
-//! Pulls images, once for all jobs that wait for the same one, with a stall timeout. Refreshes tags that may have
-//! moved.
+//! Pulls images, with a timeout for stalled pulls. Jobs that wait for the same image share one pull. Tags are
+//! pulled again periodically, in case they have moved.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -23,22 +23,23 @@ use super::private_images::PrivateImages;
 use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_url_safe_auth};
 use crate::eviction::Kind;
 
-/// The least time between two pulls of an image that the node's configuration names. Most jobs would wait for them.
+/// Minimum time between two pulls of an image named in the node's configuration. Most jobs use these images
+/// and would have to wait for each pull.
 const CONFIGURED_IMAGE_PULL_INTERVAL: Duration = Duration::from_secs(3600);
-/// How long a job waits for a silent registry if the node has a copy.
+/// How long a job waits for an unresponsive registry if the node already has a copy of the image.
 const STALL_TIMEOUT_WITH_COPY: Duration = Duration::from_secs(30);
-/// For this long after such a failure, the copy is used without asking.
+/// After a failed refresh, the local copy is used for this long without asking the registry.
 const PULL_COOLDOWN: Duration = Duration::from_secs(300);
 
-/// Held while pulling, building or removing. Has the time and reason of the last failed pull, so that those who waited
-/// for it need not repeat it.
+/// Held while an image is pulled, built or removed. Stores the time and reason of the last failed pull, so
+/// that jobs that waited for that pull do not repeat it.
 pub(super) type ImageLock = tokio::sync::Mutex<Option<(Instant, String)>>;
 
 #[derive(Debug)]
 pub(super) struct Images {
     pub(super) docker: Docker,
     pub(super) is_podman: tokio::sync::OnceCell<bool>,
-    /// Its timeout is longer than `stall`, because the engine answers a pull only when it has progress to
+    /// A client whose timeout exceeds `stall`, because the engine answers a pull only once it has progress to
     /// report.
     pub(super) long_timeout_client: Docker,
     stall: Duration,
@@ -46,7 +47,7 @@ pub(super) struct Images {
     pauses: [Duration; 3],
     pull_after: Duration,
     registries: Registries,
-    /// Until when the copy of a tag is used without asking its registry.
+    /// For each tag, the time until which the local copy is used without asking the registry.
     fresh: Mutex<HashMap<String, Instant>>,
     /// The digest of the credentials with which each image was last pulled.
     accepted: Mutex<HashMap<String, [u8; 32]>>,
@@ -54,7 +55,7 @@ pub(super) struct Images {
     ledger: Arc<Ledger>,
     /// Images named in the node's configuration; every job may use them.
     own: Vec<String>,
-    /// One lock for each image that someone waits for.
+    /// One lock per image that is currently being worked on or waited for.
     locks: Mutex<HashMap<String, Weak<ImageLock>>>,
 }
 
@@ -62,14 +63,14 @@ pub(super) struct Images {
 #[derive(Debug)]
 pub(super) struct ForeignImages(BTreeSet<String>);
 
-/// Leaves out the placeholders that some engines list for an image without tags or digests.
+/// Removes the placeholder names that some engines list for an image without tags or digests.
 pub(super) fn real_names(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| !name.starts_with("<none>") && !name.starts_with("sha256:"));
     names
 }
 
-/// Whether the engine returned no metadata for an image. Docker with the containerd store does that for a pulled
-/// image whose layers came with another image.
+/// Returns whether the engine reported no metadata for an image. Docker's containerd store does that for a
+/// pulled image whose layers were downloaded with another image.
 pub(super) fn lacks_metadata(image: &ImageInspect) -> bool {
     image.os.as_deref() == Some("") && image.architecture.as_deref() == Some("")
 }
@@ -104,18 +105,18 @@ impl Images {
         }
     }
 
-    /// Makes sure that the image is here for a job without credentials. An image that was pulled with
-    /// credentials is pulled again without.
+    /// Makes an image available to a job without credentials. A local copy that was pulled with credentials
+    /// is pulled again anonymously, to check that the image is public.
     pub(super) async fn ensure(&self, image: &str) -> Result<(), Error> {
         let since = Instant::now();
-        if self.is_public_and_present(image).await? && !self.may_have_moved(image, since).await? {
+        if self.is_public_and_present(image).await? && !self.is_due_for_refresh(image, since).await? {
             return Ok(());
         }
         let image_lock = self.image_lock(image);
         let mut last_failure = image_lock.lock().await;
         // Someone else may have pulled the image, or failed to, during the wait.
         if self.is_public_and_present(image).await? {
-            if self.may_have_moved(image, since).await? {
+            if self.is_due_for_refresh(image, since).await? {
                 self.refresh(image).await?;
             }
             return Ok(());
@@ -140,8 +141,9 @@ impl Images {
         Ok(())
     }
 
-    /// Only for tags that this node has pulled. A registry must not replace an image that somebody built or loaded here.
-    async fn may_have_moved(&self, image: &str, asked: Instant) -> Result<bool, Error> {
+    /// Returns whether a tag is due to be pulled again. Only tags that this node pulled qualify, so that a
+    /// registry cannot replace an image that was built or loaded locally.
+    async fn is_due_for_refresh(&self, image: &str, asked: Instant) -> Result<bool, Error> {
         let until = self.fresh.lock().unwrap_or_else(PoisonError::into_inner).get(image).copied();
         if image.contains('@') || until.is_some_and(|until| asked <= until) {
             return Ok(false);
@@ -175,8 +177,9 @@ impl Images {
         fresh.insert(image.to_owned(), now + self.pull_after.max(least));
     }
 
-    /// The name under which the engine has an image. One that came from a mirror by its digest cannot get another name.
-    /// Podman would take a short name for the end of any other, even of one that was built for another repository.
+    /// Returns the name under which the engine stores an image. An image pulled from a mirror by digest keeps
+    /// the mirror's name. Short names are expanded for Podman, which would match them against the end of any
+    /// name, even that of an image built for another repository.
     pub(super) async fn local_name(&self, image: &str) -> Result<String, Error> {
         let mut others = Vec::from_iter(self.registries.mirrored(image).filter(|_| image.contains('@')));
         let mut own = image.to_owned();
@@ -195,20 +198,20 @@ impl Images {
         Ok(own)
     }
 
-    /// For an image that must be here.
+    /// Inspects a local image. Unlike `find`, fails if the image is missing.
     pub(super) async fn inspect(&self, image: &str) -> Result<ImageInspect, Error> {
         let found = parse_leniently(self.docker.inspect_image(&self.local_name(image).await?).await);
         found.map_err(|e| classify_error::start_error("inspect the image", &e))
     }
 
-    /// Makes sure that a base image is here as for a job without credentials. Returns its id and the
-    /// instructions that it adds to builds.
+    /// Pulls a build's base image with the rights of a job without credentials. Returns its id and its
+    /// `ONBUILD` instructions.
     pub(super) async fn base(&self, image: &str) -> Result<(String, Vec<String>), Error> {
         self.ensure(image).await?;
         let found = self.inspect(image).await?;
         let id = found.id.clone().unwrap_or_default();
         let triggers = match lacks_metadata(&found) || self.is_podman().await? {
-            true => super::triggers::exported(&self.long_timeout_client, &id).await?,
+            true => super::triggers::read_from_export(&self.long_timeout_client, &id).await?,
             false => found.config.and_then(|config| config.on_build).unwrap_or_default(),
         };
         Ok((id, triggers))
@@ -230,8 +233,8 @@ impl Images {
         self.own.iter().any(|own| own == image)
     }
 
-    /// The id of an image that a job names, if it is here. Refuses ids and the names of built images: with
-    /// them a job could use what was built for another repository.
+    /// Returns the id of the local image that a job names, if present. Rejects image ids and the names of
+    /// built images, which would let a job use an image built for another repository.
     async fn resolve_job_image(&self, image: &str) -> Result<Option<String>, Error> {
         if self.is_configured(image) {
             return self.local_id(image).await;
@@ -251,8 +254,9 @@ impl Images {
         Ok(Some(id))
     }
 
-    /// Pulls an image with these credentials even if it is here: it may have been pulled with someone else's. While
-    /// its registry is down, the copy serves those whose credentials it has last accepted.
+    /// Pulls an image with a job's credentials, even if there is a local copy, which may have been pulled
+    /// with someone else's. During a registry outage, falls back to the copy if the last successful pull used
+    /// the same credentials.
     pub(super) async fn pull_as(&self, image: &str, credentials: DockerCredentials) -> Result<(), Error> {
         self.resolve_job_image(image).await?;
         let image_lock = self.image_lock(image);
@@ -275,7 +279,8 @@ impl Images {
         Ok(())
     }
 
-    /// See [`crate::Executor::images`]. Leaves out what was built for actions, because no job can name it.
+    /// Implements [`crate::Executor::images`]. Leaves out images built for actions, because no job can name
+    /// them.
     pub(super) async fn names(&self) -> Result<Vec<String>, Error> {
         let all = self.docker.list_images(None::<query::ListImagesOptions>).await;
         let mut names = Vec::new();
@@ -288,7 +293,7 @@ impl Images {
         Ok(names.into_iter().map(|(.., name)| name).collect())
     }
 
-    /// The id of an image, if it is here.
+    /// Returns an image's id, or `None` if the engine does not have the image.
     pub(super) async fn local_id(&self, image: &str) -> Result<Option<String>, Error> {
         Ok(self.find(image).await?.map(|found| found.id.unwrap_or_default()))
     }
@@ -307,7 +312,7 @@ impl Images {
         }
     }
 
-    /// Whoever pulls, builds or removes an image holds its lock. Volumes have one, too.
+    /// Returns the lock to hold while pulling, building or removing an image. Volumes use these locks too.
     pub(super) fn image_lock(&self, image: &str) -> Arc<ImageLock> {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, image_lock| image_lock.strong_count() > 0);
@@ -319,9 +324,9 @@ impl Images {
         image_lock
     }
 
-    /// Lists the images that this node does not own. Call it before a pull or build; if it fails, the new image is
-    /// never evicted.
-    pub(super) async fn foreign(&self) -> Option<ForeignImages> {
+    /// Lists the images that this node does not own. Call before a pull or build, so that `claim` can tell
+    /// which image is new. If listing fails, the new image is never evicted.
+    pub(super) async fn list_foreign_images(&self) -> Option<ForeignImages> {
         let all =
             self.docker.list_images(Some(query::ListImagesOptions { all: true, ..Default::default() })).await;
         let all = all.inspect_err(|error| {
@@ -338,7 +343,8 @@ impl Images {
         Some(ForeignImages(names))
     }
 
-    /// Records that this node created an image, unless it was here before, under whatever name.
+    /// Records an image as this node's in the ledger, unless `before` shows that it already existed under any
+    /// name.
     pub(super) async fn claim(&self, image: &str, before: Option<&ForeignImages>) -> Result<(), Error> {
         let Some(found) = self.find(image).await? else { return Ok(()) };
         let (names, id) = (image_names(&found), found.id.unwrap_or_default());
@@ -350,14 +356,15 @@ impl Images {
         Ok(())
     }
 
-    /// A job's own credentials are only for the image's own registry. With a copy to fall back on, one short try is enough.
+    /// Pulls an image, trying the registry's mirror first. A job's own credentials go only to the image's
+    /// registry, never to a mirror. With `has_copy`, uses a shorter timeout and does not retry.
     async fn pull(
         &self,
         image: &str,
         job_credentials: Option<DockerCredentials>,
         has_copy: bool,
     ) -> Result<(), Error> {
-        let before = self.foreign().await;
+        let before = self.list_foreign_images().await;
         let stall = if has_copy { self.stall.min(STALL_TIMEOUT_WITH_COPY) } else { self.stall };
         let mut mirror_error = None;
         if let Some(mirrored) = self.registries.mirrored(image).filter(|_| job_credentials.is_none()) {
@@ -423,7 +430,7 @@ impl Images {
         self.pull_once(image, credentials, self.stall).await
     }
 
-    /// Dropping this future ends the pull in the engine too.
+    /// Pulls an image without retrying. Dropping the future also aborts the pull in the engine.
     async fn pull_once(
         &self,
         image: &str,

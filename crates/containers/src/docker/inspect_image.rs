@@ -12,7 +12,8 @@ use super::labels::{ATTEMPT, NODE};
 use super::responses::parse_leniently;
 
 impl Engine {
-    /// Inspections run one at a time under one container name, so each removes what an interrupted one left behind.
+    /// Returns whether an image contains `path`. Checks run one at a time under a fixed container name, so
+    /// each check removes any container left by an interrupted one.
     pub(super) async fn image_has(&self, image: &str, path: &str) -> Result<bool, Error> {
         let id = self.images.inspect(image).await?.id.unwrap_or_default();
         let question = (id, path.to_owned());
@@ -23,7 +24,7 @@ impl Engine {
         let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let created = self.docker.create_container(Some(options), self.never_started(&question.0)).await;
+        let created = self.docker.create_container(Some(options), self.inspection_container_body(&question.0)).await;
         created.map_err(|e| start_error("create a container to look at its files", &e))?;
         let about = query::ContainerArchiveInfoOptions { path: path.to_owned() };
         let found = self.docker.get_container_archive_info(&name, Some(about)).await;
@@ -37,7 +38,8 @@ impl Engine {
         Ok(has)
     }
 
-    /// The entrypoint and the command of an image that the engine cannot describe. A container made from it has them.
+    /// Reads an image's entrypoint and command from a temporary container. Used when the engine reports no
+    /// metadata for the image.
     pub(super) async fn image_command(
         &self,
         id: &str,
@@ -45,7 +47,7 @@ impl Engine {
         let (_one_look_at_a_time, name) = (self.paths.lock().await, format!("troupe-{}-look", self.node));
         self.remove(&name).await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let body = ContainerCreateBody { entrypoint: None, ..self.never_started(id) };
+        let body = ContainerCreateBody { entrypoint: None, ..self.inspection_container_body(id) };
         match self.docker.create_container(Some(options), body).await {
             Err(e) if error_text(&e).to_lowercase().contains("no command specified") => {
                 return Ok((None, None));
@@ -58,12 +60,13 @@ impl Engine {
         Ok((config.entrypoint, config.cmd))
     }
 
-    fn never_started(&self, image: &str) -> ContainerCreateBody {
-        // A container has its image's labels too. An image could name an attempt, so this one names none.
+    fn inspection_container_body(&self, image: &str) -> ContainerCreateBody {
+        // Containers inherit their image's labels. Clear the attempt label, so that an image cannot pose as
+        // an attempt.
         let labels = [(NODE, self.node.to_string()), (ATTEMPT, String::new())];
         ContainerCreateBody {
             image: Some(image.to_owned()),
-            // The engine creates no container without a command.
+            // The engine refuses to create a container without a command.
             entrypoint: Some(vec!["/never-started".to_owned()]),
             labels: Some(HashMap::from(labels.map(|(name, text)| (name.to_owned(), text)))),
             host_config: Some(HostConfig { network_mode: Some("none".to_owned()), ..Default::default() }),

@@ -1,5 +1,5 @@
-//! Runs a Docker engine for one job, in a container that has nearly all rights. Whoever can use it is in effect root
-//! on this machine.
+//! Runs a Docker engine for one job, in a nearly privileged container. Anyone who can use that engine is
+//! effectively root on this machine.
 
 use std::future;
 
@@ -11,15 +11,16 @@ use super::super::{ContainerId, Error, SidecarSpec};
 use super::classify_error::{excerpt, request_error};
 use super::engine::Engine;
 
-/// An engine says this when it answers requests.
+/// The log message that `dockerd` prints once it accepts requests.
 const READY_MESSAGE: &str = "API listen on";
-/// Lines shown of the output of an engine that does not start.
+/// How many lines of output to show if the engine fails to start.
 const ERROR_OUTPUT_LINES: u32 = 3;
-/// Bytes kept of a command's output. A health check is a user's command, and may print without end.
+/// Maximum bytes of a command's output to keep. Health checks come from users and may print endlessly.
 const MAX_OUTPUT: usize = 16 * 1024;
 
-/// Starts the engine with the arguments of the script. The engine must create control groups, but containers see
-/// theirs read-only. In version 2, a group can limit the groups below it only if it has no processes itself.
+/// Starts `dockerd` with the script's arguments. The script first makes the cgroup mounts writable, because
+/// the engine must create cgroups. With cgroup v2 it also moves all processes into a child group, because
+/// only an empty group can set limits on its children.
 const START_SCRIPT: &str = r#"set -eu
 groups=/sys/fs/cgroup
 for mount in /sys $groups $groups/*; do mount -o remount,bind,rw "$mount" 2>/dev/null || true; done
@@ -31,7 +32,7 @@ fi
 exec dockerd "$@"
 "#;
 
-/// The command line of the engine, which also listens on the file `socket`.
+/// Builds the engine's command line. The engine listens on `socket` as well as on its default socket.
 fn argv(socket: &str, dns: &[String]) -> Vec<String> {
     let mut argv: Vec<_> = ["/bin/sh", "-c", START_SCRIPT, "dockerd"].map(str::to_owned).into();
     argv.extend(["/var/run/docker.sock", socket].map(|file| format!("--host=unix://{file}")));
@@ -39,9 +40,9 @@ fn argv(socket: &str, dns: &[String]) -> Vec<String> {
     argv
 }
 
-/// Gives a container the rights that an engine needs, but not `privileged`. That would also put this machine's
-/// device files into the container, and would fail if this machine lacks a capability.
-pub(super) fn open(host: &mut HostConfig, capabilities: &[String]) {
+/// Gives a container the rights that a Docker engine needs. Avoids `privileged`, which would also expose this
+/// machine's device files and would fail if the machine lacks a capability.
+pub(super) fn grant_engine_rights(host: &mut HostConfig, capabilities: &[String]) {
     host.cap_add = Some(capabilities.to_vec());
     host.security_opt =
         Some(["seccomp=unconfined", "apparmor=unconfined", "label=disable"].map(str::to_owned).into());
@@ -50,8 +51,8 @@ pub(super) fn open(host: &mut HostConfig, capabilities: &[String]) {
     host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
 }
 
-/// This machine's DNS servers. A nested engine cannot pass Docker's embedded resolver on to its containers, and would
-/// fall back to a public one.
+/// Parses the non-loopback DNS servers from a `resolv.conf`. A nested engine cannot pass Docker's embedded
+/// resolver on to its containers, and would otherwise fall back to a public server.
 fn dns_servers(resolv_conf: &str) -> Vec<String> {
     let servers = resolv_conf.lines().filter_map(|line| line.trim().strip_prefix("nameserver"));
     let address = |text: &str| text.trim().parse::<std::net::IpAddr>().ok();
@@ -82,7 +83,8 @@ impl Engine {
             future::ready(is_ready)
         });
         if is_ready.await? {
-            // Steps may run as any user, and no other job can reach the file.
+            // Make the socket world-writable, because steps may run as any user. Other jobs cannot reach the
+            // file.
             self.exec_checked(&id, &["chmod", "0666", socket]).await?;
             return Ok(id);
         }
@@ -91,8 +93,9 @@ impl Engine {
         Err(Error::Machine { action: "start a Docker engine for a job", why })
     }
 
-    /// Gives this process's user what containers of the engine have written, so that it can be removed.
-    pub(super) async fn give_back(&self, id: &ContainerId, directories: &[&str]) -> Result<(), Error> {
+    /// Makes this process's user the owner of `directories`, so that it can delete what the engine's
+    /// containers wrote there.
+    pub(super) async fn reclaim_ownership(&self, id: &ContainerId, directories: &[&str]) -> Result<(), Error> {
         let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
         if user.is_root() {
             return Ok(());
@@ -101,7 +104,7 @@ impl Engine {
         self.exec_checked(id, &[&["chown", "-R", &owner], directories].concat()).await
     }
 
-    /// Runs a command in a container, and waits until it has ended.
+    /// Runs a command in a container, and fails unless it exits with code 0.
     pub(super) async fn exec_checked(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
         match self.exec(id, command).await? {
             (Some(0), _) => Ok(()),
@@ -112,7 +115,7 @@ impl Engine {
         }
     }
 
-    /// Returns the exit code and the output of a command in a container.
+    /// Runs a command in a container and returns its exit code and output.
     pub(super) async fn exec(
         &self,
         id: &ContainerId,

@@ -11,8 +11,8 @@ pub(super) const NODE: &str = "troupe.node";
 pub(super) const ATTEMPT: &str = "troupe.attempt";
 pub(super) const FENCE: &str = "troupe.fence";
 pub(super) const SLOT: &str = "troupe.slot";
-/// Says what a container is to its attempt: the job itself, a service or a step. The first release had no
-/// such label.
+/// The container's role in its attempt: job, service, step or engine. Containers from release 0.1 lack this
+/// label.
 pub(super) const PART: &str = "troupe.part";
 
 pub(super) fn container_labels(
@@ -32,7 +32,7 @@ pub(super) fn container_labels(
     labels.map(|(k, v)| (k.to_owned(), v)).into()
 }
 
-/// Reads a container's labels. Labels of the first release never change; new facts get new labels.
+/// Parses a container's labels. Existing labels must keep their format, so put new information in new labels.
 pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedContainer> {
     let labels = container.labels?;
     let attempt = parse_attempt(labels.get(ATTEMPT)?)?;

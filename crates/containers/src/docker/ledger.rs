@@ -1,7 +1,7 @@
-//! Remembers which images and volumes this node created, and when they were last used. A pulled image cannot get a
-//! label, so nothing else tells it from an image of somebody else.
+//! Records which images and volumes this node created, and when they were last used. Pulled images cannot be
+//! labelled, so only this ledger distinguishes them from other people's images.
 //!
-//! The file has one line for each: `image ID USED BYTES NAME... from=BASE...` or `volume NAME USED BYTES`.
+//! The file has one line per item: `image ID USED BYTES NAME... from=BASE...` or `volume NAME USED BYTES`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::eviction::{Item, Kind};
 pub(super) struct Ledger {
     file: Option<PathBuf>,
     entries: Mutex<BTreeMap<(Kind, String), Entry>>,
-    /// What the file has. Locked while it is written.
+    /// The lines last written to the file. The lock is held during a write.
     saved: Mutex<Vec<String>>,
 }
 
@@ -23,22 +23,24 @@ pub(super) struct Ledger {
 struct Entry {
     used: u64,
     bytes: u64,
-    /// The tags and digests that this node gave an image. Any other name means that somebody else wants it.
+    /// The tags and digests that this node gave the image. Any other name means that someone else uses the
+    /// image too.
     names: BTreeSet<String>,
-    /// The ids of the images that a build started from. They are not part of what it made.
+    /// The ids of a built image's base images, which must not be removed together with it.
     bases: BTreeSet<String>,
 }
 
-/// Marks a base in the file. No name of an image has an equals sign.
+/// Prefix of a base image's id in the file. Image names cannot contain an equals sign.
 const BASE: &str = "from=";
 
-/// Microseconds since 1970. The order of uses must survive a restart, so this is no monotonic clock.
+/// Returns the time in microseconds since 1970. Uses the wall clock, because the order of uses must survive a
+/// restart.
 pub(super) fn now() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
 }
 
 impl Ledger {
-    /// Reads the file. Without a file, everything is forgotten when this process ends.
+    /// Loads the ledger from `file`. Without a file, the ledger is kept only in memory.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
         let saved = line_file::read(file.as_deref()).unwrap_or_else(|error| {
             tracing::warn!(%error, ?file, "cannot read which images this node pulled; they will not be removed");
@@ -55,7 +57,8 @@ impl Ledger {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that this node created something, or gave it more names. What is new counts as used now.
+    /// Adds an image or volume that this node created, or adds names to a known item. A new item counts as
+    /// just used.
     pub(super) fn add(&self, kind: Kind, id: &str, names: impl IntoIterator<Item = String>) {
         let mut entries = self.entries();
         let entry =
@@ -63,7 +66,7 @@ impl Ledger {
         entry.names.extend(names);
     }
 
-    /// Does nothing for an image that this node did not create.
+    /// Records a built image's base images. Does nothing if this node did not create the image.
     pub(super) fn add_bases(&self, id: &str, bases: &BTreeSet<String>) {
         self.entries()
             .entry((Kind::Image, id.to_owned()))
@@ -74,7 +77,7 @@ impl Ledger {
         self.entries().get(&(Kind::Image, id.to_owned())).map(|entry| entry.bases.clone()).unwrap_or_default()
     }
 
-    /// Records a use. Does nothing for what this node did not create.
+    /// Marks an item as just used. Does nothing if this node did not create the item.
     pub(super) fn touch(&self, kind: Kind, id: &str) {
         self.entries().entry((kind, id.to_owned())).and_modify(|entry| entry.used = now());
     }
@@ -83,7 +86,7 @@ impl Ledger {
         self.entries().entry((kind, id.to_owned())).and_modify(|entry| entry.bytes = bytes);
     }
 
-    /// Forgets an item, unless it was used since it was read from here.
+    /// Removes an item from the ledger, unless it was used after `item` was read.
     pub(super) fn forget(&self, item: &Item) {
         let (mut entries, key) = (self.entries(), (item.kind, item.id.clone()));
         if entries.get(&key).is_some_and(|entry| entry.used == item.used) {
@@ -91,7 +94,7 @@ impl Ledger {
         }
     }
 
-    /// None if this node did not create it.
+    /// Returns when an item was last used, or `None` if this node did not create it.
     pub(super) fn last_use(&self, kind: Kind, id: &str) -> Option<u64> {
         self.entries().get(&(kind, id.to_owned())).map(|entry| entry.used)
     }
@@ -124,8 +127,8 @@ impl Ledger {
         let Some(file) = &self.file else { return Ok(()) };
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         let line = |((kind, id), Entry { used, bytes, names, bases }): (&(Kind, String), &Entry)| {
-            let error_text = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
-            error_text.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
+            let words = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
+            words.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
         };
         let current: Vec<String> = self.entries().iter().map(line).collect();
         if current != *saved {
@@ -137,12 +140,12 @@ impl Ledger {
 }
 
 fn parse(line: &str) -> Option<((Kind, String), Entry)> {
-    let mut error_text = line.split(' ');
-    let (kind, id) = (error_text.next()?, error_text.next()?);
+    let mut words = line.split(' ');
+    let (kind, id) = (words.next()?, words.next()?);
     let kind = Kind::ALL.into_iter().find(|known| known.as_str() == kind)?;
-    let (used, bytes) = (error_text.next()?.parse().ok()?, error_text.next()?.parse().ok()?);
+    let (used, bytes) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
     let mut entry = Entry { used, bytes, ..Entry::default() };
-    for word in error_text {
+    for word in words {
         match word.strip_prefix(BASE) {
             Some(base) => entry.bases.insert(base.to_owned()),
             None => entry.names.insert(word.to_owned()),

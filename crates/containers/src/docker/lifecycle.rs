@@ -19,7 +19,7 @@ use super::responses::parse_leniently;
 use super::{body, podman};
 use crate::{ContainerId, ContainerRole, ContainerSpec, Error, Exit, Lease, ListedContainer};
 
-pub(super) fn named(attempt: AttemptId, part: &ContainerRole) -> String {
+pub(super) fn container_name(attempt: AttemptId, part: &ContainerRole) -> String {
     let name = match part {
         ContainerRole::Job => format!("troupe-{attempt}"),
         part => format!("troupe-{attempt}-{part}"),
@@ -38,7 +38,7 @@ impl Engine {
         let by_name = faults::is(Bug::AdoptByName);
         let name = match by_name {
             true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
-            false => named(spec.attempt, &ContainerRole::Job),
+            false => container_name(spec.attempt, &ContainerRole::Job),
         };
         let (attempt, fence, lease) = (spec.attempt, spec.fence, spec.lease.clone());
         let body = body::job_container(spec, &self.init, network)?;
@@ -55,8 +55,8 @@ impl Engine {
         Ok(id)
     }
 
-    /// Creates a container and returns its id and whether it was ever started. If the name is taken by a
-    /// container of the same attempt and fence, returns that one.
+    /// Creates a container, or adopts an existing one with the same attempt, fence and role. Returns its id
+    /// and whether it was ever started.
     pub(super) async fn create_or_adopt(
         &self,
         name: &str,
@@ -70,7 +70,7 @@ impl Engine {
         match self.docker.create_container(Some(options), body).await {
             Ok(created) => Ok((ContainerId(created.id), false)),
             Err(e) if status(&e) == Some(409) || error_text(&e).contains("already in use") => {
-                let found = self.all().await?;
+                let found = self.list_containers().await?;
                 let same =
                     found.into_iter().find(|f| f.attempt == attempt && f.fence == fence && f.part == part);
                 let id = same.ok_or_else(|| start_error("create the container", &e))?.id;
@@ -81,7 +81,8 @@ impl Engine {
         }
     }
 
-    /// Fits the description of a container to this engine.
+    /// Adapts a create request to this engine: resolves the image's local name and applies the Podman
+    /// workarounds.
     pub(super) async fn adapt(&self, body: &mut ContainerCreateBody) -> Result<(), Error> {
         if let Some(image) = &mut body.image {
             *image = self.images.local_name(image).await?;
@@ -104,16 +105,17 @@ impl Engine {
         }
     }
 
-    /// Removes a container that cannot start because something it needs is gone (such as its network), so
-    /// that the next try creates a new one. Not forced: if the container runs after all, it stays.
+    /// Removes a container that cannot start because its network or another dependency is gone, so that the
+    /// next try creates a new one. The removal is not forced, so a container that did start is kept.
     async fn discard(&self, id: &ContainerId) {
         if let Err(error) = self.docker.remove_container(&id.0, None).await {
             tracing::debug!(id = id.0, %error, "cannot remove a container that did not start");
         }
     }
 
-    /// A container that was started may have ended already. Starting it again would run the attempt twice.
-    /// The engine locks a container while it starts it, so the answer comes after that.
+    /// Returns whether a container was ever started, even if it has exited since. Starting it again would run
+    /// the attempt twice. The answer waits for a start in progress, because the engine locks the container
+    /// meanwhile.
     pub(super) async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
         let inspected = parse_leniently(self.docker.inspect_container(&id.0, None).await);
         let inspected = inspected.map_err(|e| request_error("inspect the container", &e))?;
@@ -123,7 +125,7 @@ impl Engine {
     pub(super) async fn wait_for_exit(&self, id: String) -> Result<Exit, Error> {
         let mut ends = self.docker.wait_container(&id, None::<query::WaitContainerOptions>).boxed();
         let (code, error) = match ends.next().await {
-            Some(Ok(wait_for_exit)) => (wait_for_exit.status_code, None),
+            Some(Ok(exit)) => (exit.status_code, None),
             Some(Err(Bollard::DockerContainerWaitError { error, code })) => (code, Some(error)),
             Some(Err(e)) if status(&e) == Some(404) => return Err(Error::Gone(id)),
             Some(Err(e)) => return Err(request_error("wait for the container", &e)),
@@ -141,9 +143,9 @@ impl Engine {
         Ok(Exit { code, oom_killed, error: error.filter(|e| !e.is_empty()) })
     }
 
-    pub(super) async fn all(&self) -> Result<Vec<ListedContainer>, Error> {
+    pub(super) async fn list_containers(&self) -> Result<Vec<ListedContainer>, Error> {
         let options =
-            query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
+            query::ListContainersOptions { all: true, filters: Some(self.node_label_filter()), ..Default::default() };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         let all = all.map_err(|e| request_error("list containers", &e))?;
         Ok(all.into_iter().filter_map(parse_container).collect())
@@ -156,7 +158,7 @@ impl Engine {
         // The engine answers only when the container has ended.
         let docker = self.docker.clone().with_timeout(self.answer.saturating_add(grace));
         let stopped = match docker.stop_container(id, Some(options.clone())).await {
-            // Podman stops no paused container.
+            // Podman refuses to stop a paused container.
             Err(e) if error_text(&e).contains("state improper") => {
                 ignore_already_done(docker.unpause_container(id).await, "unpause the container")?;
                 docker.stop_container(id, Some(options)).await
@@ -175,7 +177,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Unpauses services first, because the job's container looks for them when it wakes.
+    /// Unpauses the services first, so that they are ready when the job's container resumes.
     pub(super) async fn unpause(&self, id: &ContainerId) -> Result<(), Error> {
         for beside in self.sidecar_ids(id).await? {
             ignore_already_done(self.docker.unpause_container(&beside.0).await, "unpause the container")?;
@@ -184,7 +186,7 @@ impl Engine {
     }
 
     async fn sidecar_ids(&self, id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
-        let all = self.all().await?;
+        let all = self.list_containers().await?;
         let Some(own) = all.iter().find(|found| found.id == *id) else { return Ok(Vec::new()) };
         let same = |found: &&ListedContainer| {
             found.attempt == own.attempt && found.fence == own.fence && found.id != *id

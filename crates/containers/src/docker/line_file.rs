@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// A missing file counts as empty.
+/// Reads a file's lines. A missing file counts as empty.
 pub(super) fn read(file: Option<&Path>) -> io::Result<Vec<String>> {
     match file.map(std::fs::read_to_string) {
         Some(Ok(text)) => Ok(text.lines().map(str::to_owned).collect()),
@@ -12,7 +12,7 @@ pub(super) fn read(file: Option<&Path>) -> io::Result<Vec<String>> {
     }
 }
 
-/// Writes the whole file or nothing.
+/// Replaces the file atomically.
 pub(super) fn write<'a>(file: &Path, lines: impl IntoIterator<Item = &'a String>) -> io::Result<()> {
     let beside = file.parent().unwrap_or(Path::new("."));
     let mut new = tempfile::NamedTempFile::new_in(beside)?;

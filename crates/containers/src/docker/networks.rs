@@ -1,4 +1,4 @@
-//! The networks of jobs and builds: each has its own, so that none can reach another's ports.
+//! Gives each slot and each build its own network, so that jobs cannot reach each other's ports.
 
 use std::collections::HashMap;
 
@@ -12,16 +12,16 @@ use super::engine::Engine;
 use super::firewall;
 use super::labels::NODE;
 
-/// On a network behind the firewall guard: the name of its bridge.
+/// The label that holds a firewalled network's bridge name.
 const BRIDGE: &str = "troupe.bridge";
-/// The engine's own option for the name of a bridge.
+/// Docker's network option that sets the bridge name.
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 
 pub(super) fn slot_network(node: NodeId, slot: u16) -> String {
     format!("troupe-{node}-slot-{slot}")
 }
 
-/// The network for the steps of a build. Builds that run at the same time have different numbers.
+/// Returns the name of a build's network. Concurrent builds have different numbers.
 pub(super) fn build_network(node: NodeId, number: u16) -> String {
     format!("troupe-{node}-build-{number}")
 }
@@ -33,15 +33,15 @@ fn parse_network_number(name: &str, node: NodeId) -> Option<u16> {
 }
 
 impl Engine {
-    /// Returns the name of a network after creating it, if needed, behind the firewall guard.
+    /// Makes sure that the firewall rules are set and the network exists. Returns the network's name.
     pub(super) async fn network(&self, name: String) -> Result<String, Error> {
-        self.guard().await?;
+        self.ensure_firewall_rules().await?;
         let bridge = self.reachable.is_some().then(|| firewall::bridge_name(&name));
         match self.docker.inspect_network(&name, None).await {
             Ok(there) if there.labels.as_ref().and_then(|labels| labels.get(BRIDGE)) == bridge.as_ref() => {
                 return Ok(name);
             }
-            // Left from an earlier start of this node with other rules.
+            // The network was created with different firewall settings before a restart, so replace it.
             Ok(_) => match self.docker.remove_network(&name).await {
                 Err(e) if is_in_use(&e) => {
                     tracing::warn!(name, error = %e, "cannot replace a network that is in use; it keeps its old firewall rules");
@@ -66,10 +66,10 @@ impl Engine {
         Ok(name)
     }
 
-    /// Removes the networks of slots and builds from this number on. A job waits for its build, so
-    /// there are no more builds than slots.
-    pub(super) async fn forget_networks(&self, from: u16) -> Result<(), Error> {
-        let options = query::ListNetworksOptions { filters: Some(self.mine()) };
+    /// Removes the slot and build networks numbered `from` and higher. A job waits for its build, so there
+    /// are never more builds than slots.
+    pub(super) async fn remove_networks_from(&self, from: u16) -> Result<(), Error> {
+        let options = query::ListNetworksOptions { filters: Some(self.node_label_filter()) };
         let all = self.docker.list_networks(Some(options)).await;
         for name in all.map_err(|e| request_error("list networks", &e))?.into_iter().filter_map(|n| n.name) {
             if parse_network_number(&name, self.node).is_none_or(|number| number < from) {

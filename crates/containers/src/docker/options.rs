@@ -12,16 +12,16 @@ use crate::eviction::Budget;
 pub struct DockerOptions {
     /// The engine's socket. None uses `DOCKER_HOST` or the default socket.
     pub socket: Option<PathBuf>,
-    /// Timeout for the start of an answer, in whole seconds, at least one.
+    /// How long to wait for the engine to begin a response. Must be whole seconds, at least one.
     pub answer: Duration,
-    /// A pull is given up after this long without data.
+    /// A pull fails after this long without data.
     pub pull_stall: Duration,
     /// Pauses before retrying a pull that failed because of a rate limit, a timeout or a registry's internal
     /// error.
     pub pull_pauses: [Duration; 3],
-    /// A tag that this node has pulled is pulled again when it is needed after this long.
+    /// How long a pulled tag stays fresh. The next job after that pulls it again.
     pub pull_after: Duration,
-    /// By host.
+    /// Mirrors and credentials, keyed by registry host.
     pub registries: BTreeMap<String, Registry>,
     /// `UID:GID` for containers that see a workspace and whose workflow names no user. None uses the image's
     /// user.
@@ -31,13 +31,13 @@ pub struct DockerOptions {
     pub reachable: Option<Vec<Reachable>>,
     /// Images named in the node's configuration. Every job may use them, however they were pulled.
     pub own_images: Vec<String>,
-    /// File that remembers which images were pulled with credentials. None forgets them when this process ends.
+    /// File that lists the images pulled with credentials. `None` keeps the list only in memory.
     pub private_images: Option<PathBuf>,
-    /// File that remembers which images and volumes this node created. None forgets them when this process ends.
+    /// File that lists the images and volumes this node created. `None` keeps the list only in memory.
     pub ledger: Option<PathBuf>,
     /// The disk budget for this node's images and volumes.
     pub budget: Budget,
-    /// Capabilities of a Docker engine that a job gets.
+    /// The Linux capabilities granted to a job's own Docker engine.
     pub engine_capabilities: Vec<String>,
 }
 

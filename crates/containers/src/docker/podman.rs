@@ -18,7 +18,7 @@ const DEFAULT_HEALTH_RETRIES: u32 = 3;
 
 /// Sets the options that are Docker's defaults but not Podman's.
 pub(super) fn adapt(body: &mut ContainerCreateBody) -> Result<(), Error> {
-    // Otherwise a forced removal waits for ten seconds.
+    // Without this, Podman waits ten seconds before a forced removal.
     body.stop_timeout = Some(0);
     let host = body.host_config.get_or_insert_default();
     if host.device_requests.is_some() {
@@ -46,7 +46,7 @@ impl super::images::Images {
                 Ok(about) => {
                     Ok(about.components.iter().flatten().any(|part| part.name.starts_with("Podman")))
                 }
-                // A proxy in front of the engine may hide it.
+                // A proxy in front of the engine may block the version endpoint.
                 Err(e) if matches!(status(&e), Some(403 | 404)) => Ok(false),
                 Err(e) => Err(request_error("report its version", &e)),
             }
@@ -56,7 +56,7 @@ impl super::images::Images {
 }
 
 impl Engine {
-    /// Runs the health check of a container that is starting. Podman leaves that to systemd, which may not be there.
+    /// Runs a starting container's health check. Podman leaves health checks to systemd, which may be absent.
     pub(super) async fn check_health(
         &self,
         id: &str,
@@ -69,7 +69,7 @@ impl Engine {
         let test = check.test.unwrap_or_default();
         let command: Vec<&str> = match Vec::from_iter(test.iter().map(String::as_str)).split_first() {
             Some((&"CMD-SHELL", line)) => [&["/bin/sh", "-c"], line].concat(),
-            Some((&"CMD", error_text)) => error_text.to_vec(),
+            Some((&"CMD", words)) => words.to_vec(),
             _ => return Ok(ServiceHealth::Healthy),
         };
         let started_at: DateTime<Utc> = started_at.parse().map_err(|error| {

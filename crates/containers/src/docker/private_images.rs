@@ -1,7 +1,7 @@
-//! Remembers which images on this machine were pulled with credentials. A job without credentials must ask
-//! the registry for them, even if they are here.
+//! Records which local images were pulled with credentials. A job without credentials may use such an image
+//! only after pulling it from the registry itself.
 //!
-//! Images are known by id, because one image can have many names. The file has one id per line.
+//! Images are recorded by id, because one image can have many names. The file has one id per line.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,14 +18,15 @@ pub(super) struct PrivateImages {
 #[derive(Debug, Default)]
 struct Ids {
     private: BTreeSet<String>,
-    /// The file could not be read, so that any image may be private.
+    /// Set if the file could not be read. Every image then counts as private until it is pulled without
+    /// credentials.
     is_unreadable: bool,
-    /// Images that the registry gave to a job without credentials since this process started.
+    /// Images that were pulled without credentials since this process started.
     public: BTreeSet<String>,
 }
 
 impl PrivateImages {
-    /// Reads the file. Without a file, the ids are forgotten when this process ends.
+    /// Loads the ids from `file`. Without a file, they are kept only in memory.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
         let read = line_file::read(file.as_deref());
         if let Err(error) = &read {

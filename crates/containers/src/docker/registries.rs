@@ -1,4 +1,4 @@
-//! The mirrors and credentials that a node has for registries, and the names of images there.
+//! A node's registry mirrors and credentials, and the parsing of image names.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,9 +8,9 @@ use bollard::auth::DockerCredentials;
 
 use crate::Error;
 
-/// The registry of images whose names have no host.
+/// The default registry, used when an image name has no host.
 const HUB: &str = "docker.io";
-/// The start of the names of images that a node built for actions.
+/// Name prefix of the images that a node builds for actions.
 pub(super) const BUILT_IMAGE_PREFIX: &str = "troupe.invalid/";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,12 +23,12 @@ pub struct Registry {
     pub password_file: PathBuf,
 }
 
-/// By host.
+/// Registry settings, keyed by host.
 #[derive(Debug, Default)]
 pub(super) struct Registries(pub(super) BTreeMap<String, Registry>);
 
 impl Registries {
-    /// The name of an image at its registry's mirror.
+    /// Returns the image's name at its registry's mirror, or `None` if there is no mirror.
     pub(super) fn mirrored(&self, image: &str) -> Option<String> {
         let (host, path) = split(image);
         let mirror = &self.0.get(host).filter(|registry| !registry.mirror.is_empty())?.mirror;
@@ -54,25 +54,25 @@ impl Registries {
     }
 }
 
-/// The library encodes credentials in standard base64. Engines expect the alphabet for URLs, and pull without
-/// credentials that they cannot decode.
+/// Returns a client that sends registry credentials in URL-safe base64. bollard uses standard base64, and an
+/// engine that cannot decode the credentials silently pulls without them.
 pub(super) fn with_url_safe_auth(docker: Docker) -> Docker {
     docker.with_request_modifier(|mut request| {
         if let Some(header) = request.headers_mut().get_mut("x-registry-auth")
             && let Ok(text) = header.to_str()
-            && let Ok(parse_leniently) = text.replace('+', "-").replace('/', "_").parse()
+            && let Ok(url_safe) = text.replace('+', "-").replace('/', "_").parse()
         {
-            *header = parse_leniently;
+            *header = url_safe;
         }
         request
     })
 }
 
-/// The host of an image's registry, and the rest of its full name, with a tag or a digest.
+/// Splits an image name into its registry host and the rest. Adds the implied `library/` and `:latest`.
 pub(super) fn split(image: &str) -> (&str, String) {
     let (host, path) = match image.split_once('/') {
         Some((host, path)) if host.strip_prefix("index.") == Some(HUB) => (HUB, path),
-        // The path of an image has no capital letters.
+        // Image paths are lower case, so a first part with a capital letter must be a host.
         Some((host, path))
             if host.contains(|c: char| c == '.' || c == ':' || c.is_ascii_uppercase())
                 || host == "localhost" =>

@@ -16,13 +16,14 @@ pub(super) fn parse_leniently<T: DeserializeOwned>(answer: Result<T, Bollard>) -
 
 fn normalize_response(json: &mut Value) {
     match json {
-        // Docker with the containerd store, for the history of an image whose layers came with another one.
+        // Docker's containerd store returns null as the history of an image whose layers came with another
+        // image.
         Value::Null => *json = json!([]),
         Value::Array(all) => all.iter_mut().for_each(normalize_response),
         Value::Object(fields) => {
-            // Empty for such an image, and never needed.
+            // `RootFS` is empty for an image whose layers came with another image, and is never needed.
             fields.remove("RootFS");
-            // Podman has more states.
+            // Map Podman's extra states to Docker's.
             for (place, podman_state, docker_state) in [
                 ("/State", "stopped", "exited"),
                 ("/State/Status", "stopped", "exited"),

@@ -1,4 +1,4 @@
-//! Numbers the image builds that run now, so that each gets a network of its own.
+//! Numbers the running image builds, so that each gets its own network.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,11 +7,11 @@ use super::ledger;
 
 #[derive(Debug, Default)]
 pub(super) struct RunningBuilds {
-    /// The numbers of the builds that run now, and when they started, in the ledger's time.
+    /// Each running build's number and start time, in microseconds since 1970.
     running: Mutex<BTreeMap<u16, u64>>,
 }
 
-/// The number of a running build, which no other build has until this is dropped.
+/// Reserves a build number until dropped.
 pub(super) struct BuildSlot<'a> {
     builds: &'a RunningBuilds,
     pub(super) number: u16,

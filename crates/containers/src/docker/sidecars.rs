@@ -24,12 +24,12 @@ use super::classify_error::{error_text, excerpt, ignore_missing, request_error, 
 use super::engine::Engine;
 use super::images::lacks_metadata;
 use super::labels::NODE;
-use super::lifecycle::named;
+use super::lifecycle::container_name;
 use super::networks::slot_network;
 use super::responses::parse_leniently;
 use super::{DockerExecutor, body, job_engine};
 
-/// Label of a volume: the repository that owns it.
+/// The volume label that holds the owning repository's id.
 const REPO: &str = "troupe.repo";
 
 impl Engine {
@@ -55,7 +55,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The command line to run. The image's own command is used only with the image's own entrypoint.
+    /// Returns the container's command line. Overriding the entrypoint also discards the image's default
+    /// command.
     async fn argv(&self, spec: &SidecarSpec) -> Result<Vec<String>, Error> {
         let image = self.images.inspect(&spec.image).await?;
         let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !lacks_metadata(&image)) {
@@ -92,11 +93,11 @@ impl Engine {
         let network = self.network(slot_network(self.node, spec.slot)).await?;
         self.create_volumes(&spec.extras).await?;
         let argv = self.argv(&spec).await?;
-        let name = named(spec.attempt, &spec.part);
+        let name = container_name(spec.attempt, &spec.part);
         let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
-        let mut body = body::beside(spec, self.node, &self.init, network, argv)?;
+        let mut body = body::sidecar_container(spec, self.node, &self.init, network, argv)?;
         if part == ContainerRole::Engine {
-            job_engine::open(body.host_config.get_or_insert_default(), &self.engine_capabilities);
+            job_engine::grant_engine_rights(body.host_config.get_or_insert_default(), &self.engine_capabilities);
         }
         let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, body).await?;
         let output = match (attach, ran) {
@@ -120,9 +121,8 @@ impl Engine {
         Ok(bytes.map_err(|e| request_error("read the output of the container", &e)).boxed())
     }
 
-    /// Streams the output that the engine has kept of a container that was started before, then what follows
-    /// until it ends. The container may have ended long ago, and attaching to an ended container would wait
-    /// for ever.
+    /// Streams the retained output of a container that was already started, then follows it until it exits.
+    /// Uses the log endpoint, because attaching to an exited container would hang.
     fn replay_output(&self, id: &ContainerId) -> Bytestream {
         let options = query::LogsOptions { follow: true, stdout: true, stderr: true, ..Default::default() };
         let output = self.docker.logs(&id.0, Some(options)).map_ok(LogOutput::into_bytes);
@@ -175,7 +175,7 @@ impl Engine {
         let options = query::DownloadFromContainerOptions { path: path.to_owned() };
         let failed = |e: Bollard| request_error("read files of the container", &e);
         let mut parts = self.docker.download_from_container(id, Some(options)).boxed();
-        // The first part tells whether the path exists.
+        // A missing path shows up as an error in the stream's first item.
         match parts.next().await {
             None => Ok(None),
             Some(Err(e)) if status(&e) == Some(404) || error_text(&e).contains("not a directory") => Ok(None),
@@ -194,7 +194,7 @@ impl Engine {
         Ok(networks.into_values().find_map(|network| network.ip_address?.parse().ok()))
     }
 
-    async fn made_with(&self, id: &str) -> Result<ContainerSettings, Error> {
+    async fn container_settings(&self, id: &str) -> Result<ContainerSettings, Error> {
         let inspected = parse_leniently(self.docker.inspect_container(id, None).await);
         let config =
             inspected.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
@@ -205,7 +205,7 @@ impl Engine {
     }
 
     async fn remove_volumes(&self, used: &(dyn Fn(RepoId) -> bool + Sync)) -> Result<(), Error> {
-        let options = query::ListVolumesOptions { filters: Some(self.mine()) };
+        let options = query::ListVolumesOptions { filters: Some(self.node_label_filter()) };
         let listed = self.docker.list_volumes(Some(options)).await;
         let listed = listed.map_err(|e| request_error("list volumes", &e))?;
         for volume in listed.volumes.unwrap_or_default() {
@@ -229,7 +229,7 @@ impl Engine {
 
 impl SidecarExecutor for DockerExecutor {
     fn names(&self, attempt: AttemptId, part: &ContainerRole, slot: u16) -> ContainerNames {
-        ContainerNames { id: named(attempt, part), network: slot_network(self.node, slot) }
+        ContainerNames { id: container_name(attempt, part), network: slot_network(self.node, slot) }
     }
 
     fn ensure_image_as<'a>(
@@ -272,7 +272,7 @@ impl SidecarExecutor for DockerExecutor {
         id: &'a ContainerId,
         directories: &'a [&'a str],
     ) -> BoxFuture<'a, Result<(), Error>> {
-        async move { self.engine()?.give_back(id, directories).await }.boxed()
+        async move { self.engine()?.reclaim_ownership(id, directories).await }.boxed()
     }
 
     fn service_health<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ServiceHealth, Error>> {
@@ -312,7 +312,7 @@ impl SidecarExecutor for DockerExecutor {
     }
 
     fn settings<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerSettings, Error>> {
-        async move { self.engine()?.made_with(&id.0).await }.boxed()
+        async move { self.engine()?.container_settings(&id.0).await }.boxed()
     }
 
     fn forget_volumes<'a>(

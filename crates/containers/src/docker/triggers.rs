@@ -1,4 +1,4 @@
-//! Reads the ONBUILD instructions of an image from its export, where the engine's description leaves them out.
+//! Reads an image's `ONBUILD` instructions from its exported archive, for engines that do not report them.
 
 use std::io::{self, Read};
 
@@ -9,10 +9,11 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::Error;
 
-/// Larger files in an export are layers. Registries take no larger description of an image.
-const MAX_DESCRIPTION: u64 = 8 << 20;
+/// Maximum size of an image's JSON configuration. Registries accept none larger, so larger files in an export
+/// are layers.
+const MAX_IMAGE_CONFIG_BYTES: u64 = 8 << 20;
 
-pub(super) async fn exported(docker: &Docker, id: &str) -> Result<Vec<String>, Error> {
+pub(super) async fn read_from_export(docker: &Docker, id: &str) -> Result<Vec<String>, Error> {
     let export =
         SyncIoBridge::new(StreamReader::new(docker.export_image(id).map_err(io::Error::other).boxed()));
     let read = tokio::task::spawn_blocking(move || read_triggers(export)).await;
@@ -20,16 +21,16 @@ pub(super) async fn exported(docker: &Docker, id: &str) -> Result<Vec<String>, E
         .map_err(|error| Error::Unreachable(format!("cannot read the description of image {id}: {error}")))
 }
 
-/// Blocking.
+/// Finds the image configuration in an exported archive and returns its `ONBUILD` instructions. Blocking.
 fn read_triggers(archive: impl Read) -> io::Result<Vec<String>> {
     let mut found: Option<Vec<String>> = None;
     for entry in tar::Archive::new(archive).entries()? {
-        let Ok(json) = serde_json::from_reader::<_, Value>(io::BufReader::new(entry?.take(MAX_DESCRIPTION)))
+        let Ok(json) = serde_json::from_reader::<_, Value>(io::BufReader::new(entry?.take(MAX_IMAGE_CONFIG_BYTES)))
         else {
             continue;
         };
         if json.get("rootfs").is_some() {
-            // Go reads these names in any case.
+            // Ignore case in field names, as Go's JSON parser does.
             let named = |of: &Value, name: &str| {
                 let fields = of.as_object().into_iter().flatten();
                 Vec::from_iter(

@@ -1,5 +1,5 @@
-//! Asks the engine how large the volumes of this node are. For that it reads all files of all volumes, so it is asked
-//! seldom.
+//! Asks the engine for the sizes of this node's volumes. The engine must scan every file of every volume, so
+//! measurements are rare.
 
 use std::time::Instant;
 
@@ -10,18 +10,18 @@ use super::engine::Engine;
 use super::ledger;
 use crate::eviction::{Item, Kind};
 
-/// The pause after a measurement is this many times as long as the measurement.
+/// The pause after a measurement, as a multiple of how long the measurement took.
 const PAUSE_FACTOR: u32 = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct MeasurementSchedule {
-    /// The start of the last measurement that succeeded, in the ledger's time.
+    /// Volumes used at or after this time need measuring again. In microseconds since 1970.
     measured: u64,
     not_before: Option<Instant>,
 }
 
 impl Engine {
-    /// Writes the sizes into the ledger, if a volume may have changed. After a failure the old sizes stay.
+    /// Updates the volume sizes in the ledger if a volume may have changed. Keeps the old sizes on failure.
     pub(super) async fn measure_volumes(&self, schedule: &mut MeasurementSchedule) {
         let was_used = |item: &Item| item.kind == Kind::Volume && item.used >= schedule.measured;
         if !self.ledger.items().iter().any(was_used)
@@ -38,7 +38,8 @@ impl Engine {
                         self.ledger.set_size(Kind::Volume, &name, bytes);
                     }
                 }
-                // A job may write to its volume after the check that last saw it in use.
+                // Subtract the grace period, because a job may still write to its volume after it was last
+                // seen in use.
                 let grace = u64::try_from(self.budget.grace.as_micros()).unwrap_or(u64::MAX);
                 schedule.measured = start.saturating_sub(grace);
             }
@@ -48,8 +49,8 @@ impl Engine {
     }
 
     async fn volume_sizes(&self) -> Result<Vec<(String, i64)>, Bollard> {
-        // Before API 1.52 the answer has a list `Volumes`, which the library's type for it lacks. The answer to a
-        // listing of volumes has the same list, so that request is sent to the other address.
+        // Before API 1.52, `/system/df` returns a `Volumes` list that bollard's response type lacks. The
+        // response type for listing volumes has that field, so redirect a list request to `/system/df`.
         let redirected = self.images.long_timeout_client.clone().with_request_modifier(|mut request| {
             let address = request.uri().to_string().replace("/volumes", "/system/df?type=volume");
             if let Ok(address) = address.parse() {
