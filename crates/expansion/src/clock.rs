@@ -4,13 +4,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use domain::Timestamp;
 
-/// The current time by this node's clock. 0 if the clock is set before 1970.
+/// Returns the node's wall-clock time, or 0 if the clock is set before 1970.
 #[must_use]
 pub fn now() -> Timestamp {
     Timestamp(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64))
 }
 
-/// Time since this machine booted, including sleep. The init in a container reads the same clock.
+/// Returns the time since boot, including time spent suspended. `troupe-init` in a container reads the same
+/// clock.
 #[must_use]
 pub fn since_boot() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);

@@ -1,4 +1,4 @@
-//! Opens the secrets of repositories and selects those that a job gets.
+//! Selects and decrypts the secrets that a job may use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use domain::{
 
 use secrets::{OpenError, Purpose, Vault};
 
-/// Why a job lacks a secret. The message never contains the secret.
+/// Why a secret is unavailable to a job. The message never contains the secret's value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     #[error("failed to open the secret {name} of {repo}: {source}")]
@@ -23,7 +23,7 @@ pub enum SecretError {
     Token(String),
 }
 
-/// Decrypted secrets by name: the value of each, or why it could not be opened.
+/// Maps each secret's name to its decrypted value, or to the error that prevented decryption.
 pub type SecretValues = BTreeMap<String, Result<String, SecretError>>;
 
 #[derive(Debug, Clone, Default)]
@@ -31,12 +31,13 @@ pub struct JobSecrets {
     pub repository: SecretValues,
     /// Secrets of the environment that the job is approved for.
     pub environment: SecretValues,
-    /// Names of the secrets whose limits exclude the run.
+    /// The names of secrets that are withheld because the run does not meet their ref, event or workflow
+    /// limits.
     pub excluded: BTreeSet<String>,
 }
 
 impl JobSecrets {
-    /// All secrets. Those of the environment replace those of the repository with the same name.
+    /// Returns all secrets. An environment secret overrides a repository secret of the same name.
     #[must_use]
     pub fn all(&self) -> SecretValues {
         let mut all = self.repository.clone();
@@ -44,7 +45,8 @@ impl JobSecrets {
         all
     }
 
-    /// The secrets for a job of this event, workflow file and environment. None if the repository is gone.
+    /// Decrypts the secrets for a job with this event, workflow file and environment. Returns no secrets if
+    /// the repository was removed or the event is not allowed to use secrets.
     #[must_use]
     pub fn open(
         vault: &Vault,
@@ -66,9 +68,10 @@ impl JobSecrets {
         for (environment, (name, sealed)) in repository_secrets.chain(environment_secrets) {
             if state
                 .limits_of_secret(repo, environment, name)
-                .is_some_and(|limits| !admits(limits, event, path))
+                .is_some_and(|limits| !limits_allow_run(limits, event, path))
             {
-                // A secret of the environment hides that of the repository even then.
+                // An environment secret hides the repository secret of the same name, even if it is withheld
+                // itself.
                 found.repository.remove(name);
                 found.excluded.insert(name.to_owned());
                 continue;
@@ -87,7 +90,7 @@ impl JobSecrets {
     }
 }
 
-fn admits(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
+fn limits_allow_run(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
     event.matches_refs(refs)
         && (events.is_empty() || events.contains(&event.kind))
         && (workflows.is_empty()
@@ -106,19 +109,20 @@ pub fn open_for_job(
     JobSecrets::open(vault, state, repo, event, path, state.granted_environment(job))
 }
 
-/// A secret as it is stored: sealed.
+/// An encrypted secret in the replicated state, with the name and purpose needed to decrypt it.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredSecret<'a> {
     /// None for a secret of a notification rule.
     pub repo: Option<RepoId>,
-    /// The name that it was sealed for.
+    /// The name that the encryption is bound to: the repository's name, or a fixed name for notification
+    /// rules.
     pub name: &'a str,
     pub purpose: Purpose<'a>,
     pub sealed: &'a Sealed,
 }
 
-/// All sealed values in the state: secrets of jobs and environments, of webhooks, for git servers, for
-/// forges and of notification rules.
+/// Iterates over all encrypted values in the state: job, environment and webhook secrets, git credentials,
+/// forge tokens, and the secrets of notification rules.
 pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
     let job_secrets = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
         let name = state.repos.get(repo)?.name.as_str();

@@ -1,5 +1,5 @@
-//! Turns deliveries into runs, and gives jobs what their expressions see. Files that people wrote are parsed only
-//! in a child process.
+//! Turns deliveries into runs, and builds the contexts and secrets of jobs. User-written files are parsed
+//! only in a child process.
 
 pub mod clock;
 pub mod contexts;

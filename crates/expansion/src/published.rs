@@ -7,14 +7,14 @@ use egress::Trust;
 use git::{ActionRepository, CloneUrl, Mirrors, is_commit_id};
 use workflow::Remote;
 
-/// What the configuration says about actions.
+/// The configured rules for where actions come from and which actions are allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ActionRules {
-    /// URL of the server with actions named `OWNER/NAME`.
+    /// The URL of the default server for actions named `OWNER/NAME`.
     pub source: String,
-    /// URLs of other servers, by owner.
+    /// Server URLs that override `source` for specific owners.
     pub sources: BTreeMap<String, String>,
-    /// `OWNER/NAME` or `OWNER/*`. Empty allows all.
+    /// The allowed repositories, as `OWNER/NAME` or `OWNER/*`. An empty list allows all.
     pub allowed: Vec<String>,
     /// Whether an action must be named by its full commit id.
     pub commits_only: bool,
@@ -22,7 +22,8 @@ pub struct ActionRules {
     pub prefer_javascript: bool,
 }
 
-/// The private repositories whose actions a run of `user` may use: their URLs with credentials.
+/// Returns the clone URLs, with credentials, of the private repositories that share their actions with the
+/// repository `user`.
 pub fn shared_repositories(
     state: &ClusterState,
     mirrors: &Mirrors,
@@ -34,7 +35,7 @@ pub fn shared_repositories(
 }
 
 impl ActionRules {
-    /// Replaces this node's values by those of the cluster.
+    /// Returns these rules with the cluster-wide settings applied over the node's own configuration.
     #[must_use]
     pub fn in_force(&self, state: &ClusterState) -> Self {
         Self {
@@ -47,7 +48,7 @@ impl ActionRules {
         }
     }
 
-    /// The repository of an action, or why it may not be used.
+    /// Returns an action's repository. Fails if the rules do not allow the action.
     pub fn repository(&self, of: &Remote, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
         let name = &of.repository;
         if !self.allowed.is_empty() && !self.allowed.iter().any(|pattern| matches(pattern, name)) {
@@ -63,7 +64,7 @@ impl ActionRules {
         self.repository_at(&self.url(name), shared)
     }
 
-    /// The repository of an action that a run uses.
+    /// Returns the repository of an action whose commit is already resolved. Does not check `allowed` again.
     pub fn pinned_repository(
         &self,
         source: &ActionSource,
@@ -82,8 +83,8 @@ impl ActionRules {
         format!("{}/{name}", server.trim_end_matches('/'))
     }
 
-    /// Servers that the configuration names may have private addresses. Those that only a workflow names may
-    /// not.
+    /// Determines how far a URL is trusted. Configured servers and shared repositories may have private
+    /// network addresses. Servers that only a workflow names may not.
     fn repository_at(&self, url: &str, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
         if let Some(known) = shared.iter().find(|known| is_same_source(&known.redacted(), url)) {
             return Ok(ActionRepository { url: known.clone(), trust: Trust::Registered });
@@ -98,7 +99,7 @@ impl ActionRules {
     }
 }
 
-/// Whether a repository is `OWNER/NAME`, or one of `OWNER/*`. Names have no case.
+/// Matches a repository name against `OWNER/NAME` or `OWNER/*`, ignoring case.
 fn matches(pattern: &str, name: &str) -> bool {
     common::pattern::Dialect::Owner.matches(pattern, name)
 }

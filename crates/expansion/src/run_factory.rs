@@ -1,5 +1,5 @@
-//! Creates what a deterministic expansion cannot: run ids from this node's clock, and specifications in the
-//! cluster's encoding.
+//! Supplies the two things that the pure `workflow` crate cannot create: run ids, which need the node's
+//! clock, and specifications in the cluster's encoding.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,13 +10,15 @@ use crate::clock;
 
 #[derive(Debug, Clone, Copy)]
 pub struct RunFactory {
-    /// The release that the cluster has agreed on. Its nodes must be able to read the specifications.
+    /// The release that all nodes have agreed on. Specifications are encoded so that this release can read
+    /// them.
     pub release: Release,
 }
 
 impl workflow::Mint for RunFactory {
     fn run_id(&mut self) -> RunId {
-        // The runs of one delivery are made within a millisecond, and their numeric forms must differ.
+        // Make each id greater than the last. A delivery's runs are created within the same millisecond, and
+        // their numeric ids must still differ.
         static LAST: Mutex<RunId> = Mutex::new(RunId(0));
         let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
         *last = RunId::from_parts(clock::now(), rand::random()).after(*last);
@@ -37,7 +39,7 @@ impl workflow::Mint for RunFactory {
             }
             Spec::Job(spec) if self.release < Release::THIRD => {
                 let mut spec = spec.clone();
-                for_earlier_release(&mut spec.steps)?;
+                downgrade_steps(&mut spec.steps)?;
                 codec::encode(&spec)
             }
             Spec::Job(spec) => codec::encode(spec),
@@ -48,8 +50,8 @@ impl workflow::Mint for RunFactory {
     }
 }
 
-/// Removes what nodes before release 0.3 cannot read. Fails if a step depends on it.
-fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
+/// Strips the features that nodes older than release 0.3 cannot read. Fails if a step needs such a feature.
+fn downgrade_steps(steps: &mut [StepSpec]) -> Result<(), String> {
     let needed = Release::THIRD;
     for step in steps {
         if let Some(DeferredAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
@@ -61,7 +63,7 @@ fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
         }
         match &mut step.action {
             Action::Native { version, .. } => **version = 0,
-            Action::Composite { steps, .. } => for_earlier_release(steps)?,
+            Action::Composite { steps, .. } => downgrade_steps(steps)?,
             Action::Run { .. } | Action::Docker { .. } | Action::Program(_) | Action::Wait { .. } => {}
         }
     }

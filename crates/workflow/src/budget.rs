@@ -1,17 +1,17 @@
-//! Limits the memory that a small file can claim through aliases, matrices, actions or expressions.
+//! Limits how much memory a small file can allocate through aliases, matrices, actions or expressions.
 
 pub(crate) const MIB: usize = 1024 * 1024;
 /// Approximate memory use of a value or map entry, without its text.
 pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 128;
 
-/// A number of bytes that may be used. An exceeded budget never recovers.
+/// Tracks memory use against a limit. Once the limit is exceeded, every later check fails.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
     limit: usize,
     used: usize,
 }
 
-/// Completes a sentence such as "the steps take".
+/// Displays as "more than N MiB", to follow the start of a message such as "the steps take".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("more than {} MiB", .limit / MIB)]
 pub(crate) struct BudgetExceeded {
@@ -28,7 +28,7 @@ impl Budget {
         self.check()
     }
 
-    /// Counts bytes that are already in use. The next check fails if they were too many.
+    /// Adds bytes that are already allocated, without checking the limit.
     pub(crate) fn add(&mut self, bytes: usize) {
         self.used = self.used.saturating_add(bytes);
     }
@@ -42,12 +42,12 @@ impl Budget {
     }
 }
 
-/// Approximate memory use in bytes.
+/// Estimates the memory use of the strings, in bytes.
 pub(crate) fn size_of_texts<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
     texts.into_iter().map(|text| size_of::<String>() + text.len()).sum()
 }
 
-/// Approximate memory use in bytes.
+/// Estimates the memory use of the name-value pairs, in bytes.
 pub(crate) fn size_of_variables(variables: &[(String, String)]) -> usize {
     variables.iter().map(|(name, value)| ENTRY_OVERHEAD_BYTES + name.len() + value.len()).sum()
 }

@@ -1,5 +1,5 @@
-//! Lists the inputs of the built-in actions, and detects unsupported uses. For those, the published action runs in their
-//! place.
+//! Lists the inputs of the built-in actions, and detects inputs that they do not support. A step with such
+//! inputs runs the published action instead.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use domain::{BuiltinAction, Variables};
 use crate::contexts;
 use crate::expression::Value;
 
-/// The names of a built-in action's inputs, and of those that it accepts without effect. Both are separated by spaces.
+/// Returns two space-separated lists of input names: the inputs that the built-in action implements, and the
+/// inputs that it accepts but ignores.
 #[must_use]
 pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
     let of_caches = "upload-chunk-size enablecrossosarchive save-always";
@@ -22,12 +23,12 @@ pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
             ("key path restore-keys lookup-only fail-on-cache-miss", of_caches)
         }
         BuiltinAction::CacheSave => ("key path", of_caches),
-        // Each block is compressed if that makes it smaller.
+        // `compression-level` is ignored: Troupe compresses each block if that makes the block smaller.
         BuiltinAction::UploadArtifact => (
             "name path if-no-files-found retention-days overwrite include-hidden-files archive",
             "compression-level",
         ),
-        // Digests are always verified, and only the published action keeps zip files.
+        // Troupe always verifies digests. `skip-decompress` is implemented only by the published action.
         BuiltinAction::DownloadArtifact => (
             "name artifact-ids path pattern merge-multiple repository run-id github-token",
             "digest-mismatch skip-decompress",
@@ -35,7 +36,7 @@ pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
     }
 }
 
-/// Whether [`unsupported_feature`] may find something once these inputs are evaluated.
+/// Returns true if [`unsupported_feature`] might reject these inputs once their expressions are evaluated.
 pub(crate) fn may_be_unsupported(what: BuiltinAction, with: &Variables) -> bool {
     let given =
         |name: &str| with.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, text)| text);
@@ -53,7 +54,8 @@ pub(crate) fn may_be_unsupported(what: BuiltinAction, with: &Variables) -> bool 
         }
 }
 
-/// What the built-in action lacks for these evaluated inputs. It completes "the built-in action cannot".
+/// Returns the feature that these evaluated inputs need and the built-in action lacks, if any. The text is
+/// worded to follow "the built-in action cannot".
 pub(crate) fn unsupported_feature(
     what: BuiltinAction,
     with: &BTreeMap<String, String>,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::expression::{Object, Value};
 
-/// The name of `cache-mode` in the stored contexts of a job. Expressions cannot use it.
+/// The key under which a job's stored contexts hold its `cache-mode`. Expressions cannot access it.
 pub const CACHE_MODE: &str = "cache-mode";
 
 /// What is known about a run when its jobs are created.
@@ -21,62 +21,61 @@ pub struct RunFacts {
     pub repository: String,
     /// Other names under which the repository is registered.
     pub other_names: Vec<String>,
-    /// Empty without a repository.
+    /// Empty if the run has no repository.
     pub repository_id: String,
-    /// Empty if it is not known.
+    /// The forge's id for the repository's owner. Empty if unknown.
     pub owner_id: String,
     pub workflow: String,
     pub run_id: String,
-    /// The run's number among the runs of its workflow. While runs are created, the number of the first one,
-    /// unless `run_numbers` has one for its workflow.
+    /// The run's number within its workflow. During expansion, this is the first number to assign to
+    /// workflows that have no entry in `run_numbers`.
     pub run_number: u64,
     /// The next run number of each workflow, by path.
     pub run_numbers: Vec<(String, u64)>,
-    /// 0 counts as 1.
+    /// The value of `github.run_attempt`. 0 is treated as 1.
     pub run_attempt: u32,
     /// Who started the rerun. None if this is not a rerun.
     pub rerun_by: Option<String>,
-    /// The workflow file.
+    /// The path of the workflow file.
     pub path: String,
     pub urls: Urls,
-    /// Names and values.
+    /// The names and values for the `vars` context.
     pub variables: Vec<(String, String)>,
     /// The labels of all nodes in the cluster.
     pub labels: BTreeSet<String>,
 }
 
-/// The addresses of a forge, empty if not known.
+/// A forge's URLs. Unknown URLs are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Urls {
-    /// `https://HOST`
+    /// The web server's URL, in the form `https://HOST`.
     pub server: String,
     /// The base URL of the API.
     pub api: String,
-    /// The URL of the GraphQL API.
     pub graphql: String,
 }
 
 impl RunFacts {
-    /// The context `vars`.
+    /// Builds the `vars` context.
     #[must_use]
     pub fn vars(&self) -> Value {
         Value::object(self.variables.iter().map(|(name, value)| (name.clone(), Value::text(value))))
     }
 }
 
-/// The `github` context of an event, as far as it is known before any job runs. `retention_days` and the ids
-/// of an action's repository are missing, because Troupe has nothing like them. `env` and `path` are
-/// available only as environment variables of each step.
+/// Builds the part of the `github` context that is known before any job runs. Omits `retention_days` and the
+/// ids of an action's repository, which have no equivalent in Troupe. `env` and `path` are available only as
+/// environment variables of each step.
 #[must_use]
 pub fn github(event: &domain::Event, facts: &RunFacts) -> Object {
     github_with_payload(event, payload(event), facts)
 }
 
-/// As [`github`], with the payload already parsed, because parsing takes time.
+/// Works like [`github`], but takes a parsed payload to avoid parsing it again.
 pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: &RunFacts) -> Object {
     let (git_ref, commit) = event.ref_and_commit();
     let (kind, ref_name) = ref_type_and_name(git_ref);
-    // Accept the webhook's spelling only if an administrator has registered that name.
+    // Use the repository name from the webhook only if an administrator has registered that name.
     let is_known = |name: &String| {
         let mut known = facts.other_names.iter().chain([&facts.repository]);
         name.contains('/') && known.any(|known| known.eq_ignore_ascii_case(name))
@@ -85,7 +84,7 @@ pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: 
     let repository = claimed_name.as_ref().unwrap_or(&facts.repository);
     let base = event.base_ref.strip_prefix("refs/heads/").unwrap_or(&event.base_ref);
     let head = text_at(&payload, &["pull_request", "head", "ref"]);
-    // Runs for forks use the workflow of the base branch. Its commit is not stored.
+    // Runs for forks use the base branch's workflow. That branch's commit is not stored, so the SHA is empty.
     let (workflow_at, workflow_sha) =
         if event.has_foreign_head() { (event.base_ref.as_str(), "") } else { (git_ref, commit) };
     let path = format!("{repository}/{}@{workflow_at}", facts.path);
@@ -130,7 +129,7 @@ pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: 
     github
 }
 
-/// The type and name of a ref. For a pull request, GitHub uses the type `branch` and names such as `7/merge`.
+/// Returns a ref's type and short name. For a pull request, GitHub uses `branch` and a name like `7/merge`.
 fn ref_type_and_name(git_ref: &str) -> (&'static str, &str) {
     if let Some(tag) = git_ref.strip_prefix("refs/tags/") {
         return ("tag", tag);
@@ -140,10 +139,10 @@ fn ref_type_and_name(git_ref: &str) -> (&'static str, &str) {
     ("branch", name.unwrap_or(git_ref))
 }
 
-/// Limits the decompressed size in bytes. Larger than any payload that is stored.
+/// Maximum size of a decompressed payload. Every stored payload is smaller.
 const MAX_PAYLOAD_BYTES: u64 = 4 << 20;
 
-/// The payload of an event as JSON. Empty if there is none.
+/// Returns an event's payload as JSON text, decompressed if necessary. Empty if the event has no payload.
 #[must_use]
 pub fn payload_text(event: &domain::Event) -> Cow<'_, str> {
     if event.whole.is_empty() {
@@ -158,7 +157,7 @@ pub fn payload_text(event: &domain::Event) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// The payload of an event. An empty object if there is none.
+/// Parses an event's payload. Returns an empty object if the payload is missing or invalid.
 #[must_use]
 pub fn payload(event: &domain::Event) -> Value {
     match crate::expression::from_json(&payload_text(event)) {
@@ -167,7 +166,7 @@ pub fn payload(event: &domain::Event) -> Value {
     }
 }
 
-/// The text at a path within a value. Empty if there is none.
+/// Follows `path` through nested objects and returns the scalar there as text, or else an empty string.
 #[must_use]
 pub fn text_at(value: &Value, path: &[&str]) -> String {
     let mut at = value;
@@ -179,7 +178,7 @@ pub fn text_at(value: &Value, path: &[&str]) -> String {
     if at.is_primitive() { at.as_text().to_string() } else { String::new() }
 }
 
-/// Parses contexts as the cluster stores them: a JSON object, or an empty text for none.
+/// Parses a job's stored contexts from JSON. Returns an empty object if the text is empty or invalid.
 #[must_use]
 pub fn read(text: &str) -> Object {
     match crate::expression::from_json(text) {

@@ -2,12 +2,11 @@
 
 use std::fmt;
 
-/// In characters.
 const MAX_MESSAGE_CHARS: usize = 500;
-/// In characters. An action pinned to a commit has about 90.
+/// Longer names are truncated in messages. An action pinned to a commit has about 90 characters.
 const MAX_NAME_CHARS: usize = 120;
 
-/// A place in a file. Both numbers start at 1, and columns count characters.
+/// A position in a file. Lines and columns start at 1, and columns count characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub line: usize,
@@ -16,7 +15,7 @@ pub struct Position {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// GitHub refuses the file, too.
+    /// GitHub would also reject the file.
     Invalid,
     /// Valid for GitHub, but Troupe does not support it, or it exceeds a limit.
     Unsupported,
@@ -62,7 +61,7 @@ impl Position {
         self.truncated_diagnostic(kind, message.into())
     }
 
-    /// Cuts long messages, because they may quote the file.
+    /// Builds a diagnostic and truncates its message, which may quote long parts of the file.
     fn truncated_diagnostic(self, kind: Kind, mut message: String) -> Diagnostic {
         if message.chars().nth(MAX_MESSAGE_CHARS).is_some() {
             message = truncate(&message, MAX_MESSAGE_CHARS - 1);
@@ -76,7 +75,7 @@ pub(crate) fn excerpt(text: &str) -> String {
     truncate(text, MAX_NAME_CHARS)
 }
 
-/// Shortens a text to `max` characters, and marks that.
+/// Truncates a text to `max` characters, and appends an ellipsis if anything was cut.
 pub(crate) fn truncate(text: &str, max: usize) -> String {
     match text.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -84,13 +83,13 @@ pub(crate) fn truncate(text: &str, max: usize) -> String {
     }
 }
 
-/// The known word closest to `found`, at most two edits away, for "Did you mean".
+/// Finds the known word closest to `found`, at most two edits away, for a "Did you mean" hint.
 pub(crate) fn closest_match<'a>(known: impl IntoIterator<Item = &'a str>, found: &str) -> Option<&'a str> {
     let near = |word: &'a str| Some((edit_distance(word, found).filter(|distance| *distance <= 2)?, word));
     known.into_iter().filter_map(near).min_by_key(|(distance, _)| *distance).map(|(_, word)| word)
 }
 
-/// Levenshtein distance. None for long words, which would be slow and never match.
+/// Computes the Levenshtein distance. Returns None if `b` is too long to be a misspelled keyword.
 fn edit_distance(a: &str, b: &str) -> Option<usize> {
     if b.len() > 40 {
         return None;

@@ -3,43 +3,44 @@
 use crate::diagnostic::{Diagnostic, Kind, Position};
 use crate::schema::AMBIGUOUS_MAP_MESSAGE;
 
-/// Further errors are only counted: nobody reads more, and a bad file must not cost more than a good one.
+/// Maximum number of errors, and of warnings, that are kept. Further errors are only counted, so that an
+/// invalid file costs no more memory than a valid one.
 const MAX_DIAGNOSTICS: usize = 100;
 
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
     errors: Vec<Diagnostic>,
-    /// Errors beyond [`MAX_DIAGNOSTICS`].
+    /// The number of errors dropped because of [`MAX_DIAGNOSTICS`].
     omitted: usize,
     warnings: Vec<Diagnostic>,
-    /// Places where "not enough info" is caused by an unknown key, which is already reported.
+    /// Positions of "not enough info" errors that merely follow from an unknown key, which has its own error.
     follow_ons: Vec<Position>,
 }
 
 impl Diagnostics {
-    /// GitHub refuses this, too.
+    /// Adds an error that GitHub would also report.
     pub(crate) fn invalid(&mut self, at: Position, message: impl Into<String>) {
         self.add(at.invalid(message));
     }
 
-    /// Troupe does not support this.
+    /// Adds an error for something that GitHub accepts but Troupe does not support.
     pub(crate) fn unsupported(&mut self, at: Position, message: impl Into<String>) {
         self.add(at.unsupported(message));
     }
 
-    /// The "not enough info" error at this place is caused by another error.
+    /// Marks the "not enough info" error at this position as a consequence of another error.
     pub(crate) fn mark_follow_on(&mut self, at: Position) {
         self.follow_ons.push(at);
     }
 
-    /// Removes errors that are caused by others.
+    /// Removes the errors that `mark_follow_on` marked as consequences of other errors.
     pub(crate) fn remove_follow_ons(&mut self) {
         let places = std::mem::take(&mut self.follow_ons);
         self.errors
             .retain(|one| !(one.message.starts_with(AMBIGUOUS_MAP_MESSAGE) && places.contains(&one.at())));
     }
 
-    /// The file runs, but probably not as intended.
+    /// Adds a warning about something that runs, but probably not as intended.
     pub(crate) fn warn(&mut self, at: Position, message: impl Into<String>) {
         if self.warnings.len() < MAX_DIAGNOSTICS {
             self.warnings.push(at.diagnostic(Kind::Warning, message));
@@ -54,19 +55,19 @@ impl Diagnostics {
         }
     }
 
-    /// True if GitHub refuses the file, too.
+    /// Returns true if GitHub would also reject the file.
     pub(crate) fn any_invalid(&self) -> bool {
         self.errors.iter().any(|one| one.kind == Kind::Invalid)
     }
 
-    /// True if GitHub refuses something between `at` and `end`.
+    /// Returns true if an `Invalid` error lies between `at` and `end`. None means the end of the file.
     pub(crate) fn is_invalid_within(&self, at: Position, end: Option<Position>) -> bool {
         let within = |one: &Diagnostic| at <= one.at() && end.is_none_or(|end| one.at() < end);
         self.errors.iter().any(|one| one.kind == Kind::Invalid && within(one))
     }
 
-    /// Errors and warnings, each in file order. Where GitHub refuses a place, other messages about that place
-    /// are left out.
+    /// Returns the errors and the warnings, each in file order. An `Invalid` error hides messages of other
+    /// kinds at the same position.
     pub(crate) fn into_errors_and_warnings(mut self) -> (Vec<Diagnostic>, Vec<Diagnostic>) {
         let invalid = self.errors.iter().filter(|one| one.kind == Kind::Invalid);
         let places: Vec<_> = invalid.map(Diagnostic::at).collect();
@@ -85,7 +86,7 @@ impl Diagnostics {
         (self.errors, self.warnings)
     }
 
-    /// The errors only, in file order.
+    /// Returns the errors in file order, and discards the warnings.
     pub(crate) fn into_errors(self) -> Vec<Diagnostic> {
         self.into_errors_and_warnings().0
     }

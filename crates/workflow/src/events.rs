@@ -6,37 +6,38 @@ use crate::filter::{Filter, InvalidPattern};
 use crate::model::{Located, Patterns, Trigger};
 use crate::schema::activity_types;
 
-/// An event to compare with triggers.
+/// The parts of an event that are matched against a workflow's triggers.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TriggerEvent<'a> {
-    /// Such as `push`.
+    /// The event's name, such as `push`.
     pub event: &'a str,
     /// The activity type, such as `opened`. Empty if the event has none.
     pub action: &'a str,
     /// The full name of the pushed ref, such as `refs/heads/main`. For pull requests and merge groups, the
     /// target branch.
     pub git_ref: &'a str,
-    /// The changed files. None if they are not known, and then path filters match.
+    /// The changed files. None if they are unknown, in which case every path filter matches.
     pub changed: Option<&'a [String]>,
-    /// For `workflow_run`: the workflow's name.
+    /// For `workflow_run` events: the name of the workflow whose run caused the event.
     pub workflow: &'a str,
 }
 
-/// Activity types that start a workflow if its trigger has no `types`. Empty if any does.
+/// Returns the activity types that start a workflow whose trigger has no `types`. Empty means any type.
 pub(crate) fn default_activity_types(event: &str) -> &'static [&'static str] {
     match event {
         "pull_request" | "pull_request_target" => &["opened", "synchronize", "reopened"],
-        // Forges also send types that no workflow can name.
+        // List the types explicitly, because forges also send types that workflow files cannot name.
         other => activity_types(other),
     }
 }
 
-/// Whether an event starts the workflow. Fails if a filter has an invalid pattern.
+/// Returns true if the event matches the trigger. Fails if a filter has an invalid pattern.
 pub fn starts(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<bool, InvalidPattern> {
     Ok(skip_reason(trigger, incoming)?.is_none())
 }
 
-/// Why an event does not start the workflow. None if it does. Fails if a filter has an invalid pattern.
+/// Returns why the event does not match the trigger, or None if it matches. Fails if a filter has an invalid
+/// pattern.
 pub fn skip_reason(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Option<String>, InvalidPattern> {
     let event = trigger.event.value.as_str();
     if event != incoming.event {
@@ -62,7 +63,7 @@ pub fn skip_reason(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Opt
     }
     let (branches, tags) = (FilterPair::parse(&trigger.branches)?, FilterPair::parse(&trigger.tags)?);
     if let Some(tag) = incoming.git_ref.strip_prefix("refs/tags/") {
-        // If only branches are filtered, no tag matches, and the reverse. Path filters do not apply to tags.
+        // A trigger with branch filters but no tag filters matches no tag. Path filters do not apply to tags.
         return Ok(match (&tags, &branches) {
             (None, Some(_)) => Some(format!("it filters by branches, but {tag} is a tag")),
             (Some(tags), _) if !tags.includes(tag) => Some(exclusion_reason("tags", &trigger.tags, tag)),
@@ -93,8 +94,8 @@ pub fn skip_reason(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Opt
     })
 }
 
-/// Whether a workflow's name is in the list, or the last matching pattern includes it. Names that are not
-/// valid patterns are compared literally.
+/// Returns true if the workflow's name is in the list, or if the list matches it as a filter. Entries that
+/// are not valid patterns are only compared literally.
 fn matches_workflow_name(names: &[Located<String>], workflow: &str) -> bool {
     let all = names.iter().map(|name| name.value.as_str());
     all.clone().any(|name| name == workflow) || {
@@ -103,7 +104,7 @@ fn matches_workflow_name(names: &[Located<String>], workflow: &str) -> bool {
     }
 }
 
-/// Patterns shown in a reason.
+/// Maximum number of patterns listed in a skip reason.
 const MAX_SHOWN: usize = 10;
 
 fn format_list(names: &[Located<String>]) -> String {
@@ -111,7 +112,7 @@ fn format_list(names: &[Located<String>]) -> String {
     names.iter().take(MAX_SHOWN).map(|name| excerpt(&name.value)).collect::<Vec<_>>().join(", ") + more
 }
 
-/// The reason for a branch or tag that a filter excludes.
+/// Builds the skip reason for a branch or tag that a filter excludes.
 fn exclusion_reason(filter_key: &str, patterns: &Patterns, name: &str) -> String {
     match (&patterns.only, &patterns.ignored) {
         (_, Some(ignored)) => format!("{name} matches its {filter_key}-ignore: {}", format_list(ignored)),
@@ -133,14 +134,14 @@ fn matches_activity_type(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> bool
     usual.is_empty() || usual.contains(&incoming.action) || (incoming.action.is_empty() && !is_pull_request)
 }
 
-/// A filter and its `-ignore` form, parsed.
+/// A parsed filter such as `branches`, together with its counterpart such as `branches-ignore`.
 struct FilterPair {
     only: Option<Filter>,
     ignored: Option<Filter>,
 }
 
 impl FilterPair {
-    /// None if there is no filter.
+    /// Returns None if the trigger has neither of the two filters.
     fn parse(patterns: &Patterns) -> Result<Option<Self>, InvalidPattern> {
         let read = |patterns: &Option<Vec<Located<String>>>| {
             let read = |patterns: &Vec<Located<String>>| {

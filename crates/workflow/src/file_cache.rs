@@ -15,20 +15,20 @@ use crate::model::{ActionFile, Files, PinResult, Workflow, parse_action};
 use crate::read::read_all;
 use crate::remote::{Remote, local_directory};
 
-/// Limited because each file costs a request to git.
+/// Maximum number of files to fetch. Each file costs a request to git.
 const MAX_FILES: usize = 512;
-/// Limits the total size of the files.
+/// Maximum total size of the fetched files, before parsing.
 const MAX_BYTES: usize = 32 * 1024 * 1024;
-/// Limits the total size of the parsed files. Aliases and expressions make them larger.
+/// Maximum total size of the parsed files. Aliases and expressions make them larger than their source.
 const PARSED_MIB: usize = 64;
 
-/// The names under which a directory may have its action. The first counts.
+/// The files that can define an action, in order of precedence.
 const ACTION_FILES: [&str; 4] = ["action.yml", "action.yaml", "Dockerfile", "dockerfile"];
 
 /// A parsed file and its errors.
 pub(crate) type ParseResult<T> = (Option<T>, Vec<Diagnostic>);
 
-/// The files used while one event is processed.
+/// Caches the files that are read while one event is expanded.
 pub(crate) struct FileCache<'a> {
     files: &'a dyn Files,
     cached: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
@@ -36,15 +36,15 @@ pub(crate) struct FileCache<'a> {
     parsed: RefCell<Budget>,
     workflows: RefCell<HashMap<String, Option<Rc<ParseResult<Workflow>>>>>,
     actions: RefCell<HashMap<String, Rc<ParseResult<ActionFile>>>>,
-    /// By repository and ref.
+    /// The resolved commits of other repositories, keyed by `REPOSITORY@REF`.
     pins: RefCell<HashMap<String, PinResult>>,
 }
 
-/// The directory of an action, and where its repository is. Without a source, it is the workflow's own.
+/// An action's repository and directory. `source` is None for the run's own repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ActionLocation {
     pub(crate) source: Option<ActionSource>,
-    /// Empty for the root.
+    /// The action's directory. Empty for the repository's root.
     pub(crate) path: String,
 }
 
@@ -63,7 +63,7 @@ impl std::fmt::Display for ActionLocation {
     }
 }
 
-/// Names a file or directory of another repository, as `uses` does.
+/// Formats a path in another repository as `REPOSITORY/PATH@REF`, the syntax of `uses`.
 pub(crate) fn remote_key(source: &ActionSource, path: &str) -> String {
     let slash = if path.is_empty() { "" } else { "/" };
     format!("{}{slash}{path}@{}", source.repository, source.git_ref)
@@ -123,7 +123,7 @@ impl<'a> FileCache<'a> {
         found.ok_or(LoadError::NotFound)
     }
 
-    /// The workflow that a job's `uses` names. None if it is not available.
+    /// Returns the parsed workflow that a job's `uses` refers to, or None if the file is not available.
     pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<ParseResult<Workflow>>> {
         if let Some(known) = self.workflows.borrow().get(uses) {
             return known.clone();
@@ -154,7 +154,8 @@ impl<'a> FileCache<'a> {
         found
     }
 
-    /// A file of an action's repository.
+    /// Reads a file from `source`, or from the run's own repository. Returns the file's cache key and
+    /// contents.
     fn repository_file(
         &self,
         source: Option<&ActionSource>,
@@ -189,15 +190,14 @@ fn canonical_name(uses: &str) -> Cow<'_, str> {
     }
 }
 
-/// The name of a workflow for a caller of any repository. `around` is the source of the workflow that says
-/// `uses`; None if that is in the run's own repository.
+/// Rewrites a local `uses` inside another repository's workflow to the full `REPOSITORY/PATH@REF` form.
+/// `around` is the calling workflow's repository. If it is None, `uses` is returned unchanged.
 pub(crate) fn qualify_uses<'a>(uses: &'a str, around: Option<&ActionSource>) -> Cow<'a, str> {
     let path = around.and_then(|source| Some((source, local_directory(uses)?)));
     path.map_or_else(|| uses.into(), |(source, path)| remote_key(source, &path).into())
 }
 
-/// Records which files one workflow uses. They are stored with jobs that are decided later, which need them
-/// again.
+/// Records which files a workflow uses. Deferred jobs store these files, because they are expanded later.
 pub(crate) struct FileTracker<'a> {
     cache: &'a FileCache<'a>,
     names: RefCell<BTreeSet<String>>,
@@ -209,12 +209,12 @@ impl<'a> FileTracker<'a> {
         Self { cache, names: RefCell::default(), pins: RefCell::default() }
     }
 
-    /// An empty tracker over the same cache.
+    /// Returns an empty tracker that shares this tracker's cache.
     pub(crate) fn fresh(&self) -> Self {
         Self::new(self.cache)
     }
 
-    /// Also counts the actions of `other` as used.
+    /// Copies the resolved action commits from `other` into this tracker.
     pub(crate) fn merge_pins(&self, other: &Self) {
         self.pins.borrow_mut().extend(other.pins.borrow().clone());
     }
@@ -238,7 +238,8 @@ impl<'a> FileTracker<'a> {
         self.record_if_found(&uses, self.cache.workflow(&uses))
     }
 
-    /// Where a workflow is, if it is in another repository.
+    /// Resolves the repository and commit that `uses` refers to. Returns None for a local or unresolvable
+    /// path.
     pub(crate) fn resolve_source(&self, uses: &str) -> Option<ActionSource> {
         match self.pin(&Remote::parse(uses)?) {
             PinResult::At(source) => Some(source),
@@ -246,7 +247,7 @@ impl<'a> FileTracker<'a> {
         }
     }
 
-    /// Finds the commit of an action or a workflow in another repository.
+    /// Resolves a ref of another repository to a commit, and records the result.
     pub(crate) fn pin(&self, at: &Remote) -> PinResult {
         let found = self.cache.pin(at);
         if let PinResult::At(source) = &found {
@@ -259,7 +260,8 @@ impl<'a> FileTracker<'a> {
         self.cache.files.prefers_javascript(at)
     }
 
-    /// The action in a directory, with the name of its file.
+    /// Finds and parses the action in a directory. Returns the name of its definition file and the parse
+    /// result.
     pub(crate) fn action(
         &self,
         place: &ActionLocation,
@@ -283,7 +285,8 @@ impl<'a> FileTracker<'a> {
         Err(LoadError::NotFound)
     }
 
-    /// Tells whether the file of an action has changed, without parsing it. None if there is none.
+    /// Hashes an action's definition file, to detect changes without parsing it. None if there is no such
+    /// file.
     pub(crate) fn digest(&self, place: &ActionLocation) -> Option<[u8; 32]> {
         ACTION_FILES.into_iter().find_map(|name| {
             let bytes = self.cache.repository_file(place.source.as_ref(), &place.join(name)).1.ok()?;
@@ -291,7 +294,7 @@ impl<'a> FileTracker<'a> {
         })
     }
 
-    /// The actions of other repositories that were used so far, with their commits.
+    /// Returns the actions from other repositories that were used so far, with their resolved commits.
     pub(crate) fn pinned(&self) -> Vec<domain::PinnedAction> {
         let pin = |(place, source): (&String, &ActionSource)| domain::PinnedAction {
             uses: place.as_str().into(),
@@ -300,8 +303,8 @@ impl<'a> FileTracker<'a> {
         self.pins.borrow().iter().map(pin).collect()
     }
 
-    /// Names and contents of the files used so far. Of an action in another repository, there is also an entry
-    /// with its URL and commit ([`read_pin`]).
+    /// Returns the names and contents of the files used so far. Each ref of another repository adds an entry
+    /// with its clone URL and commit, which [`read_pin`] parses.
     pub(crate) fn stored_entries(&self) -> Vec<(String, String)> {
         let pins = self.pins.borrow();
         let pins = pins.iter().map(|(place, of)| (place.clone(), format!("{} {}", of.clone_url, of.commit)));
@@ -313,7 +316,7 @@ impl<'a> FileTracker<'a> {
     }
 }
 
-/// Reads an entry of [`FileTracker::stored_entries`] with the URL and commit of an action.
+/// Parses the clone URL and commit from an entry that [`FileTracker::stored_entries`] wrote.
 pub(crate) fn read_pin(at: &Remote, text: &str) -> Option<ActionSource> {
     let (clone_url, commit) = text.split_once(' ')?;
     Some(ActionSource {

@@ -5,17 +5,18 @@
 
 use common::pattern::Dialect;
 
-/// Matching takes time in proportion to a pattern's length. `compile::check` limits their number.
+/// Maximum length of a pattern, which bounds the matching time. `compile::check` limits the number of
+/// patterns.
 pub const MAX_BYTES: usize = 255;
 
-/// The patterns in order. The flag is false for those that begin with `!`.
+/// An ordered list of patterns. The flag is false for exclusion patterns, which begin with `!`.
 #[derive(Debug, Clone, Default)]
 pub struct Filter(Vec<(bool, String)>);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid pattern {pattern:?}: {why}")]
 pub struct InvalidPattern {
-    /// At most the first 80 characters.
+    /// The invalid pattern, truncated to 80 characters.
     pub pattern: String,
     pub why: String,
 }
@@ -35,7 +36,7 @@ impl Filter {
         patterns.into_iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether the last matching pattern includes the name.
+    /// Returns true if a pattern matches the name and the last matching pattern is not an exclusion.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         self.0

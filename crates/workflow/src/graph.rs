@@ -17,7 +17,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The word used in contexts.
+    /// Returns the outcome as it appears in the `needs` context.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -29,17 +29,18 @@ impl Outcome {
     }
 }
 
-/// All jobs that must end before a job, including indirect ones. Its condition depends on them.
+/// The outcomes of all jobs that a job needs, directly or indirectly. Status functions in its `if` test
+/// these.
 #[derive(Debug, Clone, Default)]
 pub struct UpstreamJobs<'a> {
-    /// Ids and outcomes.
+    /// Each job's id and outcome.
     pub jobs: Vec<(&'a str, Outcome)>,
     /// Whether the run was cancelled.
     pub cancelled: bool,
 }
 
-/// All jobs that a job waits for, directly or indirectly. Each appears once, the nearest first. `needs` lists
-/// the direct ones of each job. Empty for an unknown job. Cycles are safe.
+/// Returns all jobs that `job` needs, directly or indirectly, nearest first and without duplicates. `needs`
+/// lists each job's direct dependencies and may contain cycles. Returns an empty list for an unknown job.
 #[must_use]
 pub fn ancestors(job: usize, needs: &[Vec<usize>]) -> Vec<usize> {
     let mut found = Vec::new();
@@ -57,8 +58,7 @@ pub fn ancestors(job: usize, needs: &[Vec<usize>]) -> Vec<usize> {
     found
 }
 
-/// Whether a job runs. If not, it is skipped. The error has the place of a condition that cannot be
-/// evaluated.
+/// Evaluates a job's condition. False means that the job is skipped. An error has the condition's position.
 pub fn job_runs(
     condition: &Condition,
     before: &UpstreamJobs<'_>,
@@ -70,11 +70,12 @@ pub fn job_runs(
 /// The status that a step's condition depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StepStatus {
-    /// Whether an earlier step failed that was not allowed to.
+    /// Whether an earlier step without `continue-on-error` has failed.
     pub failed: bool,
     /// Whether the job was cancelled.
     pub cancelled: bool,
-    /// Whether the step is in an action that goes on after a cancel. `success()` and `failure()` then ignore it.
+    /// Whether the step belongs to an action that keeps running after a cancel. If so, `success()` and
+    /// `failure()` ignore the cancel.
     pub runs_after_cancel: bool,
 }
 
@@ -84,8 +85,7 @@ impl StepStatus {
     }
 }
 
-/// Whether a step runs. `files` answers `hashFiles`. The error has the place of a condition that cannot be
-/// evaluated.
+/// Evaluates a step's condition. `files` implements `hashFiles`. An error has the condition's position.
 pub fn step_runs(
     condition: &Condition,
     steps: StepStatus,

@@ -1,15 +1,16 @@
-//! Gives all spellings of an image's name one form, so that a job's image can be compared with a node's images.
+//! Normalizes image names, so that a job's image can be compared with the images that a node has.
 //!
-//! The form only decides which nodes are preferred. It must never be used to pull or start an image.
+//! The normalized name only decides which nodes are preferred. Never use it to pull or start an image.
 
 use std::sync::Arc;
 
 use domain::limits::MAX_NAME_BYTES;
 
-/// The name without its registry, and with its digest or else its tag. None if the name is empty, has an
-/// expression, is invalid or is too long.
+/// Returns the image's name without its registry, followed by its digest or else its tag. Returns None if the
+/// name is empty, invalid, too long or contains an expression.
 ///
-/// Only the engine knows its default registry, and an image from a mirror has the same layers.
+/// The registry is dropped because only the container engine knows its default registry, and because an image
+/// from a mirror has the same layers.
 #[must_use]
 pub fn image_hint(image: &str) -> Option<Arc<str>> {
     let image = image.trim();

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use crate::budget::Budget;
 use crate::expression::{Object, Value, fold_case};
 
-/// Jobs per matrix. The same as GitHub's.
+/// Maximum number of jobs per matrix, as on GitHub.
 pub const MAX_COMBINATIONS: usize = 256;
-/// Limits the combinations before `exclude` is applied.
 const MAX_COMBINATIONS_BEFORE_EXCLUDE: usize = 20_000;
 /// Limits the total size of all combinations.
 const VALUES_BUDGET: Budget = Budget::mebibytes(8);
@@ -16,33 +15,31 @@ const VALUES_BUDGET: Budget = Budget::mebibytes(8);
 /// Why a matrix cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MatrixError {
-    /// What must have another type, and which type.
+    /// Holds the part of the matrix that has the wrong type, and the expected type.
     #[error("{0} must be {1}")]
     WrongType(String, &'static str),
-    /// A vector is empty, so there would be no jobs.
+    /// A matrix variable has an empty list of values, so there would be no jobs.
     #[error("Matrix vector '{0}' does not contain any values")]
     Empty(String),
-    /// The matrix creates too many jobs.
     #[error("the matrix creates {made} jobs, the limit is {limit}")]
     Large {
-        /// The number of jobs. It may be even larger.
+        /// A lower bound for the number of jobs.
         made: usize,
         limit: usize,
     },
-    /// The combinations are too large. Has their size in words.
+    /// The combinations use too much memory. Holds a phrase such as "more than 8 MiB".
     #[error("the combinations of the matrix take {0}")]
     ValuesTooLarge(String),
-    /// No combination is left.
     #[error("the matrix creates no jobs: exclude removes all of them")]
     AllExcluded,
 }
 
-/// Computes the combinations of a matrix in order. The last vector changes fastest.
+/// Computes the combinations of a matrix, in order. The last variable ("vector") changes fastest.
 ///
-/// `exclude` removes the combinations that have all its values. Each entry of `include` is added to every
-/// combination whose original values it would not change. It may change values from earlier `include`
-/// entries. An entry that fits no combination becomes a combination of its own, and later entries are not
-/// added to it.
+/// An `exclude` entry removes every combination that has all of the entry's values. An `include` entry is
+/// merged into every combination whose original values it would not change. It may overwrite values from
+/// earlier `include` entries. An entry that fits no combination becomes a new combination, and later entries
+/// are not merged into that one.
 pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     let Value::Object(matrix) = matrix else {
         return Err(MatrixError::WrongType("matrix".to_owned(), "a map"));
@@ -62,7 +59,7 @@ pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     let mut budget = VALUES_BUDGET;
     let mut take = |bytes| budget.take(bytes).map_err(|over| MatrixError::ValuesTooLarge(over.to_string()));
     let mut made = Vec::new();
-    for index in not_excluded(&vectors, &excluded)? {
+    for index in indexes_after_exclude(&vectors, &excluded)? {
         let one = combination(&vectors, index);
         take(one.size())?;
         made.push(one);
@@ -101,7 +98,7 @@ fn list<'a>(name: &str, value: &'a Value) -> Result<&'a [Value], MatrixError> {
     }
 }
 
-/// The entries of `include` or `exclude`.
+/// Returns the entries of `include` or `exclude`. Fails unless they are a list of maps.
 fn map_entries<'a>(name: &str, matrix: &'a Object) -> Result<Vec<&'a Object>, MatrixError> {
     let Some(value) = matrix.get(name) else { return Ok(Vec::new()) };
     let map = |item: &'a Value| match item {
@@ -111,9 +108,10 @@ fn map_entries<'a>(name: &str, matrix: &'a Object) -> Result<Vec<&'a Object>, Ma
     list(name, value)?.iter().map(map).collect()
 }
 
-/// The indexes of the combinations that `exclude` leaves. Empty if there are no vectors. Builds no combination,
-/// because there may be many more than a matrix may have.
-fn not_excluded(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Vec<usize>, MatrixError> {
+/// Returns the indexes of the combinations that remain after `exclude`, or an empty list if the matrix has no
+/// variables. Works on indexes because there may be far more combinations before exclusion than the limit
+/// allows.
+fn indexes_after_exclude(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Vec<usize>, MatrixError> {
     if vectors.is_empty() {
         return Ok(Vec::new());
     }
@@ -126,7 +124,7 @@ fn not_excluded(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Ve
     let mut left: Vec<usize> = (0..count).collect();
     for exclude in excluded {
         let wanted = exclude.iter().map(|(name, value)| Some((by_name.get(&fold_case(name))?, value)));
-        // An entry that names something else than a vector excludes nothing.
+        // An entry with a key that is not a matrix variable excludes nothing.
         let Some(wanted) = wanted.collect::<Option<Vec<_>>>() else { continue };
         left.retain(|index| {
             !wanted.iter().all(|(vector, value)| deep_equals(vector.value_in(*index), value))
@@ -138,7 +136,7 @@ fn not_excluded(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Ve
     }
 }
 
-/// A vector, and the number of combinations after which its value changes.
+/// A matrix variable. Its value changes every `stride` combinations.
 struct Dimension<'a> {
     name: &'a str,
     values: &'a [Value],
@@ -151,7 +149,7 @@ impl Dimension<'_> {
     }
 }
 
-/// `count` is the number of all combinations.
+/// Computes each variable's stride. `count` is the total number of combinations.
 fn dimensions<'a>(vectors: &'a [(&str, &[Value])], count: usize) -> impl Iterator<Item = Dimension<'a>> {
     vectors.iter().scan(count, |stride, (name, values)| {
         *stride /= values.len();
@@ -166,8 +164,8 @@ fn combination(vectors: &[(&str, &[Value])], index: usize) -> Object {
     object
 }
 
-/// True if the combination has all these values.
-fn has_all(one: &Object, named: &Object) -> bool {
+/// Returns true if `one` contains every entry of `named`.
+fn contains_entries(one: &Object, named: &Object) -> bool {
     named.iter().all(|(name, value)| one.get(name).is_some_and(|own| deep_equals(own, value)))
 }
 
@@ -193,13 +191,12 @@ fn deep_equals(a: &Value, b: &Value) -> bool {
         (Value::Array(a), Value::Array(b)) => {
             a.items.len() == b.items.len() && a.items.iter().zip(&b.items).all(|(a, b)| deep_equals(a, b))
         }
-        (Value::Object(a), Value::Object(b)) => a.len() == b.len() && has_all(a, b),
+        (Value::Object(a), Value::Object(b)) => a.len() == b.len() && contains_entries(a, b),
         (a, b) => a.equals(b),
     }
 }
 
-/// The values shown after a job's name, such as `(ubuntu-latest, 12)`. The values within lists and maps are
-/// shown one by one.
+/// Formats a combination for a job's name, such as `(ubuntu-latest, 12)`. Lists and maps are flattened.
 #[must_use]
 pub fn name_suffix(combination: &Object) -> String {
     fn collect(value: &Value, texts: &mut Vec<String>) {

@@ -9,15 +9,15 @@ use crate::{schema, yaml};
 /// Reads a workflow file as GitHub does, whether Troupe supports it or not. Returns the model and the errors
 /// that GitHub would report.
 ///
-/// With errors, the model has what could be read. It is None only if the file is not valid YAML. There are at
-/// most 100 errors, in file order.
+/// If there are errors, the model holds whatever could be read. It is None only if the file is not valid
+/// YAML. At most 100 errors are returned, in file order.
 #[must_use]
 pub fn read(bytes: &[u8]) -> (Option<Workflow>, Vec<Diagnostic>) {
     let (read, diags) = read_all(bytes);
     (read.map(|(workflow, _)| workflow), diags.into_errors())
 }
 
-/// As [`read`], but returns the collected problems so that more can be added, and the template of the model.
+/// Works like [`read`], but also returns the template, and a diagnostics list that the caller can add to.
 pub(crate) fn read_all(bytes: &[u8]) -> (Option<(Workflow, Template)>, Diagnostics) {
     let mut diags = Diagnostics::default();
     let node = match yaml::parse(bytes) {
@@ -28,8 +28,8 @@ pub(crate) fn read_all(bytes: &[u8]) -> (Option<(Workflow, Template)>, Diagnosti
         }
     };
     let template = schema::read(&node, &schema::WORKFLOW, &mut diags);
-    // Like GitHub, check the meaning only if the structure is valid. Fixing the structure may fix the rest,
-    // too.
+    // Like GitHub, report semantic errors only if the file matches the schema. They may just be consequences
+    // of the schema errors.
     if diags.any_invalid() {
         let workflow = model::workflow(&template, &mut Diagnostics::default());
         return (Some((workflow, template)), diags);

@@ -1,20 +1,20 @@
-//! Names of actions and workflows in other repositories: `OWNER/NAME[/PATH]@REF`. As Gitea and Forgejo accept
-//! it, the name may begin with the URL of a server.
+//! Parses references to actions and workflows in other repositories: `OWNER/NAME[/PATH]@REF`. A reference may
+//! start with a server's URL, as on Gitea and Forgejo.
 
 use serde::{Deserialize, Serialize};
 
-/// What a `uses` names in another repository.
+/// A parsed `uses` value that refers to another repository.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Remote {
     /// `OWNER/NAME`, or `https://SERVER/OWNER/NAME`.
     pub repository: String,
-    /// Empty for the root.
+    /// The path within the repository. Empty for the root.
     pub path: String,
     pub git_ref: String,
 }
 
 impl Remote {
-    /// None if `uses` names something else, or a path outside the repository.
+    /// Returns None if `uses` does not have this form, or if its path has a `.` or `..` segment.
     #[must_use]
     pub fn parse(uses: &str) -> Option<Self> {
         let (whole, git_ref) = uses.rsplit_once('@')?;
@@ -38,20 +38,20 @@ impl Remote {
         })
     }
 
-    /// The repository at the ref, without the path.
+    /// Returns `REPOSITORY@REF`, without the path.
     #[must_use]
     pub fn repository_at_ref(&self) -> String {
         format!("{}@{}", self.repository, self.git_ref)
     }
 }
 
-/// The path in `uses: ./path` or `$/path`, which is in the same repository.
+/// Strips the prefix from a same-repository reference, `./path` or `$/path`. Returns None for other forms.
 fn local_path(uses: &str) -> Option<&str> {
     uses.strip_prefix("./").or_else(|| uses.strip_prefix("$/"))
 }
 
-/// The directory in the repository that `uses` names. None if it names something elsewhere or a path outside
-/// the repository.
+/// Returns the normalized path of a same-repository `uses`. Returns None if `uses` refers to another
+/// repository or the path contains `..`.
 #[must_use]
 pub fn local_directory(uses: &str) -> Option<String> {
     let path = local_path(uses)?;

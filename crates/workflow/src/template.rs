@@ -1,5 +1,5 @@
-//! A value of a workflow file that may contain expressions. The schema creates it, and the model is made from
-//! it.
+//! Workflow file values that may contain expressions. The schema check turns YAML into templates, and the
+//! typed model is built from them.
 
 use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
 use crate::diagnostic::Position;
@@ -22,14 +22,14 @@ pub enum Content {
     Number(f64),
     /// Text without expressions.
     Text(String),
-    /// For text that contains expressions, the expression that combines them.
+    /// An expression. A string that mixes text and expressions becomes a single `format` call.
     Expression(Expression),
     /// `${{ insert }}` as a key: the entries of its value are inserted here.
     Insert,
     List(Vec<Template>),
     /// Keys and values in order.
     Map(Vec<(Template, Template)>),
-    /// Troupe's own YAML, which GitHub's language does not define.
+    /// Troupe-specific YAML that is not part of GitHub's workflow syntax.
     Foreign(ExtensionYaml),
 }
 
@@ -38,7 +38,7 @@ pub enum Content {
 pub struct ExtensionYaml(pub(crate) Node);
 
 impl Template {
-    /// The value as text. None for expressions, lists and maps.
+    /// Returns a literal scalar as text, or None for expressions, lists and maps.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         match &self.content {
@@ -76,9 +76,9 @@ impl Template {
         ENTRY_OVERHEAD_BYTES + content
     }
 
-    /// Evaluates all expressions in the value. An item of a list whose expression gives a list is replaced by that
-    /// list's items. The error has the place of the value with the first expression
-    /// that failed, or that made a list or a map too large.
+    /// Evaluates all expressions in the value. If a list item is an expression that yields a list, that list
+    /// is spliced in. An error has the position of the first expression that failed or exceeded the size
+    /// limit.
     pub fn resolve(
         &self,
         contexts: &Object,
@@ -108,7 +108,7 @@ impl Resolver<'_> {
             Content::List(items) => {
                 let mut values = Vec::new();
                 for item in items {
-                    match (&item.content, self.part(item)?) {
+                    match (&item.content, self.counted_value(item)?) {
                         (Content::Expression(_), Value::Array(list)) => values.extend_from_slice(&list.items),
                         (_, value) => values.push(value),
                     }
@@ -118,13 +118,13 @@ impl Resolver<'_> {
             Content::Map(entries) => {
                 let mut object = Object::default();
                 for (key, value) in entries {
-                    let value = self.part(value)?;
+                    let value = self.counted_value(value)?;
                     match (&key.content, &value) {
                         (Content::Insert, Value::Object(inner)) => {
                             inner.iter().for_each(|(name, value)| object.insert(name, value.clone()));
                         }
                         (Content::Insert, _) => {}
-                        _ => object.insert(&self.part(key)?.as_text(), value),
+                        _ => object.insert(&self.counted_value(key)?.as_text(), value),
                     }
                 }
                 Value::Object(std::sync::Arc::new(object))
@@ -132,8 +132,9 @@ impl Resolver<'_> {
         })
     }
 
-    /// A part of a list or a map. Only the results of expressions count: the rest is limited by the file.
-    fn part(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
+    /// Evaluates a list item or a map's key or value, and counts expression results against the size limit.
+    /// Literals are not counted, because the file size limit already bounds them.
+    fn counted_value(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
         let value = self.value(template)?;
         if matches!(template.content, Content::Expression(_)) {
             self.budget.take(value.size()).map_err(|over| {

@@ -9,7 +9,7 @@ use crate::matrix;
 use crate::model::{Dynamic, Job, Located, Strategy, Work};
 use crate::template::{Content, Template};
 
-/// Limits the names and labels of all variants of a job.
+/// Limits the total size of the names and labels of a job's variants.
 const NAMES_BUDGET: Budget = Budget::mebibytes(1);
 
 /// One of the jobs that a job with a matrix becomes.
@@ -17,16 +17,15 @@ const NAMES_BUDGET: Budget = Budget::mebibytes(1);
 pub struct Variant {
     /// The display name: the job's name, followed by the matrix values unless the name already uses `matrix`.
     pub name: String,
-    /// The runner must have all of these.
+    /// A node must have all of these labels to run the job.
     pub labels: Vec<String>,
-    /// The given contexts, with this variant's `matrix` and `strategy`.
+    /// The caller's contexts, plus this variant's `matrix` and `strategy`.
     pub contexts: Object,
 }
 
-/// The variants of a job in order, or a single one if the job has no matrix.
+/// Returns a job's variants in order. A job without a matrix has exactly one variant.
 ///
-/// Fails if the matrix is invalid or creates too many jobs, or if an expression cannot be evaluated. The
-/// error has the place.
+/// Fails if the matrix is invalid or creates too many jobs, or if an expression cannot be evaluated.
 pub fn variants(job: &Job, contexts: &Object) -> Result<Vec<Variant>, Diagnostic> {
     let found = EvaluatedStrategy::evaluate(job.strategy.as_ref(), contexts)?;
     let combinations = match &found.matrix {
@@ -44,19 +43,19 @@ pub fn variants(job: &Job, contexts: &Object) -> Result<Vec<Variant>, Diagnostic
         contexts.insert("matrix", matrix);
         contexts.insert("strategy", limits.context(index));
         let name = name(job, combination.as_deref(), &contexts)?;
-        count(job, &name, &mut budget)?;
+        add_to_budget(job, &name, &mut budget)?;
         Ok(Variant { name, labels: labels(job, &contexts, &mut budget)?, contexts })
     };
     combinations.iter().enumerate().map(variant).collect()
 }
 
-fn count(job: &Job, text: &String, budget: &mut Budget) -> Result<(), Diagnostic> {
+fn add_to_budget(job: &Job, text: &String, budget: &mut Budget) -> Result<(), Diagnostic> {
     budget
         .take(size_of_texts([text]))
         .map_err(|over| job.at.unsupported(format!("the names and labels of this job take {over}")))
 }
 
-/// The evaluated `strategy`, with the place of each part.
+/// The evaluated parts of `strategy`, each with its position for error messages.
 #[derive(Default)]
 struct EvaluatedStrategy {
     matrix: Option<(Position, Value)>,
@@ -153,7 +152,7 @@ fn resolve(template: &Template, contexts: &Object) -> Result<Value, Diagnostic> 
     template.resolve(contexts, &NoEnvironment).map_err(|(at, error)| at.invalid(error.to_string()))
 }
 
-/// Adds the matrix values, unless the job's name already uses `matrix`.
+/// Builds a variant's display name. Appends the matrix values, unless the job's name already uses `matrix`.
 fn name(job: &Job, combination: Option<&Object>, contexts: &Object) -> Result<String, Diagnostic> {
     let (text, names_matrix) = match &job.name {
         None => (job.id.value.clone(), false),
@@ -175,7 +174,7 @@ fn name(job: &Job, combination: Option<&Object>, contexts: &Object) -> Result<St
     })
 }
 
-/// A label may be an expression that gives a list.
+/// Evaluates the `runs-on` labels. An expression may yield a list of labels.
 fn labels(job: &Job, contexts: &Object, budget: &mut Budget) -> Result<Vec<String>, Diagnostic> {
     let Work::Steps(work) = &job.work else { return Ok(Vec::new()) };
     let mut labels = Vec::new();
@@ -188,7 +187,7 @@ fn labels(job: &Job, contexts: &Object, budget: &mut Budget) -> Result<Vec<Strin
         };
         for item in items {
             let text = item.as_text().to_string();
-            count(job, &text, budget)?;
+            add_to_budget(job, &text, budget)?;
             labels.push(text);
         }
     }

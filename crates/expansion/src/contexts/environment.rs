@@ -1,6 +1,6 @@
-//! Builds the environment variables of a job: those from its workflow file, then GitHub's documented
-//! variables, which the file cannot change (except `CI`), and the same values as `CI_*`. No shell ever parses
-//! the values.
+//! Builds a job's environment variables: first those from the workflow file, then GitHub's documented
+//! variables and their `CI_*` aliases. The file cannot override GitHub's variables, except for `CI`. The
+//! values never pass through a shell.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use domain::JobSpec;
 use super::JobFacts;
 use crate::contexts;
 
-/// A path of the workspace in every job's container.
+/// The workspace is available at this path in every job's container.
 pub const WORKSPACE: &str = "/workspace";
-/// Values of the context `github` that are also environment variables. The context has them in lower case.
+/// Fields of the `github` context that are also exported as `GITHUB_*` and `CI_*` environment variables.
 const GITHUB_VARIABLES: [&str; 27] = [
     "ACTOR",
     "ACTOR_ID",
@@ -42,8 +42,8 @@ const GITHUB_VARIABLES: [&str; 27] = [
     "WORKSPACE",
 ];
 
-/// The environment of a job's container. The workflow file's variables are included only if the job has no
-/// expressions. Otherwise they are set for each step.
+/// Builds the environment of a job's container. Includes the workflow file's variables only if the job does
+/// not use expressions. Otherwise those variables are set per step.
 #[must_use]
 pub fn job_environment(spec: &JobSpec, facts: JobFacts<'_>) -> BTreeMap<String, String> {
     let mut environment: BTreeMap<_, _> =
@@ -53,7 +53,7 @@ pub fn job_environment(spec: &JobSpec, facts: JobFacts<'_>) -> BTreeMap<String, 
     environment
 }
 
-/// The variables that no step can change.
+/// Builds the environment variables that steps cannot override.
 #[must_use]
 pub fn fixed_variables(facts: JobFacts<'_>) -> BTreeMap<String, String> {
     let fixed = [("TROUPE", "true"), ("GITHUB_ACTIONS", "true")];
@@ -66,12 +66,14 @@ pub fn fixed_variables(facts: JobFacts<'_>) -> BTreeMap<String, String> {
         if !value.is_empty() {
             environment.insert(format!("CI_{name}"), value.clone());
         }
-        // GitHub sets these two to nothing outside pull requests. An empty URL would be used as a URL.
+        // Omit empty values, so that programs do not use an empty URL. `BASE_REF` and `HEAD_REF` are the
+        // exception: GitHub sets them to empty strings outside pull requests.
         if !value.is_empty() || matches!(name, "BASE_REF" | "HEAD_REF") {
             environment.insert(format!("GITHUB_{name}"), value);
         }
     }
-    // Programs compare it with the ids in the API's answers, so it is never GitHub's number.
+    // `CI_RUN_ID` is Troupe's run id, not GitHub's numeric form, because programs compare it with ids from
+    // the API.
     let run = facts.first.map_or(facts.attempt.job.run, |first| first.full_rerun.unwrap_or(first.id));
     environment.insert("CI_RUN_ID".to_owned(), run.to_string());
     let runner = contexts::runner(&facts);

@@ -1,5 +1,5 @@
-//! Builds the expression contexts that are known when a job starts: those from the workflow, and those that
-//! only the node knows. Rules: GitHub, "Contexts reference".
+//! Builds the expression contexts that are known when a job starts, from the replicated state and the node's
+//! local facts. Rules: GitHub, "Contexts reference".
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,11 @@ pub mod urls;
 /// Directory where setup actions look for installed tools. An image may contain it.
 pub const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 
-/// What the contexts contain besides the job's specification.
+/// The facts about a job's run, node and container that its contexts are built from.
 #[derive(Debug, Clone, Copy)]
 pub struct JobFacts<'a> {
     pub run: &'a Run,
-    /// Set for a rerun.
+    /// The original run, if this run is a rerun.
     pub first: Option<&'a FirstRun>,
     /// The job's key in its workflow file.
     pub job: &'a str,
@@ -43,7 +43,7 @@ pub struct JobFacts<'a> {
     pub debug: bool,
 }
 
-/// The facts about a run that every node knows from the replicated state.
+/// Collects a run's facts from the replicated state, so the result is the same on every node.
 pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::RunFacts {
     contexts::RunFacts {
         workflow: run.name.to_string(),
@@ -56,11 +56,12 @@ pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&First
     }
 }
 
-/// The facts that follow from a repository's registration.
+/// Collects the run facts that depend only on the repository's registration.
 pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     let is_own =
         |forge: &Forge| repo.access.status.as_ref().is_some_and(|status| status.forge == forge.as_str());
-    // The clone URL of a forge below a path has more parts than its names.
+    // Also accept the name in the forge's API. It differs from the clone URL's path if the forge is served
+    // under a path prefix.
     let in_api = Forge::ALL.into_iter().find(is_own).map(|forge| urls::name_at_forge(repo, forge));
     contexts::RunFacts {
         repository: urls::repository(repo),
@@ -72,7 +73,7 @@ pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     }
 }
 
-/// What a job may do with the caches of its repository. None if it has no repository.
+/// Returns a job's access rights to its repository's caches, or None if the job has no repository.
 pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
     let run = state.runs.get(&job.run)?;
     let own = state.contexts.get(&job).and_then(|own| serde_json::from_str::<Json>(own).ok());
@@ -80,7 +81,7 @@ pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
     Some(CacheAccess::new(state, run.repo?, &run.event, stated))
 }
 
-/// The labels of all members.
+/// Returns the labels of all nodes in the cluster.
 pub fn cluster_labels(state: &ClusterState) -> BTreeSet<String> {
     let all = BTreeSet::from_iter(state.nodes.iter().flat_map(|(_, node)| node.labels.iter()));
     all.into_iter().map(str::to_owned).collect()
@@ -89,7 +90,8 @@ pub fn cluster_labels(state: &ClusterState) -> BTreeSet<String> {
 /// Builds all contexts of a job, by name.
 ///
 /// # Errors
-/// Says which part of the state cannot be read.
+/// Fails if the job's stored contexts cannot be parsed, or if its `needs` or passed secrets cannot be
+/// evaluated.
 pub fn job_contexts(
     state: &ClusterState,
     job: JobId,
@@ -103,7 +105,7 @@ pub fn job_contexts(
     if let Some(own) = state.contexts.get(&job).filter(|own| !own.is_empty()) {
         let mut own: Map<String, Json> = serde_json::from_str(own)
             .map_err(|error| format!("cannot read the contexts of job {job}: {error}"))?;
-        // Only the node reads these two, so expressions must not see them.
+        // The permissions and the cache mode are stored for the node only. Hide them from expressions.
         own.remove("permissions");
         own.remove(contexts::CACHE_MODE);
         // A called workflow has only the secrets that its caller passed.
@@ -134,7 +136,7 @@ pub fn job_contexts(
 /// The secret that jobs also see as `github.token`.
 pub const TOKEN: &str = "GITHUB_TOKEN";
 
-/// The context `github` with the repository's token, if it has one.
+/// Adds `token` to the `github` context, if the job has a `GITHUB_TOKEN` secret.
 fn with_token(github: Object, secrets: &JobSecrets) -> Object {
     match secrets.all().get(TOKEN) {
         Some(Ok(token)) => github.with([("token", Value::text(token))]),
@@ -147,7 +149,7 @@ fn with_token(github: Object, secrets: &JobSecrets) -> Object {
     }
 }
 
-/// The secrets of a called workflow. As on GitHub, it gets the token even if its caller does not pass it.
+/// Adds `GITHUB_TOKEN` to a called workflow's secrets. As on GitHub, the caller need not pass it explicitly.
 fn with_own_token(secrets: Value, own: &JobSecrets) -> Value {
     let Value::Object(passed) = &secrets else { return secrets };
     let mut all = (**passed).clone();
@@ -163,7 +165,7 @@ fn secrets_context(secrets: &SecretValues) -> Value {
     Value::Object(secrets_object(secrets).into())
 }
 
-/// A secret that cannot be decrypted fails only the expressions that use it.
+/// Builds the `secrets` object. A secret that cannot be decrypted fails only the expressions that use it.
 fn secrets_object(secrets: &SecretValues) -> Object {
     let mut context = Object::default();
     for (name, value) in secrets {
@@ -177,13 +179,13 @@ fn secrets_object(secrets: &SecretValues) -> Object {
 
 /// Maximum nesting of called workflows.
 const MAX_CALL_DEPTH: usize = 10;
-/// Maximum bytes of the secrets that one caller passes. More than a repository can have.
+/// Maximum total size of the secrets that one caller passes. A repository cannot store this much.
 const MAX_PASSED_BYTES: usize = 8 << 20;
 
 /// Evaluates the secrets that a caller passed to a called workflow, and adds them to `secrets`. `passed` maps
-/// their names to expressions over the caller's contexts, and the empty name to those contexts. If the caller
-/// was itself called, its contexts contain the secrets that it was given. Otherwise it has the repository's
-/// secrets.
+/// each secret's name to an expression, and maps the empty name to the caller's contexts. If the caller is
+/// itself a called workflow, those contexts include the secrets passed to it. Otherwise the expressions see
+/// the repository's secrets.
 fn evaluate_passed_secrets(
     passed: &Json,
     outer_contexts: &[(String, Value)],
@@ -204,8 +206,8 @@ fn evaluate_passed_secrets(
             contexts.insert(name, value);
         }
     }
-    // Add only those of the called workflow's contexts that are the same for the whole run. `insert` keeps
-    // existing names.
+    // From the called workflow's contexts, add only those that are the same for the whole run. `insert` does
+    // not overwrite the caller's entries.
     for (name, value) in
         outer_contexts.iter().filter(|(name, _)| matches!(&**name, "github" | "vars" | "secrets"))
     {
@@ -229,7 +231,7 @@ fn evaluate_passed_secrets(
     Ok(Value::Object(secrets.into()))
 }
 
-/// Names and values in the context `secrets`.
+/// Returns the names and values in the `secrets` context.
 pub fn secret_values(contexts: &[(String, Value)]) -> Vec<(String, String)> {
     let found = contexts.iter().find(|(name, _)| name == "secrets");
     let Some((_, Value::Object(secrets))) = found else { return Vec::new() };
@@ -270,7 +272,7 @@ pub fn runner(facts: &JobFacts<'_>) -> Object {
     runner
 }
 
-/// The machine's architecture by GitHub's name.
+/// Returns the machine's architecture as GitHub spells it in `runner.arch`.
 fn arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "X64",

@@ -1,5 +1,5 @@
-//! Builds the context `needs`: the results and outputs of the jobs that a job needs. Reads only the
-//! replicated state, and evaluates in a second step, which needs no state.
+//! Builds the `needs` context: the results and outputs of the jobs that a job needs. The data is first copied
+//! from the replicated state, so that it can then be evaluated without access to that state.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +12,10 @@ use workflow::graph;
 
 use super::run_facts;
 
-/// Maximum total size of the outputs of the called workflows that one job needs.
+/// Maximum total size of the called workflows' outputs in one job's `needs` context.
 const MAX_OUTPUT_BYTES: usize = 16 << 20;
 
-/// The jobs that a job needs, before any expression is evaluated.
+/// The results and unevaluated outputs of the jobs that a job needs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Needs(Vec<NeededJob>);
 
@@ -29,24 +29,24 @@ struct NeededJob {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum Outputs {
     Steps(Variables),
-    /// Expressions over the contexts and the jobs of a called workflow.
+    /// A called workflow's output expressions, with the contexts and jobs that they refer to.
     Call {
         expressions: Variables,
         contexts: String,
         jobs: Vec<NeededJob>,
     },
-    /// The outputs of the members. The one that finished last comes first, and wins.
+    /// The outputs of a matrix's jobs, latest finisher first. The first non-empty value of each output wins.
     Matrix(Vec<Outputs>),
 }
 
-/// Names and values of a repository's variables.
+/// Returns the names and values of a repository's variables.
 #[must_use]
 pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, String)> {
     let of = repo.into_iter().flat_map(|repo| state.variables_of(repo));
     of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// The variables that a job sees: those of its environment override those of its repository.
+/// Returns a job's variables. Its environment's variables override its repository's variables.
 #[must_use]
 pub fn job_variables(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
     let repo = state.runs.get(&id.run).and_then(|run| run.repo);
@@ -56,10 +56,10 @@ pub fn job_variables(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
     variables(state, repo).into_iter().chain(own).collect::<BTreeMap<_, _>>().into_iter().collect()
 }
 
-/// The context `needs` of a job.
+/// Builds a job's `needs` context.
 ///
 /// # Errors
-/// As [`Needs::evaluate`], or the job's run is not in the state.
+/// Fails if the job's run is not in the state, or if [`Needs::evaluate`] fails.
 pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
     let run = state.runs.get(&id.run).ok_or_else(|| format!("job {id} is not in the state"))?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
@@ -69,29 +69,29 @@ pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
 }
 
 impl Needs {
-    /// A member of a matrix has the needs of the matrix.
+    /// Copies the needed jobs from the state. A job in a matrix uses the `needs` of its matrix group.
     #[must_use]
     pub fn from_state(state: &ClusterState, id: JobId) -> Self {
-        let at = job_with_needs(state, id);
+        let at = owner_of_needs(state, id);
         let indexes = state.jobs.get(&at).into_iter().flat_map(|job| job.needs.iter());
         let ids = indexes.map(|index| JobId { index: *index, ..at });
         Self(ids.filter_map(|id| Some(needed_job(state, id, state.jobs.get(&id)?))).collect())
     }
 
-    /// The context `needs`.
+    /// Evaluates the outputs and builds the `needs` context.
     ///
     /// # Errors
-    /// The outputs of called workflows are too large.
+    /// Fails if the outputs of called workflows are too large.
     pub fn evaluate(&self, event: &Event, facts: &RunFacts) -> Result<Value, String> {
         Evaluation { event, facts, run_contexts: OnceCell::new(), computed_bytes: 0 }.jobs(&self.0)
     }
 }
 
-/// Names and results of all jobs that a job needs, directly or indirectly.
+/// Returns the names and results of all jobs that a job needs, directly or indirectly.
 #[must_use]
 pub fn ancestor_results(state: &ClusterState, id: JobId) -> Vec<(String, graph::Outcome)> {
     let mut seen = BTreeSet::new();
-    let mut open = vec![job_with_needs(state, id)];
+    let mut open = vec![owner_of_needs(state, id)];
     while let Some(next) = open.pop() {
         let needs = state.jobs.get(&next).map(|job| job.needs.clone());
         for need in needs.iter().flat_map(|needs| needs.iter()) {
@@ -108,12 +108,13 @@ pub fn ancestor_results(state: &ClusterState, id: JobId) -> Vec<(String, graph::
     seen.into_iter().filter_map(of).collect()
 }
 
-/// The job whose `needs` apply: for a member of a matrix, the matrix itself.
-fn job_with_needs(state: &ClusterState, id: JobId) -> JobId {
+/// Returns the job that holds this job's `needs`: the matrix group for a matrix job, and otherwise the job
+/// itself.
+fn owner_of_needs(state: &ClusterState, id: JobId) -> JobId {
     let group = state.jobs.get(&id).and_then(|job| job.group).map(|index| JobId { index, ..id });
     match group {
         Some(group) if !group_spec(state, group).is_some_and(|spec| spec.is_call) => {
-            job_with_needs(state, group)
+            owner_of_needs(state, group)
         }
         _ => id,
     }
@@ -126,7 +127,7 @@ fn group_spec(state: &ClusterState, id: JobId) -> Option<GroupSpec> {
         .ok()?
 }
 
-/// The job's id in its own workflow file.
+/// Returns the job's id within its own workflow file, without the prefix of any calling job.
 fn local_name(job: &Job) -> &str {
     job.key.rsplit('/').next().unwrap_or(&job.key)
 }
@@ -167,9 +168,10 @@ fn outputs(state: &ClusterState, id: JobId) -> Outputs {
 struct Evaluation<'a> {
     event: &'a Event,
     facts: &'a RunFacts,
-    /// The contexts `vars` and `github`. Only called workflows need them, and the payload may be large.
+    /// The `vars` and `github` contexts. Built lazily, because only called workflows need them and the
+    /// event's payload may be large.
     run_contexts: OnceCell<[(&'static str, Value); 2]>,
-    /// The bytes of all outputs that were computed.
+    /// The total size of the outputs evaluated so far.
     computed_bytes: usize,
 }
 
@@ -208,7 +210,7 @@ impl Evaluation<'_> {
             Outputs::Matrix(members) => {
                 for member in members {
                     let outputs = self.outputs(member)?;
-                    // `insert` keeps the first value. Empty ones do not count.
+                    // `insert` keeps the first value, so the last job to finish with a non-empty value wins.
                     for (name, value) in outputs.iter().filter(|(_, value)| !value.as_text().is_empty()) {
                         all.insert(name, value.clone());
                     }
@@ -218,7 +220,7 @@ impl Evaluation<'_> {
         Ok(all)
     }
 
-    /// The contexts for the outputs of a called workflow: its own inputs, the run, and its jobs.
+    /// Builds the contexts for a called workflow's outputs: its stored contexts, `jobs`, `github` and `vars`.
     fn called_workflow_contexts(&mut self, own: &str, jobs: &[NeededJob]) -> Result<Object, String> {
         let mut contexts = workflow::contexts::read(own);
         contexts.insert("jobs", self.jobs(jobs)?);

@@ -1,5 +1,5 @@
-//! Derives the addresses of a repository's forge from its clone URL and its API URL. Pure. Never guesses an
-//! address that these do not contain.
+//! Derives a forge's URLs from a repository's clone URL and API URL. Performs no I/O, and leaves a URL empty
+//! rather than guessing it.
 
 use domain::Repo;
 use forge::Forge;
@@ -10,19 +10,19 @@ pub fn forge_urls(repo: &Repo) -> Urls {
     derive_urls(&repo.clone_url, repo.access.status.as_ref().map_or("", |status| &status.api_url))
 }
 
-/// The repository's name on its forge, `owner/name`, from the path of its clone URL. If that path has no
-/// owner, its name in Troupe.
+/// Returns the repository's `owner/name` from its clone URL. Falls back to the repository's name in Troupe if
+/// the URL's path has no owner.
 pub fn repository(repo: &Repo) -> String {
     repository_path(&repo.clone_url).unwrap_or_else(|| repo.name.to_string())
 }
 
-/// The repository's name in the API of its forge.
+/// Returns the name by which the forge's API knows the repository.
 pub fn name_at_forge(repo: &Repo, forge: Forge) -> String {
     api_name(repo.name.as_str(), &repo.clone_url, forge)
 }
 
-/// The name is the path of the clone URL. Bitbucket Data Center has one part before it (`scm`), and only
-/// GitLab has more than two parts. If the name in this cluster is the end of that path, it is used instead.
+/// Derives the API name from the clone URL's path: the whole path for GitLab, and the last two segments for
+/// other forges. If the path ends with the `owner/name` registered in Troupe, that name is used instead.
 fn api_name(name: &str, clone_url: &str, forge: Forge) -> String {
     let path = match clone_url.split_once("://") {
         Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
@@ -40,7 +40,7 @@ fn api_name(name: &str, clone_url: &str, forge: Forge) -> String {
     }
 }
 
-/// The host in a clone URL, also of the form `git@HOST:PATH`.
+/// Returns the host of a clone URL. Also accepts the form `git@HOST:PATH`.
 pub fn host(clone_url: &str) -> Option<String> {
     match Url::parse(clone_url) {
         Ok(url) => url.host_str().map(str::to_owned),
@@ -48,7 +48,7 @@ pub fn host(clone_url: &str) -> Option<String> {
     }
 }
 
-/// The host of the repositories that belong to an API.
+/// Returns the git host for a forge's API URL, such as `github.com` for `https://api.github.com`.
 pub fn host_of_api(api_url: &str) -> Option<String> {
     host(&server_of_api(api_url)?)
 }
@@ -56,12 +56,12 @@ pub fn host_of_api(api_url: &str) -> Option<String> {
 fn repository_path(clone_url: &str) -> Option<String> {
     let path = match Url::parse(clone_url) {
         Ok(url) => url.path().to_owned(),
-        // `git@HOST:PATH`
+        // Not a URL, so assume the form `git@HOST:PATH`.
         Err(_) => clone_url.split_once(':')?.1.to_owned(),
     };
     let path = path.trim_matches('/');
     let path = path.strip_suffix(".git").unwrap_or(path);
-    // Bitbucket Data Center serves git below this path.
+    // Bitbucket Data Center serves its git repositories under `/scm`.
     let path = path.strip_prefix("scm/").unwrap_or(path);
     path.contains('/').then(|| path.to_owned())
 }
@@ -76,7 +76,7 @@ fn derive_urls(clone_url: &str, api_url: &str) -> Urls {
     Urls { graphql: graphql(api), api: api.to_owned(), server }
 }
 
-/// The part of an HTTP URL before its path.
+/// Returns the scheme, host and port of an HTTP or HTTPS URL.
 fn origin(text: &str) -> Option<String> {
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
     Some(url.origin().ascii_serialization())
@@ -91,7 +91,7 @@ fn server_of_api(api: &str) -> Option<String> {
     })
 }
 
-/// The GraphQL address. Only GitHub and GitLab have one.
+/// Derives the GraphQL URL from the API URL. Empty for forges other than GitHub and GitLab.
 fn graphql(api: &str) -> String {
     match api.strip_suffix("/api/v3").or_else(|| api.strip_suffix("/api/v4")) {
         Some(server) => format!("{server}/api/graphql"),

@@ -1,5 +1,5 @@
-//! Limits the deliveries that a node expands at the same time. Each holds its workflow files, and a blocking thread
-//! while it waits for a git server.
+//! Limits how many deliveries a node expands at once. Each expansion holds its workflow files in memory, and
+//! occupies a blocking thread while it waits for a git server.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -10,9 +10,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum total size of the workflow files that expansions hold in memory.
 const MAX_BYTES: usize = 16 * MAX_WORKFLOWS_BYTES;
-/// The smallest reservation. It limits expansions to half of Tokio's 512 blocking threads.
+/// The minimum size of a reservation. It allows at most 256 expansions, half of Tokio's blocking threads.
 const MIN_BYTES: usize = MAX_BYTES / 256;
-/// Keeps one repository from using all the capacity.
+/// Maximum concurrent expansions per repository, so that one repository cannot use all the capacity.
 const MAX_PER_REPOSITORY: usize = 12;
 
 #[derive(Debug)]
@@ -34,7 +34,8 @@ impl Default for ExpansionCapacity {
 }
 
 impl ExpansionCapacity {
-    /// Waits for enough capacity for the largest workflow files that a commit may have.
+    /// Waits until the maximum size of a commit's workflow files can be reserved. Shrink the reservation once
+    /// the real size is known.
     pub(super) async fn reserve(&self, repo: RepoId) -> Reservation {
         let _repository_permit = self.repository_semaphore(repo).acquire_owned().await.ok();
         let bytes = Arc::clone(&self.bytes).acquire_many_owned(MAX_WORKFLOWS_BYTES as u32).await.ok();

@@ -1,4 +1,4 @@
-//! Builds the commands that end a delivery.
+//! Builds the `ExpandDelivery` commands that record a delivery's result.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ pub(super) async fn expansion_command(
     }))
 }
 
-/// The command that ends a delivery which cannot be expanded. The error says why it waits instead, if it may
-/// be expanded later.
+/// Builds the command that closes a delivery whose expansion failed. Returns `Err` with the reason if the
+/// delivery should be retried instead.
 pub(super) fn failure_command(
     error: ExpansionError,
     id: DeliveryId,
@@ -61,8 +61,9 @@ pub(super) fn failure_command(
     }))
 }
 
-/// Returns the same expansion with a single run instead of all its runs.
-pub(super) fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
+/// Returns a function that builds a copy of an `ExpandDelivery` command with a single replacement run. Used
+/// as a fallback when the original command is too large.
+pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
     let Command::ExpandDelivery(domain::ExpandDelivery {
         delivery,
         fence,

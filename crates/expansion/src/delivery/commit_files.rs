@@ -1,5 +1,5 @@
-//! Reads a repository's files at one commit, and the paths that an event changed, for the expansion.
-//! Blocking: use it only on threads that may block.
+//! Gives an expansion access to a repository's files at one commit and to the event's changed paths. The
+//! methods block, so call them only from blocking threads.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -16,17 +16,17 @@ use crate::isolation::tasks::{Repository, WorkflowFiles};
 
 pub(super) struct CommitFiles {
     mirrors: Mirrors,
-    /// Published actions.
+    /// Resolves and reads actions from other repositories.
     pins: ActionPins,
     repo: RepoId,
     commit: String,
-    /// The workflow files, which were read before.
+    /// The commit's workflow files, which are already in memory.
     workflow_files: WorkflowFiles,
     event: Event,
-    /// Other files that were read. They are cached because the runs may be created more than once.
+    /// Caches the other files that were read, because the runs may be created more than once.
     file_cache: Mutex<HashMap<String, Option<Vec<u8>>>>,
     changed: OnceLock<Option<Vec<String>>>,
-    /// The head of a pull request whose event names another commit.
+    /// The pull request's head, if it differs from the event's commit. Used to list the changed paths.
     head: Option<Source>,
     runtime: Handle,
 }
@@ -57,12 +57,12 @@ impl CommitFiles {
         }
     }
 
-    /// Why an action or a file could not be read now.
+    /// Returns the temporary error, if any, that kept an action or a file from being read.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.pins.transient_error()
     }
 
-    /// Whether any file that was read contains this word, in any case.
+    /// Returns true if any file read so far contains the word, ignoring case.
     pub(super) fn any_file_contains(&self, word: &str) -> bool {
         let read = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner);
         self.workflow_files.iter().any(|(_, bytes)| contains_word(bytes, word))
@@ -95,7 +95,7 @@ impl CommitFiles {
 }
 
 impl Repository for CommitFiles {
-    /// None if git cannot tell; path filters then match.
+    /// Returns None if git cannot list the changed paths. Every path filter then matches.
     fn changed(&self) -> Option<Vec<String>> {
         self.changed.get_or_init(|| self.list_changed_paths(&self.event)).clone()
     }

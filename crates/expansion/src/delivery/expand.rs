@@ -1,4 +1,4 @@
-//! Expands one delivery and proposes the result: its runs, its end, or a later retry.
+//! Expands one delivery and proposes the result to the cluster: its runs, a failure, or a later retry.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use domain::{ClusterState, Command, Delivery, DeliveryId, DeliveryState, Fence, 
 use raft_store::replica::{ProposeError, SharedReplica};
 use tracing::{Instrument, error_span};
 
-use super::commands::{expansion_command, failure_command, with_one_run};
+use super::commands::{expansion_command, failure_command, single_run_fallback};
 use super::failure::{self, ExpansionError, failed_run};
 use super::reader;
 use super::retry::retry_delay;
@@ -14,7 +14,7 @@ use super::runs::ExpansionInputs;
 use super::sources::WorkflowSources;
 use crate::clock;
 
-/// How many times the runs of a delivery are created, if other deliveries take their run numbers first.
+/// Maximum number of tries to create a delivery's runs when other deliveries keep taking their run numbers.
 const MAX_TRIES: usize = 5;
 
 pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: DeliveryId, fence: Fence) {
@@ -25,7 +25,7 @@ pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: Deli
     }
     let repo = state.repos.get(&delivery.repo);
     let name = repo.map(|repo| repo.name.to_string());
-    // The span has the level of errors, so that the ids are in the log whatever its level.
+    // Use an error-level span, so that the ids appear in the log at every log level.
     let span = error_span!(parent: None, "delivery", %id, repo = name.as_deref());
     let expansion = async {
         let read = reader::read(&state, sources, &delivery).await;
@@ -34,7 +34,7 @@ pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: Deli
     expansion.instrument(span).await;
 }
 
-/// Creates and proposes the runs, and does so again if other deliveries have taken their numbers.
+/// Creates and proposes the runs. Retries if another delivery has taken their run numbers in the meantime.
 async fn propose_runs(
     replica: &SharedReplica,
     mut state: Arc<ClusterState>,
@@ -57,7 +57,7 @@ async fn propose_runs(
         } else {
             0
         };
-        let build_fallback = with_one_run(&command);
+        let build_fallback = single_run_fallback(&command);
         match replica.propose(command).await {
             // `AlreadyDone` means that another run has the same numeric id.
             Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
@@ -73,7 +73,7 @@ async fn propose_runs(
             Ok(_) => {
                 tracing::info!(delivery = %id, repo = name, runs, "expanded a delivery");
             }
-            // Trying again would not help, so create a failed run.
+            // The command is too large, so retrying cannot help. Propose a single failed run instead.
             Err(error @ ProposeError::TooLarge { .. }) => {
                 let why = failure::too_large_reason(error);
                 if let Some(fallback) = build_fallback.map(|record| record(failed_run("workflows", &why)))
@@ -82,7 +82,7 @@ async fn propose_runs(
                     tracing::warn!(delivery = %id, %error, "cannot report that an expansion failed");
                 }
             }
-            // The leader orders the expansion again.
+            // No retry is needed here, because the leader will request the expansion again.
             Err(error) => tracing::debug!(delivery = %id, %error, "cannot report an expansion yet"),
         }
         return;
@@ -91,8 +91,7 @@ async fn propose_runs(
     defer(replica, delivery, id, fence, reason).await;
 }
 
-/// The later of this node's clock and the cluster's time, because the result is compared with the cluster's
-/// time.
+/// Returns the node's time, but never earlier than the cluster's time, which the result is compared with.
 fn now(replica: &SharedReplica) -> Timestamp {
     clock::now().max(replica.state().now)
 }
@@ -112,7 +111,7 @@ async fn defer(
             tracing::warn!(%delivery, %refusal, "the deferral of a delivery was refused")
         }
         Ok(_) => {}
-        // The leader orders the expansion again.
+        // No retry is needed here, because the leader will request the expansion again.
         Err(error) => tracing::debug!(%delivery, %error, "cannot defer a delivery"),
     }
 }

@@ -1,5 +1,5 @@
-//! Decides what happens to a delivery that cannot be expanded: it waits if the cause may go away, and
-//! otherwise ends with a reason. Pure.
+//! Decides what happens when a delivery cannot be expanded. The delivery is retried if the cause may be
+//! temporary, and is otherwise closed with a reason.
 
 use domain::{Delivery, Event, EventKind, NewRun, Release, Timestamp};
 use git::Error;
@@ -8,17 +8,18 @@ use workflow::contexts;
 use crate::isolation;
 use crate::run_factory::RunFactory;
 
-/// Failed tries after which a commit counts as missing. They take about two minutes, because a forge's git
-/// replicas may lag behind its webhooks.
+/// The number of failed tries before a commit counts as missing. These tries span about two minutes, because
+/// a forge's git replicas may lag behind its webhooks.
 const MAX_TRIES_FOR_COMMIT: u16 = 8;
 /// Minimum wait in milliseconds before a commit counts as missing. Later pushes to the ref trigger extra
 /// tries, but the forge's replicas do not catch up faster.
 const MIN_COMMIT_WAIT_MILLIS: u64 = 100_000;
-/// Tries for a delivery that names a ref and no commit, and for one that crashes its expander.
+/// Maximum number of tries if the delivery's ref is missing, or if the expander process crashes.
 const MAX_TRIES: u16 = 3;
 /// How long to wait for a git server, in milliseconds (7 days).
 const MAX_WAIT_MILLIS: u64 = 7 * 24 * 3600 * 1000;
-/// How long a schedule waits for a git server (1 hour). Nobody watches it, so it must fail early to be noticed.
+/// How long a scheduled run waits for a git server (1 hour). Nobody is watching such a run, so it must fail
+/// early for the problem to be noticed.
 const MAX_SCHEDULE_WAIT_MILLIS: u64 = 3600 * 1000;
 
 /// Why a delivery cannot be expanded. The texts are shown to users and contain no secrets.
@@ -63,19 +64,19 @@ impl From<isolation::Error> for ExpansionError {
     }
 }
 
-/// The reason for runs that the cluster cannot store together.
+/// Builds the failure reason for an event whose runs are too large to store together.
 pub(super) fn too_large_reason(size: impl std::fmt::Display) -> String {
     format!("its workflows create too much for one event: {size}")
 }
 
-/// What to do with the delivery.
+/// What to do with a delivery after a failed expansion.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FailureAction {
-    /// Try again later, for this reason.
+    /// Try again later. Holds the reason for the delay.
     Retry(String),
-    /// Create this failed run, which says why.
+    /// Close the delivery with this failed run, which shows the error.
     Failed(Box<NewRun>),
-    /// Create no run. The delivery shows this reason.
+    /// Close the delivery without a run, and show this reason on the delivery.
     NoRun(String),
 }
 
@@ -128,20 +129,21 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
     FailureAction::Failed(failed_run(path, &why).into())
 }
 
-/// Whether somebody expects a run. Nobody does for most events of a forge, such as comments.
+/// Returns true if users expect this kind of event to start a run. Most forge events, such as comments,
+/// usually start none.
 fn is_run_expected(kind: EventKind) -> bool {
     use EventKind::{AdHoc, RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
     matches!(kind, AdHoc | RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
 }
 
-/// Whether the event's pull request is closed, even if the event is a later one, such as a new label.
+/// Returns true if the event closes a pull request, or is about a pull request that is already closed.
 pub(super) fn is_closed(event: &Event) -> bool {
     let payload = contexts::payload(event);
     contexts::text_at(&payload, &["action"]) == "closed"
         || contexts::text_at(&payload, &["pull_request", "state"]) == "closed"
 }
 
-/// A failed run that says why no workflow could run.
+/// Builds a failed run that tells the user why no workflow could run.
 pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
     let id = workflow::Mint::run_id(&mut RunFactory { release: Release::FIRST });
     NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))

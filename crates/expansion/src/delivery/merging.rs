@@ -1,4 +1,4 @@
-//! Finds or creates the merge commit of a pull request, and the base that its changes are compared with.
+//! Finds or creates a pull request's merge commit, and finds the base commit for listing its changes.
 
 use std::time::Instant;
 
@@ -10,8 +10,8 @@ use workflow::expression::Value;
 use super::failure::is_closed;
 use super::payloads::commit_at;
 
-/// Where forges name the commit that a merge has put on the base. A squash may have no other.
-const MERGE_COMMITS: [&[&str]; 5] = [
+/// The payload fields in which the various forges name a pull request's merge or squash commit.
+const MERGE_COMMIT_FIELDS: [&[&str]; 5] = [
     &["pull_request", "merge_commit_sha"],
     &["object_attributes", "merge_commit_sha"],
     &["object_attributes", "squash_commit_sha"],
@@ -23,12 +23,12 @@ fn is_merged(payload: &Value) -> bool {
     contexts::text_at(payload, &["pull_request", "merged"]) == "true"
 }
 
-/// The merge commit of a pull request. Empty if the payload has none.
+/// Returns the merge commit's id from the payload, or an empty string if the payload has none.
 fn merge_commit(payload: &Value) -> String {
-    commit_at(payload, &MERGE_COMMITS).unwrap_or_default()
+    commit_at(payload, &MERGE_COMMIT_FIELDS).unwrap_or_default()
 }
 
-/// The commit with which a pull request was merged into its base. None if it was not merged.
+/// Finds the commit that merged a pull request into its base. Returns None if the pull request is not merged.
 pub(super) async fn find_merge_on_base(
     mirrors: &Mirrors,
     event: &Event,
@@ -38,12 +38,12 @@ pub(super) async fn find_merge_on_base(
     if !is_merged(&payload) {
         return Ok(None);
     }
-    // If the forge names no commit, this finds the head of the base branch.
+    // If the payload names no merge commit, this resolves to the head of the base branch.
     let commit = mirrors.ensure_on_ref(&source(&event.base_ref, &merge_commit(&payload))).await?.commit;
     Ok(Some(Merge { git_ref: event.base_ref.clone(), commit, object: String::new() }))
 }
 
-/// Merges the head of a pull request into its base. The inner error says why that is not possible.
+/// Merges a pull request's head into its base. The inner error is a conflict or a missing base branch.
 pub(super) async fn try_merge(
     mirrors: &Mirrors,
     event: &Event,
@@ -67,16 +67,18 @@ pub(super) async fn try_merge(
     })
 }
 
-/// A run that fails at once under its own name, so that a required status says why.
+/// Replaces a run with a failed run of the same name, so that a required status check shows the merge error.
 pub(super) fn conflict_run(run: NewRun, why: &str) -> NewRun {
     NewRun { name: run.name, title: run.title, ..NewRun::failed(run.id, run.path, why.to_owned()) }
 }
 
-/// The base ref of a pull request, then the commits that the base may have had before the merge.
+/// Lists the revisions to compare a pull request with: first its base ref, then the commits that the base may
+/// have pointed to before the merge.
 pub(super) fn base_candidates(event: &Event) -> Vec<String> {
     let payload = contexts::payload(event);
     let commit_id_at = |path: &[&str]| Some(contexts::text_at(&payload, path)).filter(|id| is_commit_id(id));
-    // After a fast-forward, the parent is a commit of the pull request.
+    // Use the merge commit's parent, except after a fast-forward, where the parent belongs to the pull
+    // request.
     let merge = Some(merge_commit(&payload)).filter(|id| is_merged(&payload) && !id.is_empty());
     let is_head =
         |id: &String| contexts::text_at(&payload, &["pull_request", "head", "sha"]).starts_with(id.as_str());

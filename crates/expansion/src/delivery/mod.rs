@@ -1,9 +1,9 @@
 //! Expands an accepted delivery into runs: reads the workflow files at its commit, expands them and proposes
 //! all runs in one entry.
 //!
-//! If something outside fails, such as a git server, the delivery is deferred with the reason. If it can
-//! never be expanded, it ends (see `failure`). An error in a workflow file becomes a failed run, which the
-//! workflow crate creates. The files are parsed only in a child process (see `isolation`).
+//! If an external service such as a git server fails, the delivery is retried later. If it can never be
+//! expanded, it is closed (see `failure`). The `workflow` crate turns an error in a workflow file into a
+//! failed run. The files are parsed only in a child process (see `isolation`).
 
 mod capacity;
 mod commands;

@@ -9,20 +9,19 @@ use workflow::contexts;
 
 /// How many of the latest deliveries are searched.
 const MAX_SEARCHED_DELIVERIES: usize = 1000;
-/// Maximum number of commits that are returned, because git is asked about each.
+/// Maximum number of candidate commits to return. Each one costs a git query.
 const MAX_COMMITS: usize = 50;
 
-/// Lists commits of earlier deliveries for the same ref that may be newer than this delivery's commit, most
-/// recent delivery first. If the history of one of them contains the delivery's commit, that one was pushed
-/// later.
+/// Lists the commits of earlier deliveries for the same ref that may be newer than `commit`, most recent
+/// delivery first. A candidate really is newer if its history contains `commit`, which the caller checks.
 pub(super) fn possibly_newer_commits<'a>(
     state: &'a ClusterState,
     delivery: &'a Delivery,
     commit: &'a str,
 ) -> Vec<&'a str> {
     let event = &delivery.event;
-    // A push without `before` may be a manual request to build an older commit. Pull request events without it do
-    // not change the commit.
+    // Skip events without `before`. Such a push may be a manual request to build an older commit, and such a
+    // pull request event does not change the commit.
     let is_created = || contexts::text_at(&contexts::payload(event), &["created"]) == "true";
     let may_be_late = match event.kind {
         EventKind::Push => !event.before.is_empty() || is_created(),
@@ -41,8 +40,7 @@ pub(super) fn possibly_newer_commits<'a>(
     let others = state.deliveries.iter().rev().take(MAX_SEARCHED_DELIVERIES).map(|(_, other)| other);
     let mut others: Vec<_> = others.filter(is_before).collect();
     others.sort_by_key(|other| Reverse(*other.accepted));
-    // Each push starts at the commit where the previous one ended. Follow that chain back to find older
-    // commits.
+    // A push's `before` is the previous push's commit. Follow that chain back to rule out the older commits.
     let (mut older, mut open) = (BTreeSet::from([commit, ""]), vec![event.before.as_str()]);
     while let Some(end) = open.pop() {
         if older.insert(end) {

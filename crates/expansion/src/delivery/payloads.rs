@@ -1,10 +1,10 @@
-//! Completes the payloads of events that no forge has sent. Pure.
+//! Completes the payloads of events that Troupe creates itself, such as dispatches and schedules.
 
 use domain::limits::MAX_PAYLOAD_BYTES;
 use serde_json::{Map, Value, json};
 use workflow::contexts::RunFacts;
 
-/// The payload with its `ref`, if it has one, replaced by the full ref.
+/// Returns the payload with its `ref` field, if there is one, replaced by the full ref name.
 pub(super) fn with_ref(payload: &str, git_ref: &str) -> String {
     match serde_json::from_str::<Value>(payload) {
         Ok(mut payload) if payload.get("ref").is_some() => {
@@ -15,7 +15,8 @@ pub(super) fn with_ref(payload: &str, git_ref: &str) -> String {
     }
 }
 
-/// The payload with `repository`, which every event has on GitHub. None if it has one, or has no room for it.
+/// Adds the `repository` field, which every GitHub event has. Returns None if the payload already has the
+/// field or would become too large.
 pub(super) fn with_repository(payload: &str, facts: &RunFacts, default_ref: &str) -> Option<String> {
     let mut payload: Map<_, _> =
         if payload.is_empty() { Map::new() } else { serde_json::from_str(payload).ok()? };
@@ -33,7 +34,8 @@ pub(super) fn with_repository(payload: &str, facts: &RunFacts, default_ref: &str
     Some(Value::Object(payload).to_string()).filter(|text| is_new && text.len() <= MAX_PAYLOAD_BYTES)
 }
 
-/// The first of these fields that holds a commit id. Bitbucket shortens ids to 12 digits.
+/// Returns the first commit id found at any of the payload `paths`. Accepts ids as short as Bitbucket's 12
+/// digits.
 pub(super) fn commit_at(payload: &workflow::expression::Value, paths: &[&[&str]]) -> Option<String> {
     let mut values = paths.iter().map(|path| workflow::contexts::text_at(payload, path));
     values.find(|id| (12..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_hexdigit()))

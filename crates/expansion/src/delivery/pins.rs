@@ -1,5 +1,5 @@
-//! Finds the commits of published actions while runs are created, and reads their files. Blocking: use it only
-//! on threads that may block.
+//! Resolves the refs of published actions to commits, and reads their files. The methods block, so call them
+//! only from blocking threads.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,9 +19,9 @@ pub struct ActionPins {
     rules: Arc<ActionRules>,
     /// Private repositories whose actions the runs may use.
     shared: Vec<CloneUrl>,
-    /// By repository and ref. All runs of a delivery use the same commits.
+    /// Resolved commits, keyed by `REPOSITORY@REF`, so that all runs of a delivery use the same commits.
     cache: Mutex<HashMap<String, PinResult>>,
-    /// Why an action could not be looked up now. The runs must then be created again later.
+    /// The first temporary lookup error. If it is set, the runs must be created again later.
     transient_error: Mutex<Option<ExpansionError>>,
     runtime: Handle,
 }
@@ -52,7 +52,8 @@ impl ActionPins {
     }
 
     fn look_up(&self, at: &Remote) -> PinResult {
-        // The runs are dropped anyway, and each lookup may take as long as the one that failed.
+        // Skip lookups after a temporary error. The runs will be discarded, and each lookup could be as slow
+        // as the failed one.
         if self.transient_error().is_some() {
             return PinResult::Unknown;
         }
@@ -100,7 +101,7 @@ impl ActionPins {
         why
     }
 
-    /// Why a git server could not be reached, if that happened.
+    /// Returns the error message if a lookup failed because a git server was unavailable.
     pub fn outage(&self) -> Option<String> {
         match self.transient_error()? {
             ExpansionError::Unavailable(why) | ExpansionError::Crashed(why) => Some(why),
@@ -108,7 +109,7 @@ impl ActionPins {
         }
     }
 
-    /// Why the runs cannot be created now. The next try looks everything up again.
+    /// Returns the first temporary error, if any. The caller must then discard the runs and retry later.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

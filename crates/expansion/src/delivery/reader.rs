@@ -25,7 +25,7 @@ pub(super) async fn read(
     sources: &WorkflowSources,
     delivery: &Delivery,
 ) -> Result<ExpansionInputs, ExpansionError> {
-    // The deliveries of a removed repository are removed with it. This node just has not applied that yet.
+    // Removing a repository also removes its deliveries, so treat a missing repository as temporary.
     let gone = || ExpansionError::Unavailable("its repository was removed".to_owned());
     let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
     let mirrors = &sources.mirrors;
@@ -47,7 +47,7 @@ struct DeliveryReader<'a> {
 /// Where the workflow files of an event come from.
 struct WorkflowOrigin {
     commit: String,
-    /// The head of a pull request whose event names another commit.
+    /// The pull request's head, if it differs from the event's commit.
     head: Option<Source>,
     /// Why the pull request cannot be merged.
     conflict: Option<String>,
@@ -132,12 +132,12 @@ impl DeliveryReader<'_> {
         Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
     }
 
-    /// Why the event must not run, if a later push to its ref was delivered first.
+    /// Returns a skip reason if a later push to the same ref was delivered before this event.
     async fn why_outdated(&self, event: &Event) -> Result<Option<String>, Error> {
         let Event { git_ref, commit, .. } = event;
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
             if self.mirrors.contains(self.delivery.repo, later, commit).await {
-                // After a force push that removes commits, the branch does point to this commit.
+                // The event is not outdated if a force push has moved the branch back to this commit.
                 let is_outdated = self.current_commit(git_ref).await? != *commit;
                 return Ok(is_outdated.then(|| {
                     format!("the forge sent it late: {later}, pushed to {git_ref} after it, arrived first")
@@ -147,9 +147,9 @@ impl DeliveryReader<'_> {
         Ok(None)
     }
 
-    /// Why the event must not run, if the message of its commit asks to skip it.
+    /// Returns a skip reason if the commit message contains a marker such as `[skip ci]`.
     async fn why_skipped(&self, event: &Event) -> Result<Option<String>, Error> {
-        // The head of a merged pull request may be gone.
+        // Do not read the message of a merged pull request, because its head commit may be gone.
         let is_merged = event.merge.as_ref().is_some_and(|merge| merge.object.is_empty());
         if is_merged || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
             return Ok(None);
@@ -158,7 +158,8 @@ impl DeliveryReader<'_> {
         Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
     }
 
-    /// Gives the event its full ref and, if it follows a run, its payload. Returns a warning if no ref is left.
+    /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. Returns a warning if
+    /// the event's ref does not contain its commit.
     fn complete_ref_and_payload(&self, event: &mut Event, git_ref: String) -> Option<String> {
         let warning = (git_ref.is_empty() && !event.git_ref.is_empty()).then(|| {
             format!(
@@ -178,11 +179,12 @@ impl DeliveryReader<'_> {
         warning
     }
 
-    /// Finds the commit with the workflow files, and merges a pull request if its repository builds merges.
+    /// Finds the commit to read workflow files from. Also merges a pull request, if the repository builds
+    /// merges.
     async fn resolve_origin(&self, event: &mut Event, is_own: bool) -> Result<WorkflowOrigin, Error> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
-        // Strangers must not decide what runs here, so a pull request from a fork uses the workflows of its
-        // target branch.
+        // Outsiders must not control what runs, so a pull request from a fork uses its target branch's
+        // workflows.
         let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
         let mut conflict = None;
         if self.builds_merge() && is_own && event.merge.is_none() {
@@ -202,8 +204,8 @@ impl DeliveryReader<'_> {
         Ok(WorkflowOrigin { commit, head, conflict })
     }
 
-    /// The triggers of the default branch, after a push to that branch. Reads the branch as it is now,
-    /// because pushes are not expanded in order.
+    /// Reads the default branch's triggers after a push to it. Uses the branch's current head rather than the
+    /// pushed commit, because pushes may be expanded out of order.
     async fn read_triggers(
         &self,
         event: &Event,
@@ -217,7 +219,7 @@ impl DeliveryReader<'_> {
         let files = match head == event.commit {
             true => Arc::clone(pushed),
             false => match self.mirrors.read_workflows(self.delivery.repo, &head).await {
-                // The push that caused this gets a failed run that says so. The earlier triggers stay.
+                // Keep the previous triggers. The push that made the files too large gets its own failed run.
                 Err(Error::TooLarge { .. }) => return Ok(None),
                 read => read?.into(),
             },
@@ -226,7 +228,8 @@ impl DeliveryReader<'_> {
         Ok(Some(self.sources.isolation.run(task, Arc::new(NoFiles)).await?))
     }
 
-    /// Builds the task for the child process. Adds to the event what a forge would have sent with it.
+    /// Builds the task for the child process. Fills in the event's default inputs and `repository` field, as
+    /// a forge would.
     async fn expand_task(
         &self,
         mut event: Event,

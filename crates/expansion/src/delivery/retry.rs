@@ -6,7 +6,7 @@ use common::Backoff;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
-/// The pause before try `tries + 1`.
+/// Returns how long to wait after `tries` failed tries. The delay grows from one second to five minutes.
 pub fn retry_delay(tries: u16) -> Duration {
     BACKOFF.delay(tries.saturating_sub(1).into())
 }

@@ -22,25 +22,24 @@ pub(super) struct ExpansionInputs {
 
 pub(super) enum Workflows {
     Files(Box<WorkflowSet>),
-    /// The files cannot be used. This failed run says why.
+    /// The workflow files cannot be used. Holds a failed run that shows the error.
     Unusable(Box<NewRun>),
-    /// No workflow runs, for this reason.
+    /// The event starts no workflows. Holds the reason.
     Skipped(String),
 }
 
-/// The runs of a delivery.
 pub(super) struct CreatedRuns {
     pub(super) runs: Vec<NewRun>,
     /// Why there are no runs. Empty if there are some.
     pub(super) reason: String,
-    /// Whether the runs depend on their numbers. They must then be created again if other runs take the
-    /// numbers first.
+    /// Whether the workflow files mention `run_number`. If so, the runs must be created again when other runs
+    /// take their numbers first.
     pub(super) uses_run_numbers: bool,
 }
 
 /// Workflow files, and the data for their expansion.
 pub(super) struct WorkflowSet {
-    /// Lacks the run numbers, which are filled in for each try.
+    /// The expansion task. Its run numbers are filled in anew for each try.
     pub(super) task: Expand,
     pub(super) commit_files: Arc<CommitFiles>,
     pub(super) isolation: Isolation,
@@ -52,7 +51,7 @@ pub(super) struct WorkflowSet {
 }
 
 impl Workflows {
-    /// Creates the runs, with the run numbers that are next in this state.
+    /// Creates the runs, numbered with the next free run numbers in `state`.
     pub(super) async fn create_runs(
         &self,
         state: &Arc<ClusterState>,
@@ -88,7 +87,8 @@ impl Workflows {
             run.warnings.extend(own.map(|(_, warning)| warning.clone()));
         }
         let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
-        // Files that never name `run_number` but reach it in another way get the number that is next now.
+        // This text search misses indirect uses such as `toJSON(github)`. Those see the number that is free
+        // now, which another run may still take.
         let commit_files = Arc::clone(&files.commit_files);
         let uses_run_numbers =
             spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
@@ -97,7 +97,7 @@ impl Workflows {
 }
 
 impl WorkflowSet {
-    /// The task with the run numbers that are next in this state.
+    /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
         let mut task = Expand { release: state.release, ..self.task.clone() };
         let counted = self.task.files.iter().filter(|_| state.release >= Release::SECOND);
@@ -108,7 +108,7 @@ impl WorkflowSet {
     }
 }
 
-/// The number that the next run of a repository gets.
+/// Returns the number that the repository's next run will get.
 pub(super) fn next_run_number(state: &ClusterState, repo: RepoId) -> u64 {
     state.repos.get(&repo).map_or(1, |repo| repo.next_number)
 }

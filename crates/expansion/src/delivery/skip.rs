@@ -4,12 +4,12 @@
 const MARKS: [&str; 5] = ["[skip ci]", "[ci skip]", "[no ci]", "[skip actions]", "[actions skip]"];
 const TRAILERS: [&str; 2] = ["skip-checks:true", "skip-checks: true"];
 
-/// Returns the words that ask to skip the runs, if there are any.
+/// Returns the skip marker in a commit message, such as `[skip ci]`, if there is one.
 pub(super) fn find_marker(message: &str) -> Option<&'static str> {
     MARKS.into_iter().find(|mark| message.contains(mark)).or_else(|| trailer(message))
 }
 
-/// Checks the last line, if only trailers stand between it and two empty lines.
+/// Finds a `skip-checks` trailer. It must be the last line of a trailer block that follows two empty lines.
 fn trailer(message: &str) -> Option<&'static str> {
     let message = message.replace("\r\n", "\n");
     let (_, trailers) = message.trim_end().rsplit_once("\n\n\n")?;

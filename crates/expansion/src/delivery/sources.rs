@@ -1,4 +1,4 @@
-//! What the expansions of a node share.
+//! The resources that all expansions on a node share.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::isolation::Isolation;
 use crate::isolation::tasks::WorkflowFiles;
 use crate::published::ActionRules;
 
-/// Where workflow files are read from, and where they are parsed.
+/// The git mirrors that workflow files are read from, and the child processes that parse them.
 #[derive(Debug, Clone)]
 pub struct WorkflowSources {
     pub(super) mirrors: Mirrors,
@@ -26,7 +26,8 @@ impl WorkflowSources {
         Self { mirrors, rules, isolation, capacity: Arc::default() }
     }
 
-    /// Waits for capacity, then reads the workflow files of a commit. Hold the reservation as long as the files.
+    /// Waits for capacity, then reads a commit's workflow files. Keep the reservation until the files are
+    /// dropped.
     pub(super) async fn read_workflows(
         &self,
         repo: RepoId,

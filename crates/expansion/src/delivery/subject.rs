@@ -1,4 +1,5 @@
-//! Finds the commit that an event is about, and checks that the event may name it.
+//! Resolves an event's commit, and verifies that the commit belongs to the repository and ref that the event
+//! claims.
 
 use std::time::Instant;
 
@@ -12,7 +13,8 @@ pub(super) struct EventCommit {
     /// The full ref, which contains the commit. Empty if only the commit is known.
     pub git_ref: String,
     pub commit: String,
-    /// Whether the commit belongs to the repository. If not, the workflow files must come from another one.
+    /// Whether the commit belongs to the repository. If not, the workflow files must come from a different
+    /// commit.
     pub is_own: bool,
 }
 
@@ -24,7 +26,7 @@ pub(super) async fn resolve(
 ) -> Result<EventCommit, ExpansionError> {
     let named = source(&event.git_ref, &event.commit);
     if let Some(merge) = &*event.merge {
-        // The pull request is merged, so its head is not built, and need not exist any more.
+        // A merged pull request builds its merge commit, so its head commit need not exist any more.
         let commit = match mirrors.ensure(&named).await {
             Err(Error::NoSuchCommit { .. }) if is_commit_id(&event.commit) => event.commit.clone(),
             Err(Error::NoSuchCommit { .. }) => merge.commit.clone(),
@@ -46,9 +48,9 @@ pub(super) async fn resolve(
     Ok(EventCommit { git_ref, commit, is_own: true })
 }
 
-/// If a pull request claims to come from the repository itself, its commit must be on one of the repository's
-/// branches. Otherwise it may be a stranger's commit. Once the pull request is closed, its branch may be gone, so its
-/// runs use the workflow files of the target branch.
+/// Resolves a pull request's head commit. If the pull request claims to come from the repository itself, the
+/// commit must be on one of its branches or tags. Otherwise the commit could be an outsider's. A closed pull
+/// request's branch may be gone, in which case its runs use the target branch's workflow files.
 async fn resolve_pull_request(
     mirrors: &Mirrors,
     event: &Event,
@@ -58,9 +60,10 @@ async fn resolve_pull_request(
     let is_own = event.has_foreign_head() || mirrors.is_on_branch_or_tag(named, &commit).await?;
     if !event.has_foreign_head() && !failure::is_closed(event) {
         if !is_own {
-            return Err(on_no_branch(&commit));
+            return Err(not_on_branch_error(&commit));
         }
-        // Bitbucket Data Center may update its refs only when somebody looks at the pull request.
+        // Skip the ref check for Bitbucket Data Center, which may update a pull request's refs only when
+        // someone views it.
         if !git_ref.starts_with("refs/pull-requests/") {
             match mirrors.ensure_on_ref(named).await {
                 // Some forges have no refs for pull requests.
@@ -72,7 +75,8 @@ async fn resolve_pull_request(
     Ok(EventCommit { git_ref, commit, is_own })
 }
 
-/// Services also deploy pull requests of strangers, and may pair any commit with any ref.
+/// Resolves a deployment's commit, which must be on a branch or tag. Keeps the ref only if it contains the
+/// commit. Deployment services also deploy outsiders' pull requests, and may pair any commit with any ref.
 async fn resolve_deployment(
     mirrors: &Mirrors,
     named: &Source,
@@ -80,7 +84,7 @@ async fn resolve_deployment(
 ) -> Result<EventCommit, ExpansionError> {
     let commit = mirrors.ensure(named).await?.commit;
     if !mirrors.is_on_branch_or_tag(named, &commit).await? {
-        return Err(on_no_branch(&commit));
+        return Err(not_on_branch_error(&commit));
     }
     let containing = async {
         // GitHub does not say whether a branch or a tag was deployed.
@@ -96,12 +100,12 @@ async fn resolve_deployment(
     Ok(EventCommit { git_ref, commit, is_own: true })
 }
 
-fn on_no_branch(commit: &str) -> ExpansionError {
+fn not_on_branch_error(commit: &str) -> ExpansionError {
     ExpansionError::Missing(format!("{commit} was found on no branch of the repository"))
 }
 
-/// Where the head of a pull request is, if the runs do not use it: `paths` filters do. If the forge has other refs
-/// for pull requests, the commit is found by its id.
+/// Returns where to fetch a pull request's head if the runs build a different commit. `paths` filters still
+/// need the head. If the forge does not have `refs/pull/` refs, the head is found by its commit id.
 pub(super) fn pull_request_source(
     event: &Event,
     source: impl Fn(&str, &str) -> Source,

@@ -8,15 +8,16 @@ use workflow::expression::Value;
 use super::commit_files::contains_word;
 use super::payloads::commit_at;
 
-/// Where forges name the head of the pull request that an event is about.
-const HEADS: [&[&str]; 4] = [
+/// The payload fields in which the various forges name a pull request's head commit.
+const HEAD_COMMIT_FIELDS: [&[&str]; 4] = [
     &["pull_request", "head", "sha"],
     &["merge_request", "last_commit", "id"],
     &["pullrequest", "source", "commit", "hash"],
     &["pullRequest", "fromRef", "latestCommit"],
 ];
 
-/// The ref that `event` builds must contain its commit (see `subject`). `source` is its repository.
+/// Determines an event's trust level and related facts. `subject` must already have checked that the event's
+/// ref contains its commit. `source` identifies the repository.
 pub(super) async fn verify(
     state: &ClusterState,
     mirrors: &Mirrors,
@@ -36,8 +37,8 @@ pub(super) async fn verify(
     Ok(VerifiedFacts { level, is_protected, default_ref, pull_request_head })
 }
 
-/// Warnings for the workflow files that seem to use an id of the forge which nobody has registered, with their paths.
-/// Blocks while it searches the files.
+/// Returns a path and a warning for each workflow file that mentions a repository or owner id that was not
+/// registered. Scans all files, so call it from a blocking thread.
 pub(super) fn unknown_id_warnings(
     trust: &TrustSettings,
     files: &[(String, Vec<u8>)],
@@ -60,16 +61,17 @@ pub(super) fn unknown_id_warnings(
     warnings
 }
 
-/// Empty unless the event builds the default branch and is about a pull request.
+/// Finds the pull request's head commit for a `pull_request_target` or `issue_comment` event. Returns an
+/// empty string for other events, or if no head is found.
 async fn pull_request_head(mirrors: &Mirrors, event: &Event, source: Source) -> Result<String, Error> {
     if !matches!(event.kind, EventKind::PullRequestTarget | EventKind::IssueComment) {
         return Ok(String::new());
     }
     let payload = contexts::payload(event);
-    if let Some(head) = commit_at(&payload, &HEADS) {
+    if let Some(head) = commit_at(&payload, &HEAD_COMMIT_FIELDS) {
         return Ok(head);
     }
-    // The comments of GitHub and Gitea name no commit.
+    // Comment payloads from GitHub and Gitea have no commit, so fetch the pull request's ref.
     let Some(number) = commented_pull_request(&payload) else { return Ok(String::new()) };
     match mirrors.ensure(&Source { git_ref: format!("refs/pull/{number}/head"), ..source }).await {
         Err(Error::NoSuchCommit { .. }) => Ok(String::new()),

@@ -5,8 +5,8 @@ use domain::{ClusterState, Event, EventKind, Outcome, RunId};
 use serde_json::json;
 use workflow::contexts;
 
-/// The payload for the run `cause`. `event_payload` is the event's own payload, which names the action. Empty if the
-/// run has been deleted.
+/// Builds the payload that describes the run `cause`. The action, `requested` or `completed`, is taken from
+/// `event_payload`. Returns an empty string if the run has been deleted.
 pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -> String {
     let Some(run) = state.runs.get(&cause) else { return String::new() };
     // Describe the run as it was at the time of the event. It may have ended since.
@@ -19,7 +19,7 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -
         Outcome::TimedOut => "timed_out",
         Outcome::Failed | Outcome::Lost => "failure",
     });
-    // The id and number that the run's own jobs saw.
+    // Use the same run id and number that the run's own jobs saw.
     let facts = crate::contexts::run_facts(None, cause, run, state.first_runs.get(&cause));
     let workflow_run = json!({
         "id": facts.run_id.parse::<u64>().map_or_else(|_| json!(facts.run_id), |number| json!(number)),
@@ -38,7 +38,7 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -
     json!({ "action": action, "workflow_run": workflow_run, "workflow": { "name": &*run.name, "path": &*run.path } }).to_string()
 }
 
-/// The run's branch, as GitHub defines it: the head branch for a pull request, the tag's name for a tag.
+/// Returns `head_branch` as GitHub defines it: a pull request's head branch, or else the branch or tag name.
 fn head_branch(event: &Event) -> String {
     let git_ref = &event.git_ref;
     if event.kind.builds_pull_request() || event.kind == EventKind::PullRequestTarget {

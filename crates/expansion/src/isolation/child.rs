@@ -1,6 +1,6 @@
-//! The child process: limits itself, performs one task from its standard input, and ends.
+//! The expander child process. It sets its resource limits, runs one task from standard input, and exits.
 //!
-//! Must not open repositories or connections. It asks its node for everything.
+//! The child must not open repositories or connections. It requests all data from its parent, the node.
 
 use std::cell::{OnceCell, RefCell};
 use std::fs;
@@ -17,10 +17,11 @@ use super::messages::{self, Header, Lookup, Request};
 use super::tasks::{AnyTask, Repository, Task};
 use super::{MAX_CPU_SECONDS, MAX_MEMORY_MIB};
 
-/// Runs as the child. Call it before any thread is started, because threads reserve address space.
+/// The child process's entry point. Call it before starting any thread, because threads reserve address
+/// space.
 ///
 /// # Errors
-/// The limits cannot be set, or the node has gone.
+/// Fails if the resource limits cannot be set, or if communication with the node fails.
 pub fn serve() -> io::Result<()> {
     limit_self()?;
     match receive()? {
@@ -33,13 +34,13 @@ pub fn serve() -> io::Result<()> {
 }
 
 fn limit_self() -> io::Result<()> {
-    // If the machine or its cgroup runs out of memory before the limit is reached, the kernel then ends this
-    // process rather than the node. Some sandboxes refuse it, and the limit works without it.
+    // Make the kernel's OOM killer pick this process rather than the node. Ignore errors: some sandboxes
+    // forbid the write, and the memory limit works without it.
     drop(fs::write("/proc/self/oom_score_adj", "1000"));
     // The binary and its libraries count as address space, too.
     lower_limit(Resource::As, mapped_bytes()? + (MAX_MEMORY_MIB << 20))?;
     lower_limit(Resource::Cpu, MAX_CPU_SECONDS)?;
-    // Whoever can push must not be able to fill the disk with core dumps.
+    // Disable core dumps, so that a pushed workflow that crashes the child cannot fill the disk.
     Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }
 
@@ -50,7 +51,7 @@ fn mapped_bytes() -> io::Result<u64> {
     kibibytes.map(|size| size << 10).ok_or_else(|| io::Error::other("/proc/self/status has no VmSize"))
 }
 
-/// Keeps a lower limit that the node already has.
+/// Lowers a soft resource limit to `limit`. Keeps an inherited limit that is already lower.
 fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
     let Rlimit { current, maximum } = getrlimit(resource);
     let current = Some(current.map_or(limit, |current| current.min(limit)));
@@ -63,7 +64,7 @@ fn perform(task: impl Task) -> io::Result<()> {
     if let Some(error) = node.error.take() {
         return Err(error);
     }
-    match messages::oversize(&output) {
+    match messages::size_if_too_large(&output) {
         Some(bytes) => send(&Request::TooLarge(bytes)),
         None => send(&Request::Done).and_then(|()| send(&output)),
     }
@@ -83,12 +84,12 @@ fn receive<T: DeserializeOwned>() -> io::Result<T> {
     messages::decode_value(&bytes)
 }
 
-/// The repository, as the node answers for it.
+/// Gives a task access to the repository by forwarding each lookup to the node.
 #[derive(Default)]
 struct RemoteRepository {
     /// The changed paths, cached because every workflow with a path filter needs them.
     changed: OnceCell<Option<Vec<String>>>,
-    /// A lookup failed, so the output is wrong.
+    /// Set if a lookup failed. The task's output is then unreliable and must be discarded.
     error: RefCell<Option<io::Error>>,
 }
 

@@ -1,4 +1,4 @@
-//! What a node and its child send each other: frames of a length and an encoded value.
+//! The protocol between a node and its child process. Each frame is a length followed by an encoded value.
 //!
 //! The node sends a task. The child sends requests, and the node answers each lookup with one frame.
 
@@ -11,17 +11,17 @@ use workflow::Remote;
 
 use super::tasks::Repository;
 
-/// From the child to the node.
+/// A message from the child to the node.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Request {
     Lookup(Lookup),
     /// The next frame is the task's output.
     Done,
-    /// The output has this many bytes, and fits into no frame.
+    /// The task's output is too large for a frame. Holds its size in bytes.
     TooLarge(u64),
 }
 
-/// A call of a method of [`Repository`].
+/// A [`Repository`] method call that the child forwards to the node.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Lookup {
     File(String),
@@ -32,7 +32,7 @@ pub(super) enum Lookup {
 }
 
 impl Lookup {
-    /// The frame with the answer. Blocking.
+    /// Performs the lookup and returns the encoded response frame. May block.
     pub(super) fn answer(&self, repository: &dyn Repository) -> io::Result<Vec<u8>> {
         match self {
             Self::File(uses) => encode_frame(&repository.file(uses)),
@@ -44,11 +44,11 @@ impl Lookup {
     }
 }
 
-/// The length of a frame's value.
+/// A frame's header: the value's length as a little-endian `u32`.
 pub(super) type Header = [u8; 4];
 
-/// The size of a value, if it is too large for a frame.
-pub(super) fn oversize<T: Serialize>(value: &T) -> Option<u64> {
+/// Returns a value's encoded size if it is too large for a frame, and otherwise None.
+pub(super) fn size_if_too_large<T: Serialize>(value: &T) -> Option<u64> {
     Some(codec::size_of(value)).filter(|bytes| *bytes > codec::MAX_BYTES as u64)
 }
 

@@ -18,10 +18,11 @@ use tasks::{AnyTask, Repository, Task};
 
 pub use child::serve;
 
-/// The only argument with which a program is started as the child. It must then call [`serve`].
+/// The command-line argument that starts a program as the child process. The program must then call
+/// [`serve`].
 pub const CHILD_ARGUMENT: &str = "--expander";
 
-/// The resource limits of a child.
+/// A child's memory limit, in addition to the size of its binary and libraries.
 const MAX_MEMORY_MIB: u64 = 512;
 const MAX_CPU_SECONDS: u64 = 30;
 /// Maximum number of concurrent children of one [`Isolation`].
@@ -29,7 +30,8 @@ const MAX_CHILDREN: usize = 4;
 
 type SharedRepository = Arc<dyn Repository + Send + Sync>;
 
-/// Where tasks run. The default is a thread without limits, for tests that have no program to start.
+/// Runs tasks in child processes. The default value runs them on a thread without limits, which is meant for
+/// tests.
 #[derive(Debug, Clone, Default)]
 pub struct Isolation {
     children: Option<Arc<Children>>,
@@ -41,7 +43,7 @@ struct Children {
     permits: Semaphore,
 }
 
-/// Why a task has no output. The texts are shown to users.
+/// Why a task failed. The messages are shown to users.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// This node has a problem. The task may succeed later.
@@ -69,8 +71,8 @@ pub enum Crash {
 }
 
 impl Crash {
-    /// The pauses before further tries. The kernel kills a child first when a build has taken all memory, and that
-    /// passes.
+    /// Returns the delay before each retry. A killed child gets several slow retries, because the kernel
+    /// kills it first when a build temporarily uses all memory.
     const fn retry_delays(self) -> &'static [Duration] {
         const KILLED: &[Duration] =
             &[Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
@@ -90,8 +92,8 @@ impl Isolation {
         Self { children: Some(Arc::new(children)) }
     }
 
-    /// Performs a task. After a crash it tries again, because something else may have killed the child.
-    /// Dropping the future kills the child.
+    /// Runs a task. Retries after a crash, because the cause may lie outside the task. Dropping the future
+    /// kills the child.
     pub async fn run<T: Task>(&self, task: T, repository: SharedRepository) -> Result<T::Output, Error> {
         let Some(children) = &self.children else {
             let output = spawn_blocking(move || task.perform(&*repository));
@@ -116,9 +118,9 @@ impl Isolation {
     }
 }
 
-/// Encodes on a blocking thread, because a task may be megabytes large.
+/// Encodes a task on a blocking thread, because a task can be several megabytes in size.
 async fn encode_task(task: AnyTask) -> Result<Vec<u8>, Error> {
-    let frame = spawn_blocking(move || match messages::oversize(&task) {
+    let frame = spawn_blocking(move || match messages::size_if_too_large(&task) {
         Some(bytes) => Err(Error::TooLarge(bytes)),
         None => messages::encode_frame(&task).map_err(Error::Start),
     });

@@ -18,22 +18,23 @@ use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
 use storage::traced::spawn_blocking;
 
-/// A child waits this long for a lookup. It is then killed, and started again when the answer is there, so that a
-/// slow git server keeps no other task from running.
+/// How long a child may wait for one lookup. After that the child is killed, and restarted once the answer
+/// has arrived. This keeps a slow git server from blocking other tasks.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limits the total time of a child's lookups. Otherwise many slow ones would look like a child that hangs.
+/// Limits the total time of a child's lookups, so that many slow lookups are not mistaken for a hung child.
 const TOTAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Ends a child that hangs without using processor time.
+/// Wall-clock limit for a child. Catches a child that hangs without using CPU time.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(240);
-/// Bytes of a child's error output that are kept.
+/// Only this much of a child's standard error is kept.
 const MAX_STDERR_BYTES: u64 = 4096;
 
-/// Runs one task, and keeps slow answers across restarts of the child.
+/// Runs one task, possibly in several successive children, and caches the answers to slow lookups between
+/// them.
 pub(super) struct TaskSession {
-    /// The frame with the task.
+    /// The encoded task, which is sent to each new child.
     task: Vec<u8>,
     repository: SharedRepository,
-    /// The frames that answer the lookups which were too slow for an earlier child.
+    /// The encoded answers to lookups that timed out in an earlier child.
     answers: Vec<(Lookup, Vec<u8>)>,
 }
 
@@ -53,14 +54,14 @@ impl TaskSession {
         Self { task, repository, answers: Vec::new() }
     }
 
-    /// The child has ended when this returns.
+    /// Starts a child and runs the task in it. The child has always exited when this function returns.
     pub(super) async fn run_in_new_child<T: DeserializeOwned>(
         &self,
         program: &Path,
     ) -> Result<ChildOutcome<T>, Error> {
         let mut command = Command::new(program);
         command.arg0("troupe").arg(CHILD_ARGUMENT).kill_on_drop(true);
-        // In a group of its own, it does not get the Ctrl-C that is meant for the node.
+        // Use a separate process group, so that a Ctrl-C meant for the node does not reach the child.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(Error::Start)?;
         let (Some(input), Some(output), Some(errors)) =
@@ -74,11 +75,11 @@ impl TaskSession {
             drop(child.start_kill());
             (outcome, child.wait().await)
         };
-        let ((outcome, status), errors) = tokio::join!(exchange, read_prefix(errors));
+        let ((outcome, status), errors) = tokio::join!(exchange, read_stderr_start(errors));
         let (crash, error) = match outcome {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(error)) => {
-                (classify_crash(status.as_ref().ok().filter(|_| has_ended(&error)), &errors), error)
+                (classify_crash(status.as_ref().ok().filter(|_| child_exited_by_itself(&error)), &errors), error)
             }
             Err(elapsed) => (Crash::Time, elapsed.into()),
         };
@@ -87,7 +88,7 @@ impl TaskSession {
         Err(Error::Crashed(crash))
     }
 
-    /// Waits for the answer, and keeps it for the next child. Git has its own time limit.
+    /// Waits for a slow lookup and caches its answer for the next child. Git's own timeout bounds the wait.
     pub(super) async fn await_slow_lookup(
         &mut self,
         SlowLookup { lookup, answer }: SlowLookup,
@@ -97,7 +98,8 @@ impl TaskSession {
         Ok(())
     }
 
-    /// The outer error means that the connection to the child failed.
+    /// Sends the task and answers the child's lookups until it is done. The outer error means that
+    /// communication with the child failed.
     async fn exchange_frames<T: DeserializeOwned>(
         &self,
         mut input: impl AsyncWrite + Unpin,
@@ -136,21 +138,24 @@ async fn receive<T: DeserializeOwned>(output: &mut (impl AsyncRead + Unpin)) -> 
     messages::decode_value(&bytes)
 }
 
-/// Reads to the end, so that the child never blocks, and keeps the beginning.
-async fn read_prefix(mut errors: impl AsyncRead + Unpin) -> String {
+/// Returns the start of a child's standard error. Drains the rest, so that the child never blocks on the
+/// pipe.
+async fn read_stderr_start(mut errors: impl AsyncRead + Unpin) -> String {
     let mut prefix = Vec::new();
-    // What was read before an error is still of use.
+    // Ignore read errors, because partial output is still useful.
     drop((&mut errors).take(MAX_STDERR_BYTES).read_to_end(&mut prefix).await);
     drop(tokio::io::copy(&mut errors, &mut tokio::io::sink()).await);
     String::from_utf8_lossy(&prefix).trim().to_owned()
 }
 
-/// After other errors the child still ran, so its status only shows that the node has killed it.
-fn has_ended(error: &io::Error) -> bool {
+/// Returns true if the error shows that the child exited on its own. After any other error the node killed
+/// the child, so the exit status says nothing about the cause.
+fn child_exited_by_itself(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe)
 }
 
-/// Rust's runtime aborts for both memory and stack. Only its message tells them apart.
+/// Determines why a child crashed. Rust aborts on both allocation failure and stack overflow, so only the
+/// error output tells them apart.
 fn classify_crash(status: Option<&ExitStatus>, errors: &str) -> Crash {
     if errors.contains("memory allocation of") {
         Crash::Memory

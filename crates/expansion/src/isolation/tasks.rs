@@ -1,4 +1,5 @@
-//! The work that reads people's workflow files. Each task holds all its input, so it needs no state.
+//! The tasks that parse user-written workflow files. Each task carries all its input, so it needs no cluster
+//! state.
 
 use std::sync::Arc;
 
@@ -13,12 +14,12 @@ use workflow::{DecisionInput, ExpansionInput, NoFiles};
 use crate::contexts::needs::Needs;
 use crate::run_factory::RunFactory;
 
-/// The workflow files of a commit: path and bytes.
+/// The path and contents of each workflow file in a commit.
 pub type WorkflowFiles = Arc<[(String, Vec<u8>)]>;
 
-/// What a task may look up while it runs. Blocking.
+/// The repository data that a task can look up while it runs. The methods may block.
 pub trait Repository: Files {
-    /// The paths that the event changed. None if they are not known.
+    /// Returns the paths that the event changed, or None if they are unknown.
     fn changed(&self) -> Option<Vec<String>>;
 }
 
@@ -31,11 +32,11 @@ impl Repository for NoFiles {
 pub trait Task: Into<AnyTask> + Send + 'static {
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Blocking.
+    /// Runs the task on the current thread. May block.
     fn perform(self, repository: &dyn Repository) -> Self::Output;
 }
 
-/// A task on its way to the child. Both ends are the same binary, so the encoding may change at any time.
+/// A task as it is sent to the child. Node and child are the same binary, so the encoding need not be stable.
 #[derive(Serialize, Deserialize)]
 pub enum AnyTask {
     Expand(Box<Expand>),
@@ -76,7 +77,8 @@ impl Task for Expand {
         let occasion =
             ExpansionInput { event, only_path, facts, files: repository, changed: &|| repository.changed() };
         let runs = workflow::expand(files, &occasion, &mut RunFactory { release: *release });
-        // Before release 0.3, one large run would make the command for all of them too large.
+        // Until all nodes run release 0.3, the size limit is lower. Fail an oversized run by itself, so that
+        // it does not make the whole delivery's command too large.
         let limit = domain::limits::spec_bytes(*release);
         let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
             bytes if bytes > limit => {
@@ -92,7 +94,7 @@ impl Task for Expand {
     }
 }
 
-/// Finds what starts the workflows of a branch.
+/// Extracts the triggers and schedules from a branch's workflow files.
 #[derive(Serialize, Deserialize)]
 pub struct ReadTriggers {
     pub files: WorkflowFiles,
@@ -107,7 +109,7 @@ impl Task for ReadTriggers {
     }
 }
 
-/// Adds the default inputs of a workflow to a dispatch.
+/// Fills in a workflow's default inputs in a `workflow_dispatch` event.
 #[derive(Serialize, Deserialize)]
 pub struct FillInputs {
     pub event: Event,
@@ -122,7 +124,7 @@ impl Task for FillInputs {
     }
 }
 
-/// Decides a job that depends on how others ended. See [`DecisionInput`].
+/// Decides a deferred job once the jobs that it needs have ended. See [`DecisionInput`].
 #[derive(Serialize, Deserialize)]
 pub struct Decide {
     pub undecided: UndecidedSpec,
@@ -153,7 +155,7 @@ impl Task for Decide {
     }
 }
 
-/// Reads the action of a step that a running job has reached.
+/// Reads and compiles an action when a running job reaches its step.
 #[derive(Serialize, Deserialize)]
 pub struct ReadAction {
     pub late: DeferredAction,

@@ -1,5 +1,5 @@
-//! Converts the steps that wait for background steps. `parallel` is short for background steps and a wait.
-//! Rules: actions/runner `JobExtension.cs`.
+//! Compiles the steps that wait for background steps. A `parallel` step is shorthand for several background
+//! steps followed by a wait step. Rules: actions/runner `JobExtension.cs`.
 
 use domain::{Action, StepSpec};
 
@@ -7,8 +7,8 @@ use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Located, Step};
 
-/// The number of steps once each `parallel` is written out.
-pub(super) fn count(steps: &[Step]) -> usize {
+/// Counts the steps, including the members of each `parallel` step.
+pub(super) fn count_steps(steps: &[Step]) -> usize {
     let members = |step: &Step| match &step.action {
         model::Action::Parallel(members) => members.len(),
         _ => 0,
@@ -16,7 +16,8 @@ pub(super) fn count(steps: &[Step]) -> usize {
     steps.len() + steps.iter().map(members).sum::<usize>()
 }
 
-/// Waits for the background steps among `earlier` that have these ids.
+/// Builds an action that waits for the background steps with these ids. Reports ids that are not in
+/// `earlier`.
 pub(super) fn wait(
     ids: &[Located<String>],
     cancel: bool,
@@ -37,7 +38,8 @@ pub(super) fn wait(
     Action::Wait { steps: ids.iter().filter_map(&mut find).collect(), cancel }
 }
 
-/// Waits for the background steps from the index `from` on, except for those that another step has waited for.
+/// Builds an action that waits for all background steps from index `from` on. Skips the steps that an earlier
+/// wait step already covers.
 pub(super) fn wait_for_rest(earlier: &[StepSpec], from: usize) -> Action {
     let is_covered = |index: &u16| {
         earlier.iter().any(|step| matches!(&step.action, Action::Wait { steps, .. } if steps.contains(index)))
@@ -49,8 +51,8 @@ pub(super) fn wait_for_rest(earlier: &[StepSpec], from: usize) -> Action {
     }
 }
 
-/// Only scripts and JavaScript actions can run beside other steps.
-pub(super) fn check(action: &Action, at: Position, diags: &mut Diagnostics) {
+/// Reports an action that cannot run in the background. Only scripts and JavaScript actions can.
+pub(super) fn check_can_run(action: &Action, at: Position, diags: &mut Diagnostics) {
     let kind = match action {
         Action::Wait { .. } => return diags.invalid(at, "a step in `parallel` must have `run` or `uses`"),
         Action::Composite { .. } => "a composite action",
@@ -58,7 +60,7 @@ pub(super) fn check(action: &Action, at: Position, diags: &mut Diagnostics) {
         Action::Program(program) if matches!(program.runtime, domain::Runtime::Container { .. }) => {
             "a container"
         }
-        // Built-in actions always end by themselves.
+        // Built-in actions need no warning, because they always terminate on their own.
         Action::Run { .. } | Action::Program(_) | Action::Native { .. } => return,
     };
     diags.warn(

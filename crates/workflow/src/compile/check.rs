@@ -13,7 +13,7 @@ use crate::model::{
 };
 use crate::remote::Remote;
 
-/// Each pattern is tried on every changed file, so both their number and their length are limited.
+/// Maximum number of patterns in a filter. Each pattern is matched against every changed file.
 const MAX_PATTERNS: usize = 100;
 
 /// Events that never start a workflow, and why.
@@ -55,14 +55,16 @@ pub(crate) fn check(
     let is_complete = missing.is_empty();
     missing.into_iter().for_each(|(at, why)| diags.unsupported(at, why));
     if is_complete {
-        // A called workflow that asks for more permissions than its caller has does not get them.
+        // Assume that the repository grants all permissions. When the run is created, a called workflow is
+        // still limited to its caller's permissions.
         check_and_record_calls(workflow, source, files, &Permissions::WriteAll)
             .into_iter()
             .for_each(|one| diags.add(one));
     }
 }
 
-/// GitHub warns here too: there, every later run of the default branch restores such caches.
+/// Warns if a workflow that outsiders can trigger is set to save caches. GitHub gives a warning too, because
+/// on GitHub every later run of the default branch restores such caches.
 fn warn_of_untrusted_cache_writes(workflow: &Workflow, diags: &mut Diagnostics) {
     let mut events = workflow.on.iter().map(|trigger| trigger.event.value.as_str());
     let Some(event) = events.find(|name| EventKind::from_name(name).is_some_and(EventKind::is_outside))
@@ -76,7 +78,8 @@ fn warn_of_untrusted_cache_writes(workflow: &Workflow, diags: &mut Diagnostics) 
     }
 }
 
-/// Why a called workflow is not available. None if it is, or if nobody can tell here.
+/// Returns why a called workflow is unavailable. Returns None if the workflow is available, or if its
+/// repository cannot be queried here.
 fn why_call_is_unavailable(
     call: &Call,
     source: Option<&ActionSource>,

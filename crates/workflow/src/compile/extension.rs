@@ -1,4 +1,4 @@
-//! Reads a job's `x-troupe`: settings that GitHub's language does not have.
+//! Parses a job's `x-troupe` key, which holds the settings that GitHub Actions does not have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,29 +15,30 @@ use crate::yaml::Node;
 
 /// Default for `retry.attempts`.
 const DEFAULT_ATTEMPTS: u16 = 3;
-/// Patterns per job.
+/// Maximum number of artifact patterns per job.
 const MAX_PATTERNS: usize = 64;
 const MAX_PATTERN_BYTES: usize = 1024;
-/// Thousandths of a CPU.
+/// Allowed range of `resources.cpus`, in thousandths of a CPU.
 const CPU_MILLIS: std::ops::RangeInclusive<u32> = 100..=256_000;
-/// Less than 16 MiB cannot run a shell. The maximum is 4 TiB.
+/// Allowed range of `resources.memory`: from 16 MiB, which a shell needs, to 4 TiB.
 const MEMORY_MIB: std::ops::RangeInclusive<u32> = 16..=4 * 1024 * 1024;
-/// The maximum is 1 PiB.
+/// Allowed range of `resources.disk`: up to 1 PiB.
 const DISK_MIB: std::ops::RangeInclusive<u32> = 1..=1 << 30;
 const KEYS: [&str; 9] =
     ["artifacts", "priority", "resources", "retry", "spread", "require", "prefer", "tolerate", "preemptible"];
 
-/// The defaults apply to jobs without `x-troupe`.
+/// A job's parsed `x-troupe` settings. Jobs without that key get the `Default` value.
 #[derive(Debug)]
 pub(crate) struct Extension {
     pub artifacts: Vec<String>,
     pub priority: i8,
     pub resources: Resources,
-    /// The job names neither CPUs nor memory.
+    /// True if the job sets neither `cpus` nor `memory`.
     pub is_unsized: bool,
     pub retry: Retry,
     pub spread: bool,
-    /// The requirements that all jobs of a matrix share. `placement` has the others.
+    /// The node requirements that are the same for all jobs of a matrix. Requirements that may contain
+    /// expressions are in `placement`.
     pub requirements: Requirements,
     pub placement: Placement,
 }
@@ -85,8 +86,8 @@ pub(crate) fn parse_extension(node: &Node, diags: &mut Diagnostics) -> Extension
     read
 }
 
-/// Checks artifact patterns, for jobs of workflows and for single jobs. The error names the bad pattern and
-/// what is allowed.
+/// Validates the artifact patterns of a workflow job or an ad hoc job. The error names the invalid pattern
+/// and says what is allowed.
 pub fn check_artifacts(patterns: &[String]) -> Result<(), String> {
     if patterns.len() > MAX_PATTERNS {
         return Err(format!("{} patterns, the limit is {MAX_PATTERNS}", patterns.len()));
@@ -115,12 +116,12 @@ fn parse_artifact_pattern(pattern: String, at: Position, diags: &mut Diagnostics
     None
 }
 
-/// Why a pattern is refused. It must be a glob that can match something in the workspace.
+/// Returns why an artifact pattern is invalid, if it is. A valid pattern is a glob within the workspace.
 fn pattern_problem(pattern: &str) -> Option<String> {
     let below = pattern.trim_start_matches("./").trim_end_matches('/');
-    // Percent-encoded dots and slashes count as such, because some readers decode them.
+    // Treat percent-encoded dots and slashes like plain ones, because some programs decode them.
     let decoded = below.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/");
-    // `globset` would take `!` as the first letter of a name.
+    // A leading `!` is refused because `globset` would treat it as part of the file name.
     Some(if pattern.len() > MAX_PATTERN_BYTES {
         format!("at most {MAX_PATTERN_BYTES} bytes are allowed")
     } else if pattern.starts_with('/') {
@@ -138,7 +139,7 @@ fn pattern_problem(pattern: &str) -> Option<String> {
     })
 }
 
-/// Without `on`, all outcomes are retried.
+/// Parses `x-troupe.retry`. If it has no `on` key, failed, timed-out and lost attempts are all retried.
 fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
     let mut read = Retry { failed: true, timed_out: true, ..Retry::only_on_loss(DEFAULT_ATTEMPTS) };
     let Some(mut fields) = Fields::from_node(node, "x-troupe.retry", diags) else { return read };
@@ -252,7 +253,7 @@ fn parse_thousandths(text: &str) -> Option<u32> {
     parse_digits(whole)?.checked_mul(1000)?.checked_add(parse_digits(decimals)? * scale)
 }
 
-/// Digits only: no sign and no spaces.
+/// Parses an unsigned integer. Unlike `str::parse`, refuses a leading `+`.
 fn parse_digits(text: &str) -> Option<u32> {
     let all = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     all.then(|| text.parse().ok()).flatten()
@@ -261,7 +262,7 @@ fn parse_digits(text: &str) -> Option<u32> {
 /// Parses a size such as `512`, `512Mi` or `1.5Gi` into MiB, rounded up.
 #[must_use]
 pub fn mebibytes(text: &str) -> Option<u32> {
-    // In `1.5`, somebody has forgotten the unit.
+    // Refuse a fraction without a unit, such as `1.5`: the unit was probably forgotten.
     if text.contains('.') && !text.ends_with(char::is_alphabetic) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Reads the YAML below `x-troupe`.
+//! Helpers that read maps, strings, booleans and numbers from the YAML under `x-troupe`.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -8,14 +8,15 @@ use crate::diagnostic::{Position, closest_match, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::yaml::{Key, Node, Value};
 
-/// The entries of a map. Each key is taken once, and [`Self::refuse_remaining`] refuses those left over.
+/// The unread entries of a YAML map. Take the known keys, then call [`Self::refuse_remaining`] to report the
+/// rest.
 pub(super) struct Fields<'a> {
     entries: Vec<(&'a Key, &'a Node)>,
     key_path: &'static str,
 }
 
 impl<'a> Fields<'a> {
-    /// Of duplicate keys, the first counts.
+    /// Reports an error and returns None if the node is not a map. Also reports duplicate keys.
     pub(super) fn from_node(node: &'a Node, key_path: &'static str, diags: &mut Diagnostics) -> Option<Self> {
         let Value::Map(entries) = &node.value else {
             diags.unsupported(node.at, format!("{key_path} is {}, expected a map", node.kind()));
@@ -40,21 +41,21 @@ impl<'a> Fields<'a> {
         Some(self.entries.remove(at).1)
     }
 
-    /// For a map whose keys the file's author chooses.
+    /// Returns all entries. Use this for maps with user-defined keys.
     pub(super) fn into_entries(self) -> Vec<(&'a Key, &'a Node)> {
         self.entries
     }
 
-    /// Refuses the keys that were not taken.
+    /// Reports every key that was not taken as unsupported.
     pub(super) fn refuse_remaining(self, allowed: &[&str], diags: &mut Diagnostics) {
         for (key, _) in self.entries {
-            not_supported(&key.text, key.at, self.key_path, allowed, diags);
+            report_unsupported_key(&key.text, key.at, self.key_path, allowed, diags);
         }
     }
 }
 
-/// Refuses a key and lists the allowed ones.
-pub(super) fn not_supported(
+/// Reports an unsupported key, with a spelling suggestion and the list of allowed keys.
+pub(super) fn report_unsupported_key(
     key: &str,
     at: Position,
     key_path: &str,
@@ -67,7 +68,7 @@ pub(super) fn not_supported(
     diags.unsupported(at, format!("{key:?} is not supported in {key_path}.{hint} Allowed: {allowed}"));
 }
 
-/// Any scalar except null, as text.
+/// Returns a scalar's text. Reports an error for null, lists, maps, expressions and NUL characters.
 pub(super) fn text(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Option<String> {
     match &node.value {
         Value::Scalar(scalar) if !node.is_null() => {
@@ -112,7 +113,7 @@ where
     number
 }
 
-/// A single value or a list.
+/// Reads either a single scalar or a list of scalars.
 pub(super) fn texts(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Vec<(Position, String)> {
     match &node.value {
         Value::List(items) => {

@@ -11,9 +11,9 @@ use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Dynamic, Steps, Workflow};
 
-/// A week.
+/// One week.
 pub(crate) const MAX_TIMEOUT_MINUTES: f64 = 7.0 * 24.0 * 60.0;
-/// Matches GitHub's value.
+/// The same default as on GitHub.
 pub(crate) const DEFAULT_TIMEOUT_MINUTES: f64 = 360.0;
 
 /// Keys that GitHub accepts but Troupe has no equivalent for, with the reason.
@@ -22,7 +22,7 @@ const UNSUPPORTED_KEYS: [(&str, &str); 2] = [
     ("snapshot", "jobs run in containers, and no image is made of them"),
 ];
 
-/// Reports what is not supported in a job.
+/// Reports everything in a job that Troupe does not support.
 pub(super) fn check(
     workflow: &Workflow,
     job: &model::Job,
@@ -62,10 +62,11 @@ pub(super) fn check(
             diags.unsupported(key.at, format!("{name} is not supported: {why}"));
         }
     }
-    // If the job has errors, its steps may be there but unreadable: do not report them as missing.
+    // If the job already has errors, its steps may exist but be unreadable. Do not report them as missing
+    // then.
     let next = workflow.jobs.iter().map(|other| other.id.at).filter(|at| *at > job.id.at).min();
     let is_read = !diags.is_invalid_within(job.id.at, next);
-    // GitHub reports unknown needs, too, but only if the rest of the file is valid.
+    // The model reports unknown `needs` only if the rest of the file is valid, so check them here as well.
     for need in job.needs.iter().filter(|need| workflow.jobs.iter().all(|job| job.id.value != need.value)) {
         if !diags.is_invalid_within(need.at, Some(Position { column: need.at.column + 1, ..need.at })) {
             diags.invalid(need.at, model::unknown_need(job, &need.value, &workflow.jobs));
@@ -76,7 +77,7 @@ pub(super) fn check(
     } else if is_read && work.steps.is_empty() {
         diags.unsupported(job.at, format!("steps is empty in job {:?}", excerpt(&job.id.value)));
     }
-    let count = super::background::count(&work.steps);
+    let count = super::background::count_steps(&work.steps);
     if count > limits::MAX_STEPS {
         let at = work.steps.get(limits::MAX_STEPS).map_or(job.at, |over| over.at);
         diags.unsupported(at, format!("{count} steps, the limit is {}", limits::MAX_STEPS));
@@ -85,7 +86,8 @@ pub(super) fn check(
     compile_job(workflow, job, work, inliner, diags);
 }
 
-/// The timeout is the one written in the file. If that is an expression, the default is used here.
+/// Builds a job's specification. If `timeout-minutes` is an expression, the specification gets the default
+/// timeout, and the caller must replace it.
 pub(crate) fn compile_job(
     workflow: &Workflow,
     job: &model::Job,
@@ -119,7 +121,7 @@ pub(crate) fn compile_job(
     }
 }
 
-/// At least one second.
+/// Converts minutes to seconds, clamped to the range from one second to one week.
 pub(crate) fn timeout_seconds(minutes: f64) -> u32 {
     (minutes * 60.0).clamp(1.0, MAX_TIMEOUT_MINUTES * 60.0) as u32
 }

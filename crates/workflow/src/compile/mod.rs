@@ -1,5 +1,5 @@
-//! Converts jobs of the typed model to what the cluster stores (`domain::JobSpec`), and refuses what is not
-//! supported, with its place.
+//! Compiles jobs from the typed model into the form that the cluster stores (`domain::JobSpec`). Reports
+//! unsupported features with their position in the file.
 //!
 //! Expressions are kept as text. The node that runs a job evaluates them when it needs them.
 
@@ -33,23 +33,23 @@ use crate::file_cache::{FileCache, FileTracker};
 use crate::model::{Files, Workflow};
 use crate::schema;
 
-/// Reads a workflow file that Troupe is to run. `files` has the workflows and actions that it uses from its
-/// own repository.
+/// Parses a workflow file and checks that Troupe can run it. `files` provides the workflows and actions that
+/// the file uses from its own repository.
 ///
 /// If anything is wrong, returns at least one and at most 100 errors, in file order.
 pub fn lint(bytes: &[u8], files: &dyn Files) -> Result<Workflow, Vec<Diagnostic>> {
     lint_with_warnings(bytes, None, &FileTracker::new(&FileCache::new(files))).0
 }
 
-/// The warnings about a file, whether or not [`lint`] accepts it: what runs, but probably not as intended. In
-/// file order.
+/// Returns a file's warnings in file order, whether or not [`lint`] accepts the file. A warning marks
+/// something that runs, but probably not as intended.
 #[must_use]
 pub fn warnings(bytes: &[u8], files: &dyn Files) -> Vec<Diagnostic> {
     lint_with_warnings(bytes, None, &FileTracker::new(&FileCache::new(files))).1
 }
 
-/// As [`lint`], with the warnings. Records the files that the workflow uses. `source` is where the workflow is,
-/// if it is in another repository.
+/// Works like [`lint`], but also returns the warnings and records the used files in `files`. `source` is the
+/// workflow's repository, or None for the run's own repository.
 pub(crate) fn lint_with_warnings(
     bytes: &[u8],
     source: Option<&ActionSource>,

@@ -1,4 +1,4 @@
-//! Reads `require`, `prefer` and `tolerate` of `x-troupe`, and evaluates the `${{ }}` in them.
+//! Parses the `require`, `prefer` and `tolerate` keys of `x-troupe`, and evaluates their expressions.
 
 use domain::{Requirements, check_identifier, limits};
 
@@ -17,7 +17,7 @@ enum Key {
     Tolerate,
 }
 
-/// `require`, `prefer` and `tolerate`, not yet evaluated.
+/// The unevaluated values of a job's `require`, `prefer` and `tolerate` keys.
 #[derive(Debug, Default)]
 pub(crate) struct Placement(Vec<(Key, Template)>);
 
@@ -46,7 +46,7 @@ impl Placement {
         self.0.iter().map(|(_, template)| template)
     }
 
-    /// Evaluates the values for one job, and adds them to its other requirements.
+    /// Evaluates the values for one job and returns `all` with the resulting requirements added.
     pub(crate) fn resolve(
         &self,
         contexts: &Object,
@@ -85,7 +85,7 @@ impl Key {
 
     fn read(self, node: &Node, diags: &mut Diagnostics) -> Option<Template> {
         let problem = match &node.value {
-            // YAML reads `! ssd` as `ssd`, which means the opposite.
+            // YAML parses `! ssd` as a tag followed by `ssd`, which would silently invert the condition.
             yaml::Value::Scalar(scalar) if scalar.has_tag => format!("has a tag. {TAG_HINT}"),
             yaml::Value::Scalar(scalar) if !node.is_null() => {
                 return Some(read_text(&scalar.text, node.at, IN_JOB, diags));
@@ -108,7 +108,7 @@ impl Key {
         };
         match self {
             Self::Require => all.require = Some(condition()?),
-            // A matrix may set these for only some of its jobs.
+            // Skip empty values, because a matrix may set these keys for only some of its jobs.
             Self::Prefer | Self::Tolerate if text.is_empty() => {}
             Self::Prefer => {
                 all.prefer.push(condition()?);

@@ -1,4 +1,4 @@
-//! Converts the action of a step when the step is reached. See [`DeferredAction`].
+//! Compiles a step's action at run time, when the job reaches the step. See [`DeferredAction`].
 
 use domain::{Action, DeferredAction, Variables};
 
@@ -8,17 +8,18 @@ use crate::diagnostic_list::Diagnostics;
 use crate::file_cache::{ActionLocation, FileCache, FileTracker};
 use crate::model::{Files, Located};
 
-/// The `digest` of [`DeferredAction::InWorkspace`] for the action that `files` has at this path. Parses nothing.
+/// Hashes the definition file of the action at `path` without parsing it. The result can be compared with the
+/// `digest` of [`DeferredAction::InWorkspace`].
 #[must_use]
 pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
     FileTracker::new(&FileCache::new(files)).digest(&ActionLocation { source: None, path: path.to_owned() })
 }
 
-/// Reads an action. `files` has the workspace in place of a commit, and `inputs` are those of the built-in action,
-/// if the step has one.
+/// Reads and compiles a deferred action. `files` must serve the job's workspace rather than a commit.
+/// `inputs` are the step's inputs when a published action replaces a built-in action.
 ///
 /// # Errors
-/// The first thing that is wrong with the action, or with one that it uses.
+/// Returns the first error in the action or in any action that it uses.
 pub fn compile_runtime_action(
     late: &DeferredAction,
     inputs: &Variables,

@@ -10,7 +10,7 @@ use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Step};
 use crate::schema::first_line;
 
-/// `defaults.run`, for steps that do not set these.
+/// The shell and working directory from `defaults.run`. They apply to steps that do not set their own.
 #[derive(Default, Clone)]
 pub(super) struct Defaults {
     shell: String,
@@ -18,7 +18,7 @@ pub(super) struct Defaults {
 }
 
 impl Defaults {
-    /// Overrides these with what the file says.
+    /// Returns these defaults, overridden by the values that are set in `found`.
     pub(super) fn with(mut self, found: &model::Defaults, diags: &mut Diagnostics) -> Self {
         if let Some(shell) = &found.shell {
             self.shell = checked_source_text(shell, "defaults.run.shell", diags);
@@ -30,7 +30,7 @@ impl Defaults {
     }
 }
 
-/// Converts the steps of a job or of an action.
+/// Compiles the steps of a job or a composite action. Stops early if a step limit is exceeded.
 pub(super) fn compile_steps(
     steps: &[Step],
     defaults: &Defaults,
@@ -53,7 +53,7 @@ pub(super) fn compile_steps(
             }
             if let Some(converted) = converted.as_mut().filter(|_| is_member || one.background) {
                 *converted.background = true;
-                background::check(&converted.action, one.at, diags);
+                background::check_can_run(&converted.action, one.at, diags);
             }
             compiled.extend(converted);
         }
@@ -61,7 +61,7 @@ pub(super) fn compile_steps(
     compiled
 }
 
-/// Approximate memory use in bytes, without nested steps.
+/// Estimates a step's memory use in bytes, excluding nested steps.
 fn size_of_step(step: &StepSpec) -> usize {
     let StepSpec {
         id,
@@ -110,7 +110,7 @@ fn size_of_step(step: &StepSpec) -> usize {
         + of_action
 }
 
-/// `from` is the index in `earlier` of the first step that `wait-all` or `parallel` waits for.
+/// Compiles one step. A `wait-all` or `parallel` step waits for the background steps in `earlier[from..]`.
 fn compile_step(
     step: &Step,
     defaults: &Defaults,
@@ -143,7 +143,7 @@ fn compile_step(
     };
     let condition = match step.condition.as_ref().filter(|condition| condition.written != "success()") {
         _ if matches!(action, Action::Wait { .. }) => "always()",
-        // As it is evaluated: `success() &&` is already added where GitHub adds it.
+        // Store the normalized condition, which already has the implicit `success() &&` prefix.
         Some(condition) => condition.expression.text(),
         None => "",
     };
@@ -165,13 +165,13 @@ fn compile_step(
     })
 }
 
-/// The name of a step that has only this script. Its expressions are evaluated when the step is reached.
+/// Returns the default name of a `run` step. Expressions in the name are evaluated when the step is reached.
 #[must_use]
 pub fn default_script_title(script: &str) -> String {
     format!("Run {}", first_line(script, 100))
 }
 
-/// The name that GitHub gives a step without one.
+/// Returns the name that GitHub gives an unnamed step.
 fn default_title(action: &model::Action) -> String {
     match action {
         model::Action::Run { script, .. } => default_script_title(&super::source_text(script)),

@@ -1,4 +1,4 @@
-//! Converts parts of the model to text, with expressions in `${{ }}` again.
+//! Converts parts of the model back to source text, with expressions wrapped in `${{ }}`.
 
 use domain::Variables;
 
@@ -14,7 +14,7 @@ fn expression_source(expression: &crate::expression::Expression) -> String {
         .map_or_else(|| format!("${{{{ {} }}}}", expression.text()), str::to_owned)
 }
 
-/// The value from the file, or its expression in `${{ }}`.
+/// Returns a literal value as text, or an expression wrapped in `${{ }}`.
 pub(crate) fn source_text<T: ToString>(found: &Located<Dynamic<T>>) -> String {
     match &found.value {
         Dynamic::Literal(value) => value.to_string(),
@@ -22,12 +22,12 @@ pub(crate) fn source_text<T: ToString>(found: &Located<Dynamic<T>>) -> String {
     }
 }
 
-/// Empty if the value is not given.
+/// Returns the value's source text, or an empty string if the value is missing.
 pub(super) fn optional_source_text<T: ToString>(found: Option<&Located<Dynamic<T>>>) -> String {
     found.map(source_text).unwrap_or_default()
 }
 
-/// None for a list or a map.
+/// Returns a scalar's source text, or None for a list or a map.
 fn scalar(template: &Template) -> Option<String> {
     match &template.content {
         Content::Expression(expression) => Some(expression_source(expression)),
@@ -35,7 +35,8 @@ fn scalar(template: &Template) -> Option<String> {
     }
 }
 
-/// Names and values in order. A whole map given by an expression, or by `${{ insert }}`, has an empty name.
+/// Converts a map to ordered name-value pairs. An expression that yields a whole map, such as the value of
+/// `${{ insert }}`, becomes a pair with an empty name.
 pub(crate) fn variables(found: Option<&Template>) -> Variables {
     let Some(found) = found else { return Vec::new() };
     match &found.content {
@@ -51,7 +52,7 @@ pub(crate) fn variables(found: Option<&Template>) -> Variables {
     }
 }
 
-/// As [`variables`], and checks that the names can be those of environment variables.
+/// Works like [`variables`], but also reports invalid environment variable names and NUL characters.
 pub(super) fn env(found: Option<&Template>, key_path: &str, diags: &mut Diagnostics) -> Variables {
     if let Some(Template { content: Content::Map(entries), .. }) = found {
         for (key, _) in entries {
@@ -80,7 +81,7 @@ fn refuse_nul(found: Option<&Template>, key_path: &str, diags: &mut Diagnostics)
     }
 }
 
-/// Refuses text with a NUL character.
+/// Returns the value's source text, and reports an error if the text contains a NUL character.
 pub(super) fn checked_source_text(
     found: &Located<Dynamic<String>>,
     key_path: &str,

@@ -1,4 +1,4 @@
-//! Converts `uses` of a step: actions built into Troupe, images, and actions of this and other repositories.
+//! Compiles a step's `uses`: a built-in action, a Docker image, or an action from this or another repository.
 
 use domain::{Action, ActionSource, BuiltinAction, DeferredAction, Program, Runtime, Variables};
 
@@ -12,25 +12,25 @@ use crate::model::{ActionInput, Files, Located, PinResult, Runs};
 use crate::remote::{Remote, local_directory};
 use crate::template::Template;
 
-/// Matches GitHub's value.
+/// Maximum nesting depth of composite actions, as on GitHub.
 const MAX_DEPTH: usize = 10;
-/// Per workflow file. The steps of an action count each time it is used.
+/// Maximum number of steps per workflow file. An action's steps count each time the action is used.
 const MAX_STEPS: usize = 10_000;
-/// Limits the steps of one job. Each has its own copy of its defaults, and of the action that it uses.
+/// Limits the memory used by one job's steps. Each step holds its own copy of its defaults and its action.
 const STEPS_BUDGET: Budget = Budget::mebibytes(8);
 
-/// Name prefixes of actions that only work in a run on GitHub.
+/// Name prefixes of actions that work only on GitHub itself.
 const GITHUB_ONLY_ACTIONS: [&str; 3] = ["github/codeql-action/", "actions/deploy-pages", "actions/attest"];
 
-/// Expands actions into their steps, which may use actions themselves. One limit covers all steps, however
-/// they are nested.
+/// Recursively expands composite actions into their steps. Enforces the step count and memory limits across
+/// all nesting levels.
 pub(crate) struct ActionInliner<'a> {
     pub(super) files: &'a FileTracker<'a>,
     remaining_steps: usize,
     budget: Budget,
     /// The actions that are being expanded, the outermost first.
     stack: Vec<ActionLocation>,
-    /// Where the workflow is, if it is in another repository.
+    /// The workflow's repository. None for the run's own repository.
     source: Option<&'a ActionSource>,
 }
 
@@ -61,7 +61,7 @@ impl<'a> ActionInliner<'a> {
     }
 }
 
-/// For workflows without a repository.
+/// An empty file source, for workflows that have no repository.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoFiles;
 
@@ -71,7 +71,8 @@ impl Files for NoFiles {
     }
 }
 
-/// The step's action, and how to look up a replacement at run time, if it may need one.
+/// Compiles a step's action. Also returns a `DeferredAction` if the action may have to be replaced at run
+/// time.
 pub(super) fn compile_uses(
     action: &Located<String>,
     with: Option<&Template>,
@@ -90,7 +91,7 @@ pub(super) fn compile_uses(
         if name.starts_with("./") {
             return compile_workspace_action(path, action, inputs(with), inliner, diags);
         }
-        // `$/` is the repository of the file that says it.
+        // `$/` refers to the repository of the file that contains this step.
         let source = match inliner.stack.last() {
             Some(around) => around.source.clone(),
             None => inliner.source.cloned(),
@@ -105,7 +106,7 @@ pub(super) fn compile_uses(
         }
         return Some((found, None));
     }
-    // The same action is built in under the URL of any server.
+    // Strip the server from a URL, so that built-in actions are recognized on any server.
     let path =
         name.split_once("://").and_then(|(_, rest)| rest.split_once('/')).map_or(name, |(_, path)| path);
     let known = path.split_once('@').map_or(path, |(name, _)| name);
@@ -117,9 +118,10 @@ pub(super) fn compile_uses(
         let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
         let version = super::versions::behaviour_version(what, git_ref);
         let (used, ignored) = built_in::input_names(what);
-        check_inputs(&with, &Vec::from_iter(used.split(' ').chain(ignored.split(' '))), action.at, diags);
+        warn_about_unknown_input(&with, &Vec::from_iter(used.split(' ').chain(ignored.split(' '))), action.at, diags);
         super::versions::add_defaults(what, git_ref, &mut with);
-        // The published artifact actions up to version 3 need a service that nodes do not have.
+        // Never fall back to the published artifact actions of version 3 or older. They need a service that
+        // nodes do not provide.
         let late = (version != 3 && built_in::may_be_unsupported(what, &with))
             .then(|| DeferredAction::Published { uses: name.to_owned() });
         return Some((Action::Native { what, with, version: version.into() }, late));
@@ -131,8 +133,8 @@ pub(super) fn compile_uses(
     Some((compile_published_action(action, inputs(with), inliner, diags)?, None))
 }
 
-/// Warns of an unknown input. The action still gets it, as on GitHub.
-fn check_inputs(provided: &Variables, known: &[&str], at: Position, diags: &mut Diagnostics) {
+/// Warns about the first input that the action does not declare. The input is still passed, as on GitHub.
+fn warn_about_unknown_input(provided: &Variables, known: &[&str], at: Position, diags: &mut Diagnostics) {
     let is_unknown =
         |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
     if let Some((name, _)) = provided.iter().find(|(name, _)| is_unknown(name)) {
@@ -190,13 +192,13 @@ pub(super) fn compile_published_action(
             diags.unsupported(action.at, format!("cannot use the action {:?}: {why}", excerpt(name)));
             None
         }
-        // The file is only checked here. Nothing can be said about this step, and nobody runs it.
+        // The other repository cannot be queried, as when linting. Return a placeholder that never runs.
         PinResult::Unknown => Some(Action::default()),
     }
 }
 
-/// The inputs of an action: first the defaults, then the given values, which win because later ones do. Names
-/// are matched without case and spelled as the action declares them.
+/// Returns an action's default inputs followed by the provided inputs, which override the defaults. Names are
+/// matched case-insensitively and take the spelling that the action declares.
 fn inputs_with_defaults(declared: &[ActionInput], provided: Variables) -> Variables {
     let defaults =
         declared.iter().map(|input| (input.name.clone(), input.default.clone().unwrap_or_default()));
@@ -247,7 +249,7 @@ pub(super) fn inline_action(
     let is_container = matches!(&read.runs, Runs::Program { runtime: Runtime::Container { .. }, .. });
     let built_in = ["args", "entrypoint"].into_iter().filter(|_| is_container);
     let known: Vec<_> = read.inputs.iter().map(|input| input.name.as_str()).chain(built_in).collect();
-    check_inputs(&provided, &known, action.at, diags);
+    warn_about_unknown_input(&provided, &known, action.at, diags);
     let inputs = inputs_with_defaults(&read.inputs, provided);
     let (read, outputs) = match &read.runs {
         Runs::Steps { steps, outputs } => (steps, outputs.clone()),

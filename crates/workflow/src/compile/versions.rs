@@ -1,14 +1,14 @@
-//! What the built-in actions do differently for old versions of the published ones.
+//! Makes the built-in actions behave like old versions of the published actions when a step asks for one.
 
 use domain::{BuiltinAction, Variables};
 
-/// Major and minor.
+/// An action's major and minor version.
 type Version = (u16, u16);
 
 const NEWEST: Version = (u16::MAX, u16::MAX);
 
-/// The first digits of the commits of old releases, by the last version that behaves like them. Workflows that name a
-/// commit have the version only in a comment.
+/// Commit id prefixes of old releases, grouped by the last version with the same behaviour. A workflow that
+/// pins an action to a commit states the version only in a YAML comment, so it must be looked up here.
 const COMMITS: [(BuiltinAction, Version, &str); 5] = [
     (
         BuiltinAction::DownloadArtifact,
@@ -39,7 +39,8 @@ const COMMITS: [(BuiltinAction, Version, &str); 5] = [
     ),
 ];
 
-/// A branch or an unknown commit counts as the newest version, and `v4` as the newest of its major version.
+/// Maps a ref to an action version. A branch or an unknown commit counts as the newest version, and a tag
+/// such as `v4` counts as the newest release of that major version.
 fn resolve_version(what: BuiltinAction, git_ref: &str) -> Version {
     let mut numbers = git_ref.strip_prefix('v').unwrap_or_default().split(['.', '-']).map(str::parse);
     if let Some(Ok(major)) = numbers.next() {
@@ -49,7 +50,7 @@ fn resolve_version(what: BuiltinAction, git_ref: &str) -> Version {
     COMMITS.iter().find(|(of, _, commits)| *of == what && has_it(commits)).map_or(NEWEST, |found| found.1)
 }
 
-/// See `version` of [`domain::Action::Native`].
+/// Returns the `version` field of [`domain::Action::Native`] for this action and ref.
 pub(super) fn behaviour_version(what: BuiltinAction, git_ref: &str) -> u16 {
     match (what, resolve_version(what, git_ref).0) {
         (BuiltinAction::UploadArtifact | BuiltinAction::DownloadArtifact, ..=3) => 3,
@@ -58,7 +59,7 @@ pub(super) fn behaviour_version(what: BuiltinAction, git_ref: &str) -> u16 {
     }
 }
 
-/// Adds the inputs whose defaults were different in an old version.
+/// Adds the input whose default was different in the requested version, unless the step sets that input.
 pub(super) fn add_defaults(what: BuiltinAction, git_ref: &str, with: &mut Variables) {
     let given = |name: &str| with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
     let (name, value) = match (what, resolve_version(what, git_ref), given("name")) {

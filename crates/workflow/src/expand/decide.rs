@@ -1,4 +1,4 @@
-//! Decides what an undecided job becomes once the jobs that it needs have ended.
+//! Expands, skips or fails a deferred (undecided) job once the jobs that it needs have ended.
 
 use domain::{ActionSource, Event, UndecidedSpec, Verdict};
 
@@ -17,13 +17,13 @@ use crate::remote::Remote;
 pub struct DecisionInput<'a> {
     pub undecided: &'a UndecidedSpec,
     pub key: &'a str,
-    /// JSON, as stored by the cluster.
+    /// The job's stored contexts, as JSON.
     pub contexts: &'a str,
     pub event: &'a Event,
     pub facts: &'a RunFacts,
-    /// How each earlier job ended, by id.
+    /// The outcomes of all jobs that this job needs, directly or indirectly.
     pub before: &'a UpstreamJobs<'a>,
-    /// The context `needs`.
+    /// The evaluated `needs` context.
     pub needs: &'a Value,
 }
 
@@ -49,7 +49,7 @@ impl Files for StoredFiles<'_> {
         self.file(&remote_key(source, path))
     }
 
-    /// As when the run was created: the file of a built-in action is not stored.
+    /// Repeats the choice made when the run was created: only a published action has a stored `action.yml`.
     fn prefers_javascript(&self, at: &Remote) -> bool {
         let PinResult::At(source) = self.pin(at) else { return false };
         let is_stored = |name| {
@@ -59,7 +59,7 @@ impl Files for StoredFiles<'_> {
     }
 }
 
-/// Errors become verdicts, too, so that they are shown with the run.
+/// Decides a deferred job. An error becomes a `Fail` verdict, so that it is shown with the run.
 #[must_use]
 pub fn decide(input: &DecisionInput<'_>, mint: &dyn Mint) -> Verdict {
     verdict(input, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
@@ -90,7 +90,8 @@ fn verdict(input: &DecisionInput<'_>, mint: &dyn Mint) -> Result<Verdict, String
     if !runs(input.before)? {
         let condition = job.condition.as_ref();
         let condition = condition.filter(|found| found.written != "success()");
-        // If an earlier job is the reason, its own outcome explains the skip.
+        // Show the condition as the skip reason, unless the implicit `success()` caused the skip. In that
+        // case the earlier job's outcome is explanation enough.
         let is_own = |found: &&Condition| {
             found.expression.text() == found.written
                 || input.before.jobs.iter().all(|(_, ended)| *ended == Outcome::Success)

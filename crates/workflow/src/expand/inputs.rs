@@ -1,4 +1,4 @@
-//! Checks the given inputs of workflows and converts them to their types. Rules: GitHub, "Providing inputs".
+//! Validates the inputs passed to a workflow and converts their types. Rules: GitHub, "Providing inputs".
 
 use domain::{Event, EventKind, limits};
 
@@ -9,11 +9,11 @@ use crate::model::{Input, InputKind, Trigger, Workflow};
 use crate::read;
 use crate::template::Template;
 
-/// GitHub's limit for all inputs together.
+/// GitHub's limit on the total size of a workflow's inputs.
 const MAX_BYTES: usize = 65_535;
 
-/// The inputs of a run that was started by hand. Null for other events. The error names the input and what is
-/// expected.
+/// Validates and returns the inputs of a `workflow_dispatch` event. Returns null for other events. The error
+/// names the invalid input and the expected value.
 pub(super) fn dispatch_inputs(workflow: &Workflow, event: &Event) -> Result<Value, String> {
     if event.kind != EventKind::WorkflowDispatch {
         return Ok(Value::Null);
@@ -31,9 +31,9 @@ pub(super) fn dispatch_inputs(workflow: &Workflow, event: &Event) -> Result<Valu
     validate_inputs(declared, &provided, &Object::default())
 }
 
-/// Completes the event of a dispatch as GitHub does: `github.event.inputs` gets every input of the workflow
-/// as text, with defaults for those not given. Other events, and those with invalid inputs, are returned
-/// unchanged: [`super::expand`] reports the error.
+/// Fills in `github.event.inputs` of a `workflow_dispatch` event as GitHub does: every declared input appears
+/// as a string, with its default if it was not provided. Other events are returned unchanged. So are events
+/// with invalid inputs, because [`super::expand`] reports that error.
 #[must_use]
 pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
     let filled = || {
@@ -41,7 +41,7 @@ pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
         let Value::Object(inputs) = dispatch_inputs(&workflow, &event).ok()? else { return None };
         let texts = inputs.iter().map(|(name, value)| (name.to_owned(), Value::text(&*value.as_text())));
         let Value::Object(payload) = payload(&event) else { return None };
-        // Of duplicate names, the first value is kept, so this replaces `inputs`.
+        // `Value::object` keeps the first value of a duplicate name, so this replaces the old `inputs`.
         let others = payload.iter().map(|(name, value)| (name.to_owned(), value.clone()));
         let filled = [("inputs".to_owned(), Value::object(texts))].into_iter().chain(others);
         to_json(&Value::object(filled), limits::MAX_PAYLOAD_BYTES)

@@ -1,5 +1,5 @@
-//! Creates the jobs of a run from the jobs of a workflow. Conditions are decided where that is possible.
-//! Matrices and called workflows become groups. Jobs that depend on how other jobs end stay undecided.
+//! Creates a run's jobs from a workflow's jobs. Evaluates conditions where it already can. Matrices and
+//! called workflows become groups. Jobs that depend on other jobs' results stay undecided.
 
 mod calls;
 mod steps;
@@ -27,47 +27,47 @@ use crate::graph::{UpstreamJobs, job_runs};
 use crate::model::{Job, Work, Workflow};
 use crate::variants::{Variant, variants};
 
-/// The start of every error about a run's size, after the path.
+/// Every error about a run's size starts with the workflow's path and then these words.
 pub(super) const TOO_LARGE: &str = "the run takes";
-/// In bytes, for the contexts of one job.
+/// Maximum size of one job's stored contexts, as JSON.
 const MAX_CONTEXTS_BYTES: usize = 64 * 1024;
 
-/// A workflow, and where its jobs belong in the run.
+/// A workflow being expanded, and the position of its jobs within the run.
 #[derive(Clone, Copy)]
 pub(super) struct WorkflowScope<'a> {
     pub(super) path: &'a str,
     pub(super) bytes: &'a [u8],
     pub(super) workflow: &'a Workflow,
-    /// `github`, `inputs` and `vars`. For a called workflow also `secrets`, as text.
+    /// The `github`, `inputs` and `vars` contexts. A called workflow also has its unevaluated `secrets` here.
     pub(super) contexts: &'a Object,
     /// Prepended to the keys of the jobs.
     pub(super) prefix: &'a str,
-    /// The group of the job that calls this workflow.
+    /// The index of the calling job, which is the group of this workflow's jobs. None at the top level.
     pub(super) group: Option<u16>,
     pub(super) depth: usize,
-    /// Where the workflow is, if it is in another repository.
+    /// The workflow's repository. None for the run's own repository.
     pub(super) source: Option<&'a ActionSource>,
 }
 
 /// Collects the jobs and specifications of one run.
 pub(super) struct RunBuilder<'a> {
-    /// The run's workflow file.
+    /// The path of the run's workflow file.
     path: &'a str,
     files: FileTracker<'a>,
     mint: &'a dyn Mint,
-    /// See [`crate::contexts::Facts::labels`].
+    /// The labels of all nodes in the cluster.
     labels: &'a BTreeSet<String>,
     jobs: Vec<NewJob>,
     keys: HashSet<String>,
     specs: Vec<SpecBytes>,
-    /// The size of all `specs`.
+    /// The total size of `specs`.
     bytes: usize,
-    /// The size of all finished `jobs`.
+    /// The total size of the `jobs` that have been expanded so far.
     job_bytes: usize,
-    /// Converted jobs, by the path of their file and their id. All jobs of a matrix, and all calls of the
-    /// same workflow, share one.
+    /// Caches compiled jobs by workflow path and job id. A matrix's jobs share one entry, and so do repeated
+    /// calls of the same workflow.
     converted: HashMap<(String, String), Rc<ConvertedJob>>,
-    /// Called workflows by their `uses`, or the error if one cannot be used.
+    /// Caches each called workflow, or its error, by the value of `uses`.
     called: HashMap<String, Rc<Result<Workflow, String>>>,
 }
 
@@ -93,12 +93,11 @@ impl<'a> RunBuilder<'a> {
         }
     }
 
-    /// The jobs, their specifications, and the actions of other repositories that they use.
+    /// Returns the jobs, their specifications, and the commits of the actions used from other repositories.
     pub(super) fn finish(self) -> (Vec<NewJob>, Vec<SpecBytes>, Vec<PinnedAction>) {
         (self.jobs, self.specs, self.files.pinned())
     }
 
-    /// Adds all jobs of a workflow.
     pub(super) fn add_workflow(&mut self, scope: &WorkflowScope<'_>) -> Result<(), String> {
         let base = self.jobs.len();
         for job in &scope.workflow.jobs {
@@ -115,7 +114,7 @@ impl<'a> RunBuilder<'a> {
         Ok(())
     }
 
-    /// Adds a job whose decision was deferred, at index 0.
+    /// Expands a job that was deferred and is now decided. The job gets index 0.
     pub(super) fn add_decided_job(
         &mut self,
         job: &Job,
@@ -139,7 +138,8 @@ impl<'a> RunBuilder<'a> {
         Ok(self.jobs.len() - 1)
     }
 
-    /// Stops a run early whose jobs are far too large. Whether it fits exactly is checked when it is complete.
+    /// Adds a job's size to the total, and fails early if the run is far too large. The exact limit is
+    /// checked once the run is complete.
     fn check_size(&mut self, index: usize) -> Result<(), String> {
         let job = &self.jobs[index];
         let group = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
@@ -160,8 +160,8 @@ impl<'a> RunBuilder<'a> {
             None | Some("success()") => Condition::Success,
             Some("failure()") => Condition::Failure,
             Some("always()") => Condition::Always,
-            // No job comes before this one, so its condition can be decided now.
-            Some(_) => match self.runs_now(job, scope)? {
+            // The job has no `needs`, so its condition can be evaluated now.
+            Some(_) => match self.condition_holds_now(job, scope)? {
                 true => Condition::Always,
                 false => Condition::Never,
             },
@@ -177,12 +177,12 @@ impl<'a> RunBuilder<'a> {
         self.expand_matrix(index, job, scope)
     }
 
-    fn runs_now(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
+    fn condition_holds_now(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
         condition_holds(job, &UpstreamJobs::default(), scope.contexts)
             .map_err(|found| format!("{}:{found}", scope.path))
     }
 
-    /// Whether the job also runs if the run is cancelled.
+    /// Returns true if the job's condition holds even when the run is cancelled.
     fn runs_after_cancel(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
         let cancelled = UpstreamJobs { jobs: Vec::new(), cancelled: true };
         condition_holds(job, &cancelled, scope.contexts).map_err(|found| format!("{}:{found}", scope.path))
@@ -190,13 +190,14 @@ impl<'a> RunBuilder<'a> {
 
     fn defer_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), String> {
         let own = (format!("./{}", scope.path), String::from_utf8_lossy(scope.bytes).into_owned());
-        // Store only this job's files, because the size of a run is limited.
+        // Store only the files that this job uses, because a run's size is limited.
         let used = self.files.fresh();
         match &job.work {
             Work::Steps(work) => {
                 let mut inliner = ActionInliner::new(&used, scope.source);
                 let spec = compile_job(scope.workflow, job, work, &mut inliner, &mut Diagnostics::default());
-                // An older leader could not decide the job if it cannot read this.
+                // Fail now if the cluster's oldest release, which the leader may run, cannot represent this
+                // job.
                 self.mint.encode(Spec::Job(&spec))?;
             }
             Work::Call(call) => calls::record_called_files(call, scope.source, &used, scope.depth),
@@ -226,7 +227,7 @@ impl<'a> RunBuilder<'a> {
         let strategy = first.contexts.get("strategy").cloned().unwrap_or(Value::Null);
         let of = |name: &str| crate::contexts::text_at(&strategy, &[name]);
         let max_parallel = of("max-parallel").parse::<u16>().unwrap_or(0);
-        // A limit equal to the number of jobs is no limit.
+        // Store 0, which means unlimited, if the limit allows all jobs to run at once.
         let max_parallel = if usize::from(max_parallel) >= expanded.len() { 0 } else { max_parallel };
         let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
         let key = self.jobs[index].key.clone();
@@ -242,7 +243,8 @@ impl<'a> RunBuilder<'a> {
         Ok(())
     }
 
-    /// A unique key: the group's key and the values of this combination.
+    /// Builds a matrix job's key from the group's key and the matrix values. Appends a number if the key is
+    /// taken.
     fn unique_key(&self, key: &str, variant: &Variant) -> String {
         let shown = match variant.contexts.get("matrix") {
             Some(Value::Object(matrix)) => crate::matrix::name_suffix(matrix),
@@ -277,14 +279,14 @@ impl<'a> RunBuilder<'a> {
         }
     }
 
-    /// Adds a specification and returns its index. Equal ones are stored once.
+    /// Adds a specification and returns its index. Identical specifications are stored only once.
     fn intern_spec(&mut self, spec: Spec<'_>) -> Result<u16, String> {
         let bytes = SpecBytes(self.mint.encode(spec)?.into());
         if let Some(known) = self.specs.iter().position(|other| *other == bytes) {
             return Ok(known as u16);
         }
         self.bytes += bytes.0.len();
-        // Stop here, so that memory use is limited, too.
+        // Fail before storing the specification, so that the size limit also bounds memory use.
         if self.bytes > limits::MAX_SPEC_BYTES {
             return Err(too_large_error(self.path, self.bytes));
         }
@@ -293,7 +295,7 @@ impl<'a> RunBuilder<'a> {
     }
 }
 
-/// Whether a job runs after these earlier jobs. Without a condition, it runs if they succeeded.
+/// Evaluates a job's `if` against the outcomes of the jobs before it. The default condition is `success()`.
 pub(super) fn condition_holds(
     job: &Job,
     before: &UpstreamJobs<'_>,
@@ -305,18 +307,18 @@ pub(super) fn condition_holds(
     }
 }
 
-/// The error for a run that is larger than the cluster accepts.
+/// Builds the error message for a run that exceeds the cluster's size limit.
 pub(super) fn too_large_error(path: &str, bytes: usize) -> String {
     format!("{path}: {TOO_LARGE} {bytes} bytes, the limit is {}", limits::MAX_SPEC_BYTES)
 }
 
-/// The name written in the file, or the id if the name is an expression or missing.
+/// Returns the job's literal name, or its id if the name is missing or an expression.
 fn display_name(job: &Job) -> String {
     let name = job.name.as_ref().and_then(|name| name.value.literal());
     name.unwrap_or(&job.id.value).clone()
 }
 
-/// The reason shown for a job that is skipped because of its condition.
+/// Builds the reason that is shown for a job whose condition is false.
 pub(super) fn false_condition_reason(condition: &str) -> String {
     match condition.trim() {
         "false" => "its `if` is false".to_owned(),
@@ -324,8 +326,8 @@ pub(super) fn false_condition_reason(condition: &str) -> String {
     }
 }
 
-/// What differs between jobs, as JSON: the contexts `matrix`, `strategy`, `inputs` and `secrets`, the permissions of the
-/// token, and the cache mode.
+/// Encodes the job-specific contexts as JSON: `matrix`, `strategy`, `inputs`, `secrets`, the token's
+/// permissions and the cache mode. Returns an empty string if there is nothing to store.
 fn encode_contexts(contexts: &Object) -> Result<String, String> {
     let mut stored = Object::default();
     for (name, value) in contexts.iter() {

@@ -26,14 +26,14 @@ use crate::file_cache::{FileCache, FileTracker};
 use crate::model::{Dynamic, Files, Queue, Workflow};
 use jobs::RunBuilder;
 
-/// In bytes. A failed run with a longer workflow name shows the path instead, because the name may be why it
-/// failed.
+/// Maximum length in bytes of a workflow name shown for a failed run. A longer name may have caused the
+/// failure, so the path is shown instead.
 const MAX_SHOWN_NAME: usize = 200;
 
-/// In characters. An error may quote long parts of the file.
+/// Longer errors are truncated. An error may quote long parts of the file.
 const MAX_ERROR_CHARS: usize = 16 * 1024;
 
-/// Errors shown with a failed run.
+/// Maximum number of errors shown with a failed run.
 const MAX_ERROR_LINES: usize = 20;
 
 /// A specification to be encoded and stored.
@@ -41,14 +41,14 @@ const MAX_ERROR_LINES: usize = 20;
 pub enum Spec<'a> {
     Job(&'a JobSpec),
     Group(&'a GroupSpec),
-    /// A job that is decided later.
+    /// A job that is expanded only after the jobs that it needs have ended.
     Undecided(&'a UndecidedSpec),
 }
 
-/// Provides run ids and encoding, so that this crate stays pure.
+/// Generates run ids and encodes specifications. The caller implements this, so that this crate stays pure.
 pub trait Mint {
     fn run_id(&mut self) -> RunId;
-    /// What the jobs of a new run see as `github.run_id`.
+    /// Returns the value that a new run's jobs see as `github.run_id`.
     fn github_run_id(&self, id: RunId) -> String {
         id.to_string()
     }
@@ -59,27 +59,25 @@ pub trait Mint {
 /// An event, with access to its repository's files and changed paths.
 #[derive(Clone, Copy)]
 pub struct ExpansionInput<'a> {
-    /// Includes the commit.
+    /// The event, with its commit already resolved.
     pub event: &'a Event,
-    /// Runs only the workflow with this path or file name, because it was requested by name. If empty, all
-    /// workflows are considered.
+    /// The path or file name of the one workflow that was requested. If empty, all workflows are considered.
     pub only_path: &'a str,
-    /// `run_number` is the number of the first run, and further runs count up from there. 0 if it is not
-    /// known.
+    /// Facts shared by all runs. Their `run_number` is the first number to assign, or 0 if it is unknown.
     pub facts: &'a RunFacts,
-    /// The repository's files at the commit of the workflows.
+    /// The repository's files at the commit that the workflows come from.
     pub files: &'a dyn Files,
-    /// The paths that changed. None if they are not known, and then path filters match. Called only if a
-    /// workflow filters by path.
+    /// Returns the changed paths, or None if they are unknown, in which case every path filter matches.
+    /// Called only if a workflow filters by path.
     pub changed: &'a dyn Fn() -> Option<Vec<String>>,
 }
 
-/// Creates the runs that an event starts, from a commit's workflow files (path and bytes each): one for each
-/// workflow that the event triggers, and a failed one for each invalid file, so that the person who pushed
-/// sees the error.
+/// Creates the runs that an event starts. `files` holds the path and contents of each workflow file. Each
+/// triggered workflow gets a run. Each invalid file gets a failed run, so that the person who pushed sees the
+/// error.
 ///
-/// With `only_path`, there is always a run, except for `workflow_run` events. It has failed if the workflow
-/// does not exist or does not accept the event.
+/// If `only_path` is set, exactly one run is returned. That run fails if the workflow does not exist or does
+/// not accept the event. A `workflow_run` event that the workflow does not accept creates no run.
 pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
     let only = input.only_path;
     let (cache, payload) = (FileCache::new(input.files), contexts::payload(input.event));
@@ -98,7 +96,7 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mu
     };
     match expand_file(path, bytes, &cache, 0, input, &payload, mint) {
         Ok(run) => vec![run],
-        // Nobody requested this run, and the workflow's filters may exclude it.
+        // No user asked for this run, so a workflow that filters the event out is not an error.
         Err(_) if input.event.kind == EventKind::WorkflowRun => Vec::new(),
         Err(why) => {
             vec![NewRun::failed(mint.run_id(), path.clone(), format!("{path}: not run, because {why}"))]
@@ -106,7 +104,7 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mu
     }
 }
 
-/// Why a run of a valid workflow would be too large, if that shows without an event.
+/// Expands a valid workflow for an empty push event, and returns the error if the run would be too large.
 #[must_use]
 pub fn size_problem(path: &str, bytes: &[u8], files: &dyn Files, mint: &dyn Mint) -> Option<String> {
     let cache = FileCache::new(files);
@@ -132,13 +130,13 @@ pub fn size_problem(path: &str, bytes: &[u8], files: &dyn Files, mint: &dyn Mint
     Some(why.strip_prefix(&format!("{path}: "))?.to_owned()).filter(|why| why.starts_with(jobs::TOO_LARGE))
 }
 
-/// Why an event does not start a valid workflow. None if it does.
+/// Returns why the event does not start the workflow, or None if it does.
 #[must_use]
 pub fn skip_reason(workflow: &Workflow, input: &ExpansionInput<'_>) -> Option<String> {
     match_triggers(workflow, input, &contexts::payload(input.event)).unwrap_or_else(Some)
 }
 
-/// Whether `wanted` names the workflow at `path`: by the whole path or by the file name.
+/// Returns true if `wanted` is the workflow's full path or its file name.
 #[must_use]
 pub fn matches_workflow_path(path: &str, wanted: &str) -> bool {
     path == wanted || path.rsplit_once('/').is_some_and(|(_, name)| name == wanted)
@@ -187,8 +185,8 @@ fn expand_file(
             }
             Err(why) => Ok(NewRun::failed(mint.run_id(), path.to_owned(), format!("{path}: {why}"))),
         },
-        // The push that brought the file has already reported its errors. Events that are about something
-        // else, such as a comment, report them only if the workflow listens for them.
+        // The push that added the file has already reported its errors. Unrelated events, such as comments,
+        // report them again only if the workflow has a trigger for the event.
         Err(_) if !reports_all_errors(input.event.kind) && !has_matching_trigger(bytes, input, payload) => {
             Err("the workflow cannot be read".to_owned())
         }
@@ -205,7 +203,7 @@ fn expand_file(
     }
 }
 
-/// The warning for an event whose payload was shortened because it was too large.
+/// Returns a warning if the event's payload was truncated because it was too large.
 fn truncation_warnings(payload: &Value) -> Vec<String> {
     let Value::Object(payload) = payload else { return Vec::new() };
     let Some(Value::Array(lists)) = payload.get("shortened") else { return Vec::new() };
@@ -219,7 +217,8 @@ fn workflow_name(workflow: &Workflow, path: &str) -> String {
     name.unwrap_or_else(|| path.to_owned())
 }
 
-/// Why an event does not start a workflow. None if it does.
+/// Returns None if one of the workflow's triggers matches the event, and otherwise the reason for skipping
+/// it.
 fn match_triggers(
     workflow: &Workflow,
     input: &ExpansionInput<'_>,
@@ -230,7 +229,7 @@ fn match_triggers(
     let git_ref = match event.kind {
         EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
         EventKind::MergeGroup => contexts::text_at(payload, &["merge_group", "base_ref"]),
-        // Branch filters apply to the branch of the followed run.
+        // Branch filters apply to the branch of the run that caused this event.
         EventKind::WorkflowRun => {
             format!("refs/heads/{}", contexts::text_at(payload, &["workflow_run", "head_branch"]))
         }
@@ -261,14 +260,14 @@ fn match_triggers(
     Ok(why.or_else(|| Some(format!("\"on\" has no {}; it has: {}", trigger_event.event, names()))))
 }
 
-/// Whether the event reports the errors of all workflow files: it may have brought them, or a person waits for
-/// its runs.
+/// Returns true if this kind of event reports errors in all workflow files. Such events either can change the
+/// files or have a user waiting for their runs.
 fn reports_all_errors(kind: EventKind) -> bool {
     use EventKind::{PullRequest, Push, RepositoryDispatch, Schedule, WorkflowDispatch};
     matches!(kind, Push | PullRequest | WorkflowDispatch | RepositoryDispatch | Schedule)
 }
 
-/// Whether a workflow with errors still seems to listen for this event.
+/// Returns true if the readable part of an invalid workflow has a trigger that matches the event.
 fn has_matching_trigger(bytes: &[u8], input: &ExpansionInput<'_>, payload: &Value) -> bool {
     let (read, _) = crate::read::read_all(bytes);
     read.is_some_and(|(workflow, _)| matches!(match_triggers(&workflow, input, payload), Ok(None)))
@@ -278,7 +277,7 @@ struct ParsedFile<'a> {
     path: &'a str,
     bytes: &'a [u8],
     workflow: &'a Workflow,
-    /// The actions and workflows that it uses.
+    /// Records the actions and workflows that the file uses.
     files: FileTracker<'a>,
 }
 
@@ -314,7 +313,7 @@ fn new_run(
         Some(found) => values::evaluate_text(found, &known).map_err(at)?,
         None => String::new(),
     };
-    // A title has one line, even if the expression gives a whole commit message.
+    // Keep only the first line, because the expression may yield a whole commit message.
     let title = title.trim().lines().next().unwrap_or(&input.event.title).to_owned();
     let concurrency =
         workflow.concurrency.as_ref().map(|one| evaluate_concurrency(one, &known)).transpose().map_err(at)?;
@@ -344,7 +343,7 @@ fn new_run(
     })
 }
 
-/// None if the group's name is empty after evaluation.
+/// Evaluates a `concurrency` setting. Returns None if the group's name evaluates to an empty string.
 fn evaluate_concurrency(
     found: &crate::model::Concurrency,
     contexts: &Object,
@@ -361,13 +360,14 @@ fn evaluate_concurrency(
     Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all }))
 }
 
-/// The bytes of a job that count towards the size of its run.
+/// Returns how many bytes a job adds to its run's size.
 fn size_of_job(job: &domain::NewJob) -> usize {
     let labels: usize = job.labels.iter().map(str::len).sum();
     job.key.len() + job.name.len() + job.contexts.len() + labels + 2 * job.needs.len()
 }
 
-/// Refuses a run that is too large for the cluster here, so that the person who pushed sees the error.
+/// Fails if the cluster would refuse the run as too large. Checking here turns the error into a failed run
+/// that the person who pushed can see.
 fn check_run_size(run: NewRun) -> Result<NewRun, String> {
     let specs: usize = run.specs.iter().map(|spec: &SpecBytes| spec.0.len()).sum();
     let bytes = run.name.len() + specs + run.jobs.iter().map(size_of_job).sum::<usize>();
@@ -377,7 +377,7 @@ fn check_run_size(run: NewRun) -> Result<NewRun, String> {
     Err(jobs::too_large_error(&run.path, bytes))
 }
 
-/// Evaluates a text. Status functions and `hashFiles` are not available.
+/// Evaluates a string that may be an expression. Status functions and `hashFiles` are not available.
 pub(crate) fn evaluate_dynamic(
     found: &crate::model::Located<Dynamic<String>>,
     contexts: &Object,
@@ -397,7 +397,7 @@ pub fn evaluate_secret(text: &str, contexts: &Object) -> Result<Value, String> {
     evaluate_in_scope(text, crate::schema::JOB_SECRETS, contexts)
 }
 
-/// Evaluates an output of a called workflow. `contexts` has `jobs`.
+/// Evaluates an output of a called workflow. `contexts` must include the `jobs` context.
 pub fn evaluate_output(text: &str, contexts: &Object) -> Result<Value, String> {
     evaluate_in_scope(text, crate::schema::WORKFLOW_OUTPUT, contexts)
 }

@@ -1,4 +1,4 @@
-//! Finds out whether a job's definition depends on the jobs that it needs.
+//! Detects jobs that cannot be expanded until the jobs that they need have ended.
 
 use crate::compile::parse_extension;
 use crate::diagnostic_list::Diagnostics;
@@ -6,8 +6,8 @@ use crate::expression::{Expression, Visit};
 use crate::model::{Dynamic, Job, Located, Secrets, Work};
 use crate::template::{Content, Template};
 
-/// True if the job's definition uses `needs` or has a condition beyond a plain status function. It can only
-/// be decided once the needed jobs have ended.
+/// Returns true if expanding the job requires the results of earlier jobs. That is the case if its definition
+/// uses the `needs` context, or if its condition is more than `success()`, `failure()` or `always()`.
 pub(super) fn depends_on_needs(job: &Job) -> bool {
     let mut asks = false;
     let mut look = |expression: &Expression| {
@@ -50,7 +50,7 @@ pub(super) fn depends_on_needs(job: &Job) -> bool {
     asks || job.condition.as_ref().is_some_and(|condition| !plain(condition.expression.text()))
 }
 
-/// Whether a job's condition must be evaluated again for a rerun.
+/// Returns true if the job's condition mentions `run_attempt`, so that a rerun must evaluate it again.
 pub(super) fn depends_on_attempt(job: &Job) -> bool {
     job.condition
         .as_ref()
@@ -64,7 +64,7 @@ fn as_expression<T>(found: Option<&Located<Dynamic<T>>>) -> Option<&Expression> 
     }
 }
 
-/// Calls `look` for every expression in a value.
+/// Calls `look` for every expression in a template, including those in map keys.
 pub(super) fn visit_expressions(template: &Template, look: &mut impl FnMut(&Expression)) {
     match &template.content {
         Content::Expression(expression) => look(expression),

@@ -1,13 +1,13 @@
-//! Computes what the token of a job may do.
+//! Computes the permissions of a job's token.
 
 use crate::expression::{Object, Value};
 use crate::model::{Job, Level, Permissions, Workflow};
 
-/// The name in a job's contexts. Expressions cannot use it.
+/// The key under which a job's stored contexts hold its permissions. Expressions cannot access it.
 pub(super) const PERMISSIONS: &str = "permissions";
 
-/// The level of each permission. `contexts` has those of the job that called the workflow, and a called workflow
-/// cannot have more. None if no file says any.
+/// Returns the job's level for each permission, or None if no workflow file sets any. In a called workflow,
+/// the levels are limited to the calling job's levels, which are read from `contexts`.
 pub(super) fn effective_levels(
     job: &Job,
     workflow: &Workflow,

@@ -1,4 +1,4 @@
-//! Collects what starts the workflows of the default branch.
+//! Collects the triggers and schedules of the default branch's workflows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use crate::model::{Input, InputKind, Trigger, Workflow};
 use crate::read;
 use crate::schema::activity_types;
 
-/// For schedules and the names of followed workflows. The cluster refuses far less than this as too large, so
-/// dropping the rest changes nothing.
+/// Limits the memory for schedules and for the workflow names in `workflow_run` triggers. Dropping the excess
+/// is harmless, because the cluster already refuses much smaller triggers as too large.
 const TEXT_BUDGET: Budget = Budget::mebibytes(16);
 
-/// The event of a trigger, once for each activity type that starts the workflow. The type is empty if any does.
+/// Returns one entry for each activity type that the trigger accepts. An empty type stands for any type.
 fn subscribed_events(trigger: &Trigger) -> Vec<((&'static str, String), EventKind)> {
     let Some(kind) = EventKind::from_name(&trigger.event.value) else { return Vec::new() };
     let known = activity_types(kind.as_str());
-    // An invalid file may contain anything, and all of this is replicated.
+    // Keep only known types: an invalid file may contain anything, and the result is replicated.
     let asked = trigger.types.iter().map(|one| one.value.as_str()).filter(|one| known.contains(one));
     let mut types: Vec<&str> = asked.collect();
     if trigger.types.is_empty() {
@@ -35,7 +35,7 @@ fn subscribed_events(trigger: &Trigger) -> Vec<((&'static str, String), EventKin
     types.into_iter().map(|action| ((kind.as_str(), action.to_owned()), kind)).collect()
 }
 
-/// `workflow` is None for an invalid file.
+/// Summarizes a workflow's name, events and dispatch inputs. `workflow` is None for an invalid file.
 fn summary(path: &str, workflow: Option<&Workflow>) -> WorkflowSummary {
     let on = workflow.map_or(&[][..], |workflow| &workflow.on);
     let dispatch = on.iter().filter(|trigger| trigger.event.value == "workflow_dispatch");
@@ -68,16 +68,16 @@ fn dispatch_input(input: &Input) -> DispatchInput {
     }
 }
 
-/// The summaries, schedules, `workflow_run` triggers and events of a branch's workflow files (path and bytes
-/// each). Invalid files count only for their paths and events: the push that brought them has already reported
-/// the errors.
+/// Extracts the summaries, schedules, `workflow_run` triggers and events from a branch's workflow files.
+/// `files` holds each file's path and contents. An invalid file contributes only its path and events. Its
+/// errors were already reported by the push that added it.
 #[must_use]
 pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
     let (mut schedules, mut follows, mut events) = (Vec::new(), Vec::new(), BTreeMap::new());
     let (mut summaries, mut budget) = (Vec::new(), TEXT_BUDGET);
     for (path, bytes) in files {
         let (workflow, wrong) = read(bytes);
-        // Limit each summary at once, so that the long inputs of many files are never held together.
+        // Truncate each summary right away, so that long inputs from many files do not pile up in memory.
         let own = summary(path, workflow.as_ref().filter(|_| wrong.is_empty()));
         summaries.extend_from_slice(&WorkflowSummary::within_limits(vec![own]));
         let Some(workflow) = workflow else { continue };

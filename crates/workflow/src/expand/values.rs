@@ -18,7 +18,8 @@ pub(super) fn evaluate_text(
     }
 }
 
-/// The hint for a job's image, if the image is known before the job starts. Its node reports any errors.
+/// Returns the scheduling hint for a job's image, if the image's name can be evaluated before the job starts.
+/// Ignores evaluation errors, because the node that runs the job reports them.
 pub(super) fn evaluate_image_hint(work: &Steps, contexts: &Object) -> Option<Arc<str>> {
     let found = work.container.as_ref()?.image.as_ref()?;
     let mut is_known = true;

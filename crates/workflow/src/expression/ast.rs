@@ -11,7 +11,8 @@ use crate::budget::ENTRY_OVERHEAD_BYTES;
 pub struct Expression {
     pub(crate) text: Arc<str>,
     pub(crate) root: Arc<Node>,
-    /// For text with expressions in it, that text. `text` is then the call of `format` that puts it together.
+    /// The original string, if it mixed plain text and `${{ }}`. `text` then holds the equivalent `format`
+    /// call.
     pub(crate) interpolated: Option<Arc<str>>,
 }
 
@@ -25,10 +26,10 @@ pub(crate) enum Node {
     /// `a.*`
     All(Box<Node>),
     Not(Box<Node>),
-    /// Comparisons from left to right, each applied to the result so far. Kept flat, so that a long row is
-    /// not a deep tree.
+    /// A chain of comparisons, evaluated from left to right. Stored as a list, so that a long chain does not
+    /// become a deep tree.
     Compare(Box<Node>, Vec<(Comparison, Node)>),
-    /// Two or more operands. The first one that decides is the result.
+    /// Two or more operands. Evaluation stops at the first falsy operand.
     And(Vec<Node>),
     Or(Vec<Node>),
     /// The function's name in lower case, and its arguments.
@@ -45,7 +46,7 @@ pub(crate) enum Comparison {
     LessEqual,
 }
 
-/// What [`Expression::visit`] reports.
+/// A context or a function that [`Expression::visit`] found in an expression.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Visit<'a> {
     /// The context's name as written.
@@ -55,13 +56,13 @@ pub enum Visit<'a> {
 }
 
 impl Expression {
-    /// The text as written, without surrounding white space.
+    /// Returns the expression's source text, without surrounding white space.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The text, if the expression is only a string literal, as in `${{ '{{' }}`.
+    /// Returns the string if the whole expression is one string literal, as in `${{ '{{' }}`.
     #[must_use]
     pub fn literal_text(&self) -> Option<&str> {
         match &*self.root {
@@ -70,8 +71,8 @@ impl Expression {
         }
     }
 
-    /// The text outside `${{ }}`, such as ` == 'b'` in `${{ a }} == 'b'`. A condition with such text is
-    /// always true, because the combined string is never empty.
+    /// Returns the text outside `${{ }}`, such as ` == 'b'` in `${{ a }} == 'b'`. A condition with such text
+    /// is always true, because the combined string is never empty.
     #[must_use]
     pub fn surrounding_text(&self) -> Option<String> {
         let Node::Call(name, arguments) = &*self.root else { return None };
@@ -85,11 +86,11 @@ impl Expression {
                 .is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
         };
         let around: String = format.split('}').filter(|part| !is_place(part)).collect();
-        // Each part before a placeholder ends with that placeholder's brace, which the split removed.
+        // The result is empty if the format string consists only of placeholders.
         Some(around).filter(|around| !around.is_empty())
     }
 
-    /// True if it calls `success()`, `failure()`, `always()` or `cancelled()`.
+    /// Returns true if the expression calls `success()`, `failure()`, `always()` or `cancelled()`.
     #[must_use]
     pub fn has_status_function(&self) -> bool {
         let mut asks = false;
@@ -113,7 +114,7 @@ impl Expression {
 }
 
 impl Node {
-    /// The number of nodes in this tree.
+    /// Counts the nodes in this tree.
     fn count(&self) -> usize {
         1 + match self {
             Self::Literal(_) | Self::Context(_) => 0,

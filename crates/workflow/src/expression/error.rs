@@ -1,41 +1,39 @@
-//! Errors in expressions, worded as GitHub words them.
+//! Errors in expressions. The messages match GitHub's.
 
 use std::fmt;
 
 /// The phase that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// The text contains something that is not a token.
+    /// The text contains an invalid token.
     Lexing,
-    /// Wrong syntax, or a name that is unknown here.
+    /// The syntax is wrong, or a context or function is not available.
     Parsing,
     /// A value has the wrong type or grew too large.
     Evaluation,
 }
 
-/// A name that is not available here.
+/// A context or function that an expression uses but its scope does not provide, spelled as in the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UnknownName {
-    /// As written.
     Context(String),
-    /// As written.
     Function(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Error {
     pub kind: Kind,
-    /// Without the position.
+    /// The error text, without the position.
     pub message: String,
-    /// The position in the expression, in UTF-16 units from 1, and the whole expression. None if the error
-    /// has no position.
+    /// The error's position (1-based, in UTF-16 units) and the expression's text. None if there is no
+    /// position.
     pub location: Option<(usize, String)>,
-    /// The unknown name, if that is the error.
+    /// Set if the error is about an unknown context or function.
     pub unknown: Option<UnknownName>,
 }
 
 impl Error {
-    /// `byte` is the offset in `text`.
+    /// Creates an error located at byte offset `byte` of the expression `text`.
     pub(crate) fn at(kind: Kind, message: String, text: &str, byte: usize) -> Self {
         let before = text.get(..byte).unwrap_or(text);
         let found = Some((before.encode_utf16().count() + 1, text.to_owned()));

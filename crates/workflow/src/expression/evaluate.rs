@@ -10,10 +10,10 @@ use super::functions;
 use super::scope::Status;
 use super::value::{Array, Object, Value};
 
-/// Answers what an expression asks about the job and its workspace.
+/// Implements the functions that depend on the job's status or workspace.
 pub trait Environment {
-    /// The result of `success()`, `failure()`, `always()` or `cancelled()`. In a job's `if`, `subject` may name
-    /// jobs. Fails if the status is not available here.
+    /// Returns the result of `success()`, `failure()`, `always()` or `cancelled()`. In a job's `if`,
+    /// `subject` may name the jobs to check. Fails if status functions are not available.
     fn status(&self, asked: Status, subject: &[Value]) -> Result<bool, String>;
 
     /// `hashFiles(patterns)`: the SHA-256 of the matching files in hexadecimal, or an empty string if none
@@ -21,7 +21,7 @@ pub trait Environment {
     fn hash_files(&self, patterns: &[String]) -> Result<String, String>;
 }
 
-/// Refuses status functions and `hashFiles`.
+/// An environment in which the status functions and `hashFiles` always fail.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoEnvironment;
 
@@ -37,7 +37,7 @@ impl Environment for NoEnvironment {
 
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Bytes that all values together may use at one time.
+    /// Maximum memory for all values that are alive at the same time, in bytes.
     pub max_memory: usize,
 }
 
@@ -49,8 +49,8 @@ impl Default for Options {
 
 /// Evaluates an expression. Contexts that are not given are null.
 ///
-/// Fails if a value does not fit a function, JSON or a format string is invalid, [`Options::max_memory`] is
-/// exceeded, or the environment cannot answer.
+/// Fails if an argument has the wrong type, JSON or a format string is invalid, [`Options::max_memory`] is
+/// exceeded, or the environment returns an error.
 pub fn evaluate(
     expression: &Expression,
     contexts: &Object,
@@ -67,21 +67,21 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) memory: Memory,
 }
 
-/// Bytes used by the values so far.
+/// Tracks the memory that one evaluation uses, in bytes.
 pub(crate) struct Memory {
     limit: usize,
     used: usize,
-    /// Bytes of JSON whose values may still be in use. GitHub does not count them.
+    /// The size of the parsed JSON texts whose values may still be alive. GitHub does not count this memory.
     json: usize,
 }
 
-/// Limits [`Memory::json`]. Twice what a step can write to its outputs.
+/// The limit for [`Memory::json`]. It is twice the amount that a step can write to its outputs.
 const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
-/// For the patterns of one `hashFiles` together, in bytes. They become regular expressions.
+/// Maximum total size of the patterns in one `hashFiles` call. They are compiled to regular expressions.
 const MAX_PATTERN_BYTES: usize = 64 * 1024;
 
 impl Memory {
-    /// The limit for one more text, in bytes.
+    /// Returns how many more bytes may be allocated.
     pub(crate) fn remaining(&self) -> usize {
         self.limit - self.used
     }
@@ -95,13 +95,13 @@ impl Memory {
         if self.used > self.limit { Err(Self::exceeded()) } else { Ok(()) }
     }
 
-    /// Counts a text before it is parsed as JSON.
+    /// Adds a JSON text to the JSON total before it is parsed. Fails if the total exceeds its limit.
     pub(crate) fn json(&mut self, text: &str) -> Result<(), Error> {
         self.json += text.len();
         if self.json > MAX_JSON_BYTES { Err(Self::exceeded()) } else { Ok(()) }
     }
 
-    /// Counts a new text.
+    /// Adds a new string to the used memory. Fails if that exceeds the limit.
     pub(crate) fn text(&mut self, text: &str) -> Result<(), Error> {
         self.take(VALUE_OVERHEAD_BYTES + 2 * text.encode_utf16().count())
     }
@@ -114,7 +114,7 @@ impl Evaluator<'_> {
     pub(crate) fn value(&mut self, node: &Node) -> Result<Value, Error> {
         let before = self.memory.json;
         let value = self.compute(node)?;
-        // A single value keeps at most itself of the JSON that it was taken from.
+        // A scalar result keeps only itself alive, so release the rest of the JSON parsed to compute it.
         let kept = match &value {
             Value::Array(_) | Value::Object(_) => usize::MAX,
             Value::String(text) => text.len(),
@@ -159,7 +159,8 @@ impl Evaluator<'_> {
         self.contexts.get(name).cloned().unwrap_or(Value::Null)
     }
 
-    /// The first operand that decides, or else the last one.
+    /// Evaluates the operands in order. Returns the first value for which `decides` is true, or else the last
+    /// value.
     fn short_circuit(&mut self, parts: &[Node], decides: fn(&Value) -> bool) -> Result<Value, Error> {
         let mut last = Value::Null;
         for part in parts {
@@ -171,7 +172,7 @@ impl Evaluator<'_> {
         Ok(last)
     }
 
-    /// The memory of the arguments is released once the function has returned.
+    /// Calls a function. Its arguments stop counting against the memory limit once it has returned.
     fn call(&mut self, name: &str, arguments: &[Node]) -> Result<Value, Error> {
         let before = self.memory.used;
         let value = match (Status::from_name(name), name) {
@@ -202,7 +203,8 @@ impl Evaluator<'_> {
         nodes.iter().map(|node| self.value(node)).collect()
     }
 
-    /// An index into the result of `*` applies to each item. Items without that value are left out.
+    /// Evaluates `subject[index]`. If `subject` is the result of `*`, indexes each item and drops the items
+    /// that have no such value.
     fn index(&mut self, subject: &Value, index: &Value) -> Result<Value, Error> {
         let key = IndexKey::from_value(index);
         Ok(match subject {
@@ -226,8 +228,8 @@ impl Evaluator<'_> {
     }
 }
 
-/// Returns the context, or an error if the requested value is withheld. Without an index, the whole context
-/// is requested.
+/// Returns the context, or fails if the value at `index` is withheld, such as a secret that cannot be
+/// decrypted. Without an index, fails if any value in the context is withheld.
 fn check_not_withheld(context: Value, index: Option<&Value>) -> Result<Value, Error> {
     let why = match &context {
         Value::Object(object) => object.why_withheld(index.map(Value::as_text).as_deref()),
@@ -247,7 +249,8 @@ fn values(subject: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
     }
 }
 
-/// An index as a name for objects and as a number for arrays. Arrays and objects cannot be an index.
+/// An index value, converted to both an object key and an array position. A field is None if the value cannot
+/// be used that way.
 struct IndexKey {
     name: Option<std::sync::Arc<str>>,
     number: Option<usize>,

@@ -8,7 +8,8 @@ use super::json;
 use super::value::{Value, fold_case};
 use crate::diagnostic::excerpt;
 
-/// `name` is in lower case. The parser has already checked the number of arguments.
+/// Calls a built-in function. `name` must be in lower case. The parser has already checked the argument
+/// count.
 pub(crate) fn call(evaluator: &mut Evaluator<'_>, name: &str, arguments: &[Node]) -> Result<Value, Error> {
     if name == "case" {
         return case(evaluator, arguments);
@@ -32,7 +33,7 @@ pub(crate) fn call(evaluator: &mut Evaluator<'_>, name: &str, arguments: &[Node]
     }
 }
 
-/// Evaluates predicates up to the first true one, and only that one's value.
+/// Implements `case()` lazily: stops at the first true predicate and evaluates only that predicate's value.
 fn case(evaluator: &mut Evaluator<'_>, arguments: &[Node]) -> Result<Value, Error> {
     let (pairs, otherwise) = arguments.as_chunks::<2>();
     for [predicate, value] in pairs {
@@ -48,7 +49,7 @@ fn case(evaluator: &mut Evaluator<'_>, arguments: &[Node]) -> Result<Value, Erro
 fn contains(subject: &Value, item: &Value) -> bool {
     match as_array(subject) {
         Some(array) => {
-            // Converted once, because a long text would be read again for each item.
+            // Convert to a number only once. Otherwise a long string would be parsed again for each item.
             let number = Value::Number(item.as_number());
             array.items.iter().any(|one| match (item, one) {
                 (Value::String(_), Value::Null | Value::Boolean(_) | Value::Number(_)) => number.equals(one),
@@ -59,7 +60,7 @@ fn contains(subject: &Value, item: &Value) -> bool {
     }
 }
 
-/// Compares two strings without case. False if either is an array or an object.
+/// Applies `compare` to two values as case-folded strings. Returns false if either is an array or an object.
 fn compare_ignoring_case(text: &Value, part: &Value, compare: fn(&str, &str) -> bool) -> bool {
     text.is_primitive()
         && part.is_primitive()
@@ -95,7 +96,7 @@ fn from_json(text: &str, memory: &mut Memory) -> Result<Value, Error> {
     json::parse(text).map_err(because)
 }
 
-/// `{0}` is the first argument. `{{` and `}}` are literal braces.
+/// Implements `format()`. `{0}` stands for the first argument, and `{{` and `}}` for literal braces.
 fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, Error> {
     let invalid =
         || Error::evaluation(format!("The following format string is invalid: {}", excerpt(pattern)));

@@ -11,7 +11,7 @@ use super::value::{Array, Object, Value};
 
 const MAX_DEPTH: usize = 100;
 
-/// The text must be exactly one JSON value. The error says what is wrong.
+/// Parses a text that contains exactly one JSON value.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
@@ -81,7 +81,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Of duplicate names, the last value counts, as in other JSON parsers.
+    /// Parses an object. If a key appears twice, the last value wins, as in other JSON parsers.
     fn object(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
         let mut entries: Vec<(String, Value)> = Vec::new();

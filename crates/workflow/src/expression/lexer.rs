@@ -6,7 +6,7 @@ use super::{MAX_LENGTH, number};
 #[derive(Debug, Clone)]
 pub(crate) struct Token<'a> {
     pub kind: TokenKind,
-    /// The token as written. A string literal has its content without the quotes.
+    /// The token's source text. For a string literal, the surrounding quotes are left out.
     pub text: &'a str,
     pub at: usize,
 }
@@ -44,7 +44,7 @@ struct Lexer<'a> {
 }
 
 pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>, Error> {
-    // A text has at least as many bytes as UTF-16 units, so the cheap check comes first.
+    // Count UTF-16 units only if the byte length exceeds the limit. A text never has more units than bytes.
     if text.len() > MAX_LENGTH && text.encode_utf16().count() > MAX_LENGTH {
         let message = format!("Exceeded max expression length {MAX_LENGTH}");
         return Err(Error::without_position(Kind::Lexing, message));
@@ -155,8 +155,8 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// The length in bytes of the word that begins here: its first character, whatever it is, and everything
-    /// up to the next boundary.
+    /// Returns the length in bytes of the word at the current position. The word has at least one character
+    /// and ends at the next operator, bracket, comma or space. A dot also ends it, unless `dots` is true.
     fn word_len(&self, dots: bool) -> usize {
         let rest = &self.text[self.at..];
         let boundary = |c: char| {
@@ -174,7 +174,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// Letters, digits, `_` and `-`. The first character is a letter or `_`.
+/// Returns true if the word has only letters, digits, `_` and `-`, and starts with a letter or `_`.
 fn is_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')

@@ -1,10 +1,10 @@
 //! Expressions of the Actions language: the content of `${{ }}` and `if`.
 //!
 //! [`Expression::parse`] checks an expression against its [`Scope`], which lists the allowed contexts and
-//! functions. [`evaluate`] computes it from the caller's contexts. The rules are those of GitHub's
-//! documentation ("Evaluate expressions in workflows and actions") and of actions/languageservices,
-//! `expressions/src`. Where that TypeScript and GitHub's service differ (white space, escapes in strings,
-//! memory), this follows the service.
+//! functions. [`evaluate`] computes its value from the caller's contexts. The rules come from GitHub's
+//! documentation ("Evaluate expressions in workflows and actions") and from `expressions/src` in
+//! actions/languageservices. Where that library differs from GitHub's service (white space, string escapes,
+//! memory limits), this module follows the service.
 
 mod ast;
 mod error;
@@ -18,12 +18,12 @@ mod scope;
 mod value;
 
 pub use ast::{Expression, Visit};
-/// Parses JSON text. The error says what is wrong.
+/// Parses JSON text, as the `fromJSON` function does.
 pub fn from_json(text: &str) -> Result<Value, String> {
     json::parse(text)
 }
 
-/// Formats a value as JSON. None if that exceeds `max` bytes.
+/// Formats a value as JSON. Returns None if the text would exceed `max` bytes.
 #[must_use]
 pub fn to_json(value: &Value, max: usize) -> Option<String> {
     json::print(value, max)
@@ -35,7 +35,7 @@ pub use scope::{Function, Scope, Status};
 pub use value::{Array, Object, Value, fold_case};
 
 pub const MAX_DEPTH: usize = 50;
-/// In UTF-16 units, as GitHub counts.
+/// Maximum length of an expression. Measured in UTF-16 units, as on GitHub.
 pub const MAX_LENGTH: usize = 21_000;
 /// Default of [`Options::max_memory`], in bytes.
 pub const MAX_MEMORY: usize = 1024 * 1024;

@@ -3,7 +3,7 @@
 //! Rules: ECMA-262, "StringToNumber" and "Number::toString"; actions/languageservices
 //! `expressions/src/data/number.ts`.
 
-/// NaN if the text is not a number. The empty text is 0.
+/// Parses a number. Returns 0 for an empty string, and NaN if the text is not a number.
 pub(crate) fn parse(text: &str) -> f64 {
     let text = text.trim();
     if text.is_empty() {
@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str) -> f64 {
     if is_decimal(unsigned) { text.parse().unwrap_or(f64::NAN) } else { f64::NAN }
 }
 
-/// `12`, `1.5`, `.5`, `1.` or `1e-3`: at least one digit before the exponent, and at least one in it.
+/// Returns true for unsigned decimals such as `12`, `1.5`, `.5`, `1.` and `1e-3`.
 fn is_decimal(text: &str) -> bool {
     let (mantissa, exponent) = match text.find(['e', 'E']) {
         Some(at) => (&text[..at], Some(&text[at + 1..])),
@@ -44,8 +44,8 @@ fn is_decimal(text: &str) -> bool {
     has_digit && digits(whole) && digits(decimals) && exponent_fine
 }
 
-/// Formats a number as an expression does: rounded to 15 decimals, so that `0.1 + 0.2` would be `0.3`, and
-/// never as `-0`.
+/// Formats a number for use in a string. Rounds to 15 decimals, so 0.30000000000000004 becomes `0.3`.
+/// Negative zero becomes `0`.
 pub(crate) fn to_rounded_text(number: f64) -> String {
     if number == 0.0 {
         return "0".to_owned();
@@ -53,14 +53,13 @@ pub(crate) fn to_rounded_text(number: f64) -> String {
     if !number.is_finite() || number.abs() >= 1e21 {
         return to_shortest_text(number);
     }
-    to_shortest_text(fixed_15(number).parse().unwrap_or(number))
+    to_shortest_text(round_to_15_decimals(number).parse().unwrap_or(number))
 }
 
 /// Rounds to 15 decimals. Halves are rounded up, as in JavaScript; Rust rounds them to even.
-fn fixed_15(number: f64) -> String {
+fn round_to_15_decimals(number: f64) -> String {
     let magnitude = number.abs();
-    // Only multiples of 2^-16 can be exactly half of the last decimal. They have 16 decimals, and the last
-    // one is 5.
+    // An exact tie is possible only for multiples of 2^-16. Such a number has 16 decimals, ending in 5.
     let is_half = (magnitude * 65_536.0).fract() == 0.0 && format!("{magnitude:.16}").ends_with('5');
     let rounded = if is_half { round_up(&format!("{magnitude:.16}")) } else { format!("{magnitude:.15}") };
     if number < 0.0 { format!("-{rounded}") } else { rounded }
@@ -79,7 +78,7 @@ fn round_up(decimal: &str) -> String {
     format!("1{}", String::from_utf8_lossy(&digits))
 }
 
-/// The shortest text that parses as the same number, formatted as in JavaScript.
+/// Returns the shortest text that parses back to the same number, in JavaScript's format.
 pub(crate) fn to_shortest_text(number: f64) -> String {
     if number.is_nan() {
         return "NaN".to_owned();

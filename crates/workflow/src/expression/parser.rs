@@ -11,10 +11,10 @@ use super::scope::{GLOBAL_FUNCTIONS, Scope};
 use super::value::Value;
 
 impl Expression {
-    /// Parses an expression, given without `${{` and `}}`. An empty one is null.
+    /// Parses an expression, given without `${{` and `}}`. An empty expression evaluates to null.
     ///
-    /// Fails on wrong syntax, on names that the scope does not have, and beyond [`super::MAX_DEPTH`] or
-    /// [`super::MAX_LENGTH`].
+    /// Fails if the syntax is wrong, a name is not in the scope, or the expression exceeds
+    /// [`super::MAX_DEPTH`] or [`super::MAX_LENGTH`].
     pub fn parse(text: &str, scope: &Scope) -> Result<Self, Error> {
         let tokens = lex(text)?;
         let mut parser = Parser { text, tokens: &tokens, at: 0, depth: 0, scope };
@@ -77,7 +77,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// One operand, or several with this operator between them.
+    /// Parses one or more operands separated by `operator`.
     fn logical(
         &mut self,
         operator: &TokenKind,
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// One operand, or several with any of these operators between them, from left to right.
+    /// Parses one or more operands separated by any of the comparison `operators`, from left to right.
     fn comparisons(
         &mut self,
         operators: &[(TokenKind, Comparison)],
@@ -130,12 +130,13 @@ impl<'a> Parser<'a> {
         }
         let depth = self.depth;
         let node = self.indexed();
-        // After an error, parsing ends, so the depth no longer matters.
+        // `indexed` adds a level for each index and does not remove it, so restore the depth here.
         self.depth = depth;
         node
     }
 
-    /// A value followed by any number of `.name` and `[index]`. Each adds one level.
+    /// Parses a value followed by any number of `.name` and `[index]` suffixes. Each suffix adds a nesting
+    /// level.
     fn indexed(&mut self) -> Result<Node, Error> {
         let (mut node, can_be_indexed) = self.value()?;
         if !can_be_indexed {
@@ -163,7 +164,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A value, and whether it can be indexed. Literals cannot.
+    /// Parses a literal, context, function call or parenthesized expression. The flag says whether an index
+    /// may follow, which is false for literals.
     fn value(&mut self) -> Result<(Node, bool), Error> {
         let Some(token) = self.peek() else { return Err(self.unexpected_here()) };
         self.at += 1;
@@ -233,7 +235,7 @@ impl<'a> Parser<'a> {
         self.error_at("Unexpected symbol", token)
     }
 
-    /// The current token is unexpected. At the end, names the last token, after which something is missing.
+    /// Builds the error for an unexpected token. At the end of the input, the error names the last token.
     fn unexpected_here(&self) -> Error {
         match (self.peek(), self.tokens.last()) {
             (Some(token), _) => self.unexpected(token),

@@ -1,16 +1,16 @@
 //! Which contexts and functions an expression may use.
 
-/// The contexts and functions that are allowed in one place.
+/// The contexts and functions that expressions may use at one place in a workflow file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scope {
-    /// Names such as `github`, compared without case.
+    /// Context names such as `github`. Matched case-insensitively.
     pub contexts: &'static [&'static str],
-    /// In addition to those that are allowed everywhere.
+    /// The functions that are allowed in addition to the global functions.
     pub functions: &'static [Function],
 }
 
 impl Scope {
-    /// No expressions are allowed.
+    /// The scope of values that must not contain expressions.
     pub const NONE: Self = Self { contexts: &[], functions: &[] };
 
     /// True if no expressions are allowed.
@@ -30,11 +30,9 @@ impl Scope {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Function {
-    /// Compared without case.
+    /// Matched case-insensitively.
     pub name: &'static str,
-    /// The minimum number of arguments.
     pub min_arguments: usize,
-    /// The maximum number of arguments.
     pub max_arguments: usize,
 }
 
@@ -57,7 +55,7 @@ pub(crate) const GLOBAL_FUNCTIONS: [Function; 8] = [
     Function::new("toJSON", 1, 1),
 ];
 
-/// The functions that ask about the status of the job or run.
+/// The status check functions, which test the outcome of earlier steps or jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     Success,
@@ -67,7 +65,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// Finds a status function by its name, without case.
+    /// Looks up a status function by name, ignoring case.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {

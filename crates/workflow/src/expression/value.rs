@@ -1,7 +1,7 @@
 //! The values of expressions, and how they are compared and converted.
 //!
 //! Rules: GitHub, "Operators" and "Object filters"; actions/languageservices `expressions/src/result.ts` and
-//! `data/`. Strings are compared by UTF-16 units and without case, as GitHub's service does (ordinal).
+//! `data/`. Strings are compared by UTF-16 units, ignoring case, as on GitHub.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use super::number;
 use crate::budget::ENTRY_OVERHEAD_BYTES;
 
-/// A value. Arrays and objects are shared, and each equals only itself.
+/// The result of an expression. Arrays and objects are reference-counted and compared by identity.
 #[derive(Debug, Clone)]
 pub enum Value {
-    /// Also the value of everything that a context does not have.
+    /// Looking up a missing property also yields null.
     Null,
     Boolean(bool),
     Number(f64),
@@ -25,18 +25,18 @@ pub enum Value {
 #[derive(Debug, Clone, Default)]
 pub struct Array {
     pub items: Vec<Value>,
-    /// True for the result of `*`: an index then applies to each item.
+    /// True if the array is the result of the `*` filter. Indexing such an array indexes each of its items.
     pub filtered: bool,
 }
 
-/// Names and values in order. Names are found without case.
+/// A map that keeps insertion order and looks up names case-insensitively.
 #[derive(Debug, Clone, Default)]
 pub struct Object {
     entries: Vec<(Arc<str>, Value)>,
     index_by_name: HashMap<Box<str>, usize>,
-    /// Bytes of the longest name.
+    /// Lets `get` reject overlong names without case-folding them.
     longest_name_bytes: usize,
-    /// Names in folded case whose values are withheld, with the reason.
+    /// Case-folded names whose values expressions must not read, each with the error message to give.
     withheld: Vec<(String, Arc<str>)>,
 }
 
@@ -51,7 +51,7 @@ impl Value {
         Self::Array(Arc::new(Array { items, filtered: false }))
     }
 
-    /// Of names that differ only in case, the first is kept.
+    /// Builds an object. If two names are equal ignoring case, the first entry is kept.
     #[must_use]
     pub fn object<K: AsRef<str>>(entries: impl IntoIterator<Item = (K, Self)>) -> Self {
         let mut object = Object::default();
@@ -65,8 +65,8 @@ impl Value {
         Self::Array(Arc::new(Array { items, filtered: true }))
     }
 
-    /// Approximate size of a deep copy in bytes. Shared parts count each time, as they do when the value is
-    /// written out.
+    /// Estimates the size of a deep copy, in bytes. Shared parts count once per reference, as they would if
+    /// the value were serialized.
     #[must_use]
     pub fn size(&self) -> usize {
         size_of::<Self>()
@@ -96,7 +96,7 @@ impl Value {
         !matches!(self, Self::Array(_) | Self::Object(_))
     }
 
-    /// NaN for arrays and objects.
+    /// Converts the value to a number. Arrays, objects and non-numeric strings become NaN.
     #[must_use]
     pub fn as_number(&self) -> f64 {
         match self {
@@ -108,7 +108,7 @@ impl Value {
         }
     }
 
-    /// `Array` for an array and `Object` for an object.
+    /// Converts the value to a string. As on GitHub, an array becomes `Array` and an object becomes `Object`.
     #[must_use]
     pub fn as_text(&self) -> Arc<str> {
         match self {
@@ -121,7 +121,7 @@ impl Value {
         }
     }
 
-    /// The result of `==`.
+    /// Implements the `==` operator, which coerces types and ignores case.
     #[must_use]
     pub fn equals(&self, other: &Self) -> bool {
         match coerce(self, other) {
@@ -135,7 +135,8 @@ impl Value {
         }
     }
 
-    /// The order for `<` and `>`. None if the values cannot be ordered, such as NaN, arrays and objects.
+    /// Compares two values for `<` and `>`. Returns None for unordered values such as NaN, arrays and
+    /// objects.
     #[must_use]
     pub fn order(&self, other: &Self) -> Option<Ordering> {
         match coerce(self, other) {
@@ -149,8 +150,8 @@ impl Value {
     }
 }
 
-/// Converts both to numbers if their types differ and one is null or a boolean, or if one is a number and the
-/// other a string.
+/// Prepares two values for comparison. Scalars of different types both become numbers. Null and booleans also
+/// become numbers when the other value is an array or an object.
 fn coerce(left: &Value, right: &Value) -> (Value, Value) {
     use Value::{Array, Boolean, Null, Number, Object, String};
     match (left, right) {
@@ -182,7 +183,7 @@ fn fold(c: char) -> char {
 }
 
 impl Object {
-    /// A copy in which these names have these values.
+    /// Returns a copy with these entries added. They replace existing entries of the same name.
     #[must_use]
     pub fn with<K: AsRef<str>>(&self, new: impl IntoIterator<Item = (K, Value)>) -> Self {
         let mut all = Self::default();
@@ -194,7 +195,7 @@ impl Object {
         all
     }
 
-    /// A copy without these names.
+    /// Returns a copy without the named entries.
     #[must_use]
     pub fn without(&self, names: &[&str]) -> Self {
         let mut rest = Self::default();
@@ -206,7 +207,7 @@ impl Object {
         rest
     }
 
-    /// Adds a name. If it exists already, in any case, it keeps its first value.
+    /// Adds an entry. Does nothing if the name already exists, ignoring case.
     pub fn insert(&mut self, name: &str, value: Value) {
         let at = self.entries.len();
         let place = self.index_by_name.entry(fold_case(name).into_boxed_str()).or_insert(at);
@@ -216,30 +217,31 @@ impl Object {
         }
     }
 
-    /// Finds a value by its name, without case.
+    /// Looks up a value by name, ignoring case.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
-        // An index after `*` is looked up in every item, so a long one must not be read each time. Folding keeps
-        // the number of characters, and each has at most four bytes.
+        // Reject overlong names early, because an index after `*` is looked up once per item. Case folding
+        // keeps the number of characters, and a character has at most four bytes.
         if name.len() > 4 * self.longest_name_bytes {
             return None;
         }
         self.index_by_name.get(fold_case(name).as_str()).map(|at| &self.entries[*at].1)
     }
 
-    /// Withholds the value of a name. An expression that uses it, or the whole context, fails with `why`.
+    /// Marks a name as unreadable. An expression that uses the name or the whole object fails with `why`.
     pub fn withhold(&mut self, name: &str, why: &str) {
         self.withheld.push((fold_case(name), Arc::from(why)));
     }
 
-    /// Why the value of `name` is withheld, or without a name, why any value is.
+    /// Returns why the value of `name` is withheld. If `name` is None, returns the reason for any withheld
+    /// value.
     pub(crate) fn why_withheld(&self, name: Option<&str>) -> Option<&str> {
         let name = name.map(fold_case);
         let found = self.withheld.iter().find(|(known, _)| name.as_ref().is_none_or(|name| name == known));
         found.map(|(_, why)| &**why)
     }
 
-    /// See [`Value::size`].
+    /// Estimates the size of a deep copy, like [`Value::size`].
     pub(crate) fn size(&self) -> usize {
         // Each name is stored as written and in folded case.
         ENTRY_OVERHEAD_BYTES
@@ -249,7 +251,7 @@ impl Object {
                 .sum::<usize>()
     }
 
-    /// In order.
+    /// Iterates over the entries in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.entries.iter().map(|(name, value)| (name.as_ref(), value))
     }

@@ -12,7 +12,7 @@ use crate::schema;
 use crate::template::{Content, Template};
 use crate::yaml::{self, Node, Value};
 
-/// What `runs.using` may be.
+/// The supported values of `runs.using`, for error messages.
 const SUPPORTED_RUNTIMES: &str = "composite, docker, node12, node16, node20, node24";
 
 /// An action, as its `action.yml` describes it.
@@ -37,12 +37,12 @@ pub enum Runs {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActionInput {
     pub name: String,
-    /// Used if the input is not given.
+    /// The value to use if the step does not provide the input.
     pub default: Option<String>,
 }
 
 impl ActionFile {
-    /// A directory that has a Dockerfile and no `action.yml`.
+    /// Describes an action whose directory has a Dockerfile but no `action.yml`.
     pub(crate) fn from_dockerfile(name: &str) -> Self {
         let runtime = Runtime::Container { image: name.to_owned(), args: None, env: Vec::new() };
         let (pre, main, post) = (ActionHook::default(), String::new(), ActionHook::default());
@@ -50,7 +50,8 @@ impl ActionFile {
     }
 }
 
-/// Returns the action with its template, if it could be read, and its problems.
+/// Parses an `action.yml`. Returns the action and its template if the file is readable, and all problems
+/// found.
 pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Diagnostics) {
     let mut diags = Diagnostics::default();
     let node = match yaml::parse(bytes) {
@@ -64,7 +65,7 @@ pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Dia
     let (definition, node_version) = match using.to_ascii_lowercase().as_str() {
         "" | "composite" => (&schema::COMPOSITE_ACTION, 0),
         "docker" => (&schema::CONTAINER_ACTION, 0),
-        // GitHub runs actions for these versions with Node.js 20, too.
+        // GitHub also runs `node12` and `node16` actions with Node.js 20.
         "node12" | "node16" | "node20" => (&schema::NODE_ACTION, 20),
         "node24" => (&schema::NODE_ACTION, 24),
         _ => {
@@ -88,7 +89,7 @@ pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Dia
     (Some((ActionFile { inputs, runs }, template)), diags)
 }
 
-/// The value of `runs.using`, which decides what else the file may have.
+/// Returns the value and position of `runs.using`, which selects the schema for the rest of the file.
 fn find_runtime(node: &Node) -> (String, Position) {
     let under = |node: &Node, name: &str| match &node.value {
         Value::Map(entries) => {
@@ -141,12 +142,12 @@ fn hook(runs: &Template, program: &str, condition: &str, diags: &mut Diagnostics
     hook
 }
 
-/// Empty if the key is missing.
+/// Returns the literal text under a key, or an empty string if the key is missing.
 fn text_or_empty(runs: &Template, name: &str) -> String {
     get(runs, name).and_then(literal_text).map(|found| found.value).unwrap_or_default()
 }
 
-/// A single value as text, with expressions in `${{ }}`.
+/// Returns a scalar's source text, with expressions wrapped in `${{ }}`.
 fn scalar_source(node: &Template) -> Option<String> {
     let key = Template { at: node.at, content: Content::Text("x".to_owned()) };
     let map = Template { at: node.at, content: Content::Map(vec![(key, node.clone())]) };

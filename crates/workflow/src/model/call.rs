@@ -18,14 +18,15 @@ use crate::remote::Remote;
 
 /// Provides the files of called workflows and actions.
 pub trait Files {
-    /// Reads the file that a job's `uses` names, or a file of the repository by its path, which then begins
-    /// with `./`. None if there is no such file or it is too large.
+    /// Reads a file, named either by a job's `uses` or by a repository path that starts with `./`. Returns
+    /// None if the file does not exist or is too large.
     fn file(&self, uses: &str) -> Option<Vec<u8>>;
-    /// Finds the commit that a ref of another repository names.
+    /// Resolves a ref of another repository to a commit.
     fn pin(&self, _: &Remote) -> PinResult {
         PinResult::Unknown
     }
-    /// Reads a file of another repository at the commit that [`Self::pin`] found. None as for [`Self::file`].
+    /// Reads a file of another repository at the commit that [`Self::pin`] resolved. Returns None if the file
+    /// does not exist or is too large.
     fn remote_file(&self, _: &ActionSource, _path: &str) -> Option<Vec<u8>> {
         None
     }
@@ -35,34 +36,34 @@ pub trait Files {
     }
 }
 
-/// The result of a search for an action of another repository.
+/// The result of resolving another repository's ref to a commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PinResult {
-    /// Other repositories cannot be asked here, for example while a file is only checked.
+    /// Other repositories cannot be queried, for example while a file is only being linted.
     Unknown,
-    /// The action cannot be used, for this reason.
+    /// The repository or ref cannot be used. Holds the reason.
     Refused(String),
     At(ActionSource),
 }
 
-/// GitHub's limit, which counts the first workflow too.
+/// GitHub's limit on nested workflow calls. The top-level workflow counts as one level.
 const MAX_LEVELS: usize = 10;
-/// Different called files, including those that called workflows call. The same as GitHub's.
+/// GitHub's limit on distinct called workflows, including those in nested calls.
 const MAX_FILES: usize = 50;
-/// Calls that are followed, including repeated ones.
+/// Maximum number of calls to check. Repeated calls of the same workflow count each time.
 const MAX_CALLS: usize = 256;
 
 /// Checks the calls of a workflow. Reports called workflows that are missing or invalid, that do not accept
 /// the given inputs or secrets, or that ask for more permissions than the caller has. Errors in nested calls
 /// are reported at the call in this workflow that leads there.
 ///
-/// `permissions` are the repository's, for callers that do not set their own.
+/// `permissions` are the repository's defaults. They apply to callers that do not set their own.
 #[must_use]
 pub fn check_calls(workflow: &Workflow, files: &dyn Files, permissions: &Permissions) -> Vec<Diagnostic> {
     check_and_record_calls(workflow, None, &FileTracker::new(&FileCache::new(files)), permissions)
 }
 
-/// As [`check_calls`], and records the files in `files`.
+/// Works like [`check_calls`], but also records the used files in `files`.
 pub(crate) fn check_and_record_calls(
     workflow: &Workflow,
     source: Option<&ActionSource>,
@@ -82,13 +83,14 @@ pub(crate) fn check_and_record_calls(
 
 struct CallChecker<'a> {
     files: &'a FileTracker<'a>,
-    /// The values of `uses` that were followed.
+    /// The distinct `uses` values checked so far.
     called: HashSet<String>,
     followed: usize,
 }
 
 impl CallChecker<'_> {
-    /// `level` is 1 for the first workflow. `source` is where the workflow is, if in another repository.
+    /// Checks a workflow's calls recursively. `level` is 1 for the top-level workflow. `source` is the
+    /// workflow's repository, or None for the run's own repository.
     fn check(
         &mut self,
         workflow: &Workflow,
@@ -163,7 +165,7 @@ fn check(call: &Call, called: &Workflow, diags: &mut Diagnostics) {
     check_arguments(&secrets, &provided, "Secret", "secret", call, diags);
 }
 
-/// A called workflow must not ask for more permissions than its caller has.
+/// Reports a called workflow, or a job in it, that requests more permissions than its caller has.
 fn check_permissions(
     job: &Job,
     call: &Call,
@@ -199,8 +201,8 @@ fn check_permissions(
     }
 }
 
-/// Reports required values that are not given, and given values that are not declared. Names are compared
-/// without case.
+/// Reports required inputs or secrets that are missing, and provided ones that are not declared. Names are
+/// compared case-insensitively.
 fn check_arguments(
     declared: &[(&str, bool)],
     provided: &[super::fields::Entry<'_>],

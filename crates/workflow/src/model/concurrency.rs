@@ -4,23 +4,22 @@ use super::fields::{Dynamic, Located, boolean, get, literal_text, text};
 use crate::diagnostic_list::Diagnostics;
 use crate::template::Template;
 
-/// The error message if both are set.
 pub(crate) const QUEUE_AND_CANCEL_CONFLICT: &str =
     "queue: max and cancel-in-progress: true cannot be used together";
 
-/// Of a group, only one run or job runs at a time.
+/// A `concurrency` setting. Only one run or job of a group runs at a time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Concurrency {
     pub group: Located<Dynamic<String>>,
-    /// Whether a newer one cancels the one that is running. The default is false.
+    /// Whether a new run or job cancels the group's running one. The default is false.
     pub cancel_in_progress: Option<Located<Dynamic<bool>>>,
     pub queue: Queue,
 }
 
-/// How many of a group may wait.
+/// How many runs or jobs may wait in a concurrency group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Queue {
-    /// One. A newer one replaces it.
+    /// At most one run or job waits, and a newer one replaces it.
     #[default]
     Single,
     Max,

@@ -9,26 +9,25 @@ use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Condition {
-    /// Where the condition is in the file, or the start of the file if there is none.
+    /// The condition's position, or the start of the file if the condition is the implicit default.
     pub at: Position,
-    /// Always contains a status function. If the file has none, the condition is wrapped in `success() && (
-    /// )`.
+    /// Always contains a status function. A condition written without one becomes `success() && (...)`.
     pub expression: Expression,
-    /// As in the file, without `${{ }}`.
+    /// The condition as written in the file, without `${{ }}`.
     pub written: String,
 }
 
-/// The default condition, `success()`.
+/// Builds the default condition, `success()`.
 pub(super) fn default_condition(scope: &Scope) -> Option<Condition> {
     let expression = Expression::parse(SUCCESS, scope).ok()?;
     Some(Condition { at: Position::START, expression, written: SUCCESS.to_owned() })
 }
 
 const SUCCESS: &str = "success()";
-/// For `${{ a }} == 'b'`.
+/// The hint for a condition such as `${{ a }} == 'b'`.
 const SURROUNDING_TEXT_HINT: &str =
     "there is text outside ${{ }}; put the whole condition inside, or leave ${{ }} out";
-/// For a block scalar.
+/// The hint for a condition in a YAML block scalar, which ends with a line break.
 const TRAILING_NEWLINE_HINT: &str =
     "there is a line break or a space after ${{ }}; write it on one line, or use |- instead of |";
 

@@ -10,9 +10,9 @@ pub struct Container {
     /// None if the file gives no image.
     pub image: Option<Located<Dynamic<String>>>,
     pub env: Option<Template>,
-    /// Such as `80` or `8080:80`.
+    /// Port mappings, such as `80` or `8080:80`.
     pub ports: Vec<Located<Dynamic<String>>>,
-    /// Such as `name:/path`.
+    /// Volume mounts, such as `name:/path`.
     pub volumes: Vec<Located<Dynamic<String>>>,
     /// Options for `docker create`.
     pub options: Option<Located<Dynamic<String>>>,
@@ -22,9 +22,9 @@ pub struct Container {
     pub entrypoint: Option<Located<Dynamic<String>>>,
     /// Services only. The arguments of the entrypoint.
     pub command: Option<Located<Dynamic<String>>>,
-    /// All keys in the file.
+    /// The keys that the file sets for this container, with their positions.
     pub keys: Vec<Located<String>>,
-    /// The whole value from the file.
+    /// The container's complete definition, as written in the file.
     pub written: Template,
 }
 

@@ -9,7 +9,7 @@ const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 struct CronField {
     min: u32,
     max: u32,
-    /// Names for the numbers, starting with `least`.
+    /// Names for the field's values. The first name stands for `min`.
     names: &'static [&'static str],
 }
 
@@ -21,8 +21,8 @@ const FIELDS: [CronField; 5] = [
     CronField { min: 0, max: 6, names: &DAYS },
 ];
 
-/// Rewrites a cron expression so that every cron library understands it: a number with a step, such as `3/5`,
-/// becomes the range to the end of the field, `3-59/5`. None if the expression is invalid.
+/// Validates a cron expression and rewrites it into a form that all cron libraries accept. A number with a
+/// step, such as `3/5`, becomes an explicit range, `3-59/5`. Returns None if the expression is invalid.
 #[must_use]
 pub fn cron(text: &str) -> Option<String> {
     let fields: Vec<_> = text.split(' ').filter(|field| !field.is_empty()).collect();
@@ -47,7 +47,8 @@ impl CronField {
         Some(field.split(',').map(part).collect::<Option<Vec<_>>>()?.join(","))
     }
 
-    /// `*`, `5` or `1-5`, each optionally followed by a step such as `/2`.
+    /// Returns true for `*`, a value such as `5` or a range such as `1-5`, with an optional step such as
+    /// `/2`.
     fn allows(&self, part: &str) -> bool {
         let (range, step) = match part.split_once('/') {
             Some((range, step)) => (range, Some(step)),

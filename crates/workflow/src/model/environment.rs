@@ -7,9 +7,9 @@ use crate::template::Template;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Deployment {
     pub name: Located<Dynamic<String>>,
-    /// The address of the deployment, shown to people.
+    /// The deployment's URL, which is shown to users.
     pub url: Option<Located<Dynamic<String>>>,
-    /// False if no deployment is to be recorded.
+    /// The `deployment` key. False asks GitHub not to record a deployment.
     pub deployment: Option<Located<Dynamic<bool>>>,
 }
 

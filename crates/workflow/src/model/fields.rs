@@ -1,18 +1,18 @@
-//! Helpers that take parts of the model out of a [`Template`]. They skip invalid values, which the schema has
-//! already reported.
+//! Helpers that extract typed values from a [`Template`]. They skip invalid values, which the schema check
+//! has already reported.
 
 use crate::diagnostic::Position;
 use crate::expression::Expression;
 use crate::template::{Content, Template};
 
-/// A value with its place in the file.
+/// A value with its position in the file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Located<T> {
     pub at: Position,
     pub value: T,
 }
 
-/// A value from the file, or an expression that is evaluated later.
+/// Either a literal value or an expression that is evaluated later.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Dynamic<T> {
     Literal(T),
@@ -20,7 +20,7 @@ pub enum Dynamic<T> {
 }
 
 impl<T> Dynamic<T> {
-    /// The value, if it is not an expression.
+    /// Returns the value, or None if it is an expression.
     #[must_use]
     pub fn literal(&self) -> Option<&T> {
         match self {
@@ -43,7 +43,7 @@ impl Entry<'_> {
     }
 }
 
-/// The entries of a map. Empty for any other value.
+/// Iterates over the map entries that have literal keys. Yields nothing if the template is not a map.
 pub(super) fn entries(template: &Template) -> impl Iterator<Item = Entry<'_>> {
     let entries = match &template.content {
         Content::Map(entries) => entries.as_slice(),
@@ -55,7 +55,7 @@ pub(super) fn entries(template: &Template) -> impl Iterator<Item = Entry<'_>> {
     })
 }
 
-/// In file order.
+/// Returns a map's literal keys in file order.
 pub(super) fn keys(template: &Template) -> Vec<Located<String>> {
     entries(template).map(|entry| entry.name()).collect()
 }
@@ -64,7 +64,7 @@ pub(super) fn get<'a>(template: &'a Template, key: &str) -> Option<&'a Template>
     entries(template).find(|entry| entry.key == key).map(|entry| entry.value)
 }
 
-/// Text or an expression.
+/// Reads a scalar as either literal text or an expression.
 pub(super) fn text(template: &Template) -> Option<Located<Dynamic<String>>> {
     let value = match &template.content {
         Content::Expression(expression) => Dynamic::Computed(expression.clone()),
@@ -73,7 +73,7 @@ pub(super) fn text(template: &Template) -> Option<Located<Dynamic<String>>> {
     Some(Located { at: template.at, value })
 }
 
-/// Text only, where expressions are not allowed.
+/// Reads a scalar as literal text. Returns None for an expression.
 pub(super) fn literal_text(template: &Template) -> Option<Located<String>> {
     Some(Located { at: template.at, value: template.text()? })
 }
@@ -96,7 +96,7 @@ pub(super) fn number(template: &Template) -> Option<Located<Dynamic<f64>>> {
     Some(Located { at: template.at, value })
 }
 
-/// A single text or a list, where expressions are not allowed.
+/// Reads a single string or a list of strings. Skips expressions.
 pub(super) fn literal_list(template: &Template) -> Vec<Located<String>> {
     match &template.content {
         Content::List(items) => items.iter().filter_map(literal_text).collect(),
@@ -104,7 +104,7 @@ pub(super) fn literal_list(template: &Template) -> Vec<Located<String>> {
     }
 }
 
-/// A single text or a list.
+/// Reads a single string or a list of strings, any of which may be an expression.
 pub(super) fn text_list(template: &Template) -> Vec<Located<Dynamic<String>>> {
     match &template.content {
         Content::List(items) => items.iter().filter_map(text).collect(),

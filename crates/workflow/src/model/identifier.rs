@@ -9,17 +9,17 @@ use crate::diagnostic::excerpt;
 /// Ids must be shorter than this.
 const MAX_LENGTH: usize = 100;
 
-/// The ids of one scope.
+/// The ids in use among a workflow's jobs or within one list of steps.
 #[derive(Debug, Default)]
 pub(super) struct IdRegistry {
     taken: HashSet<String>,
-    /// How often each name was requested. This keeps many steps with the same name as fast as many different
-    /// ones.
+    /// The last suffix generated for each name. Starting from it avoids quadratic time when many steps have
+    /// the same name.
     name_counts: HashMap<String, usize>,
 }
 
 impl IdRegistry {
-    /// Registers an id from the file. The error says why it is refused.
+    /// Registers an id from the file. Fails if the id is malformed, reserved or already in use.
     pub(super) fn register(&mut self, id: &str) -> Result<(), String> {
         let shown = excerpt(id);
         if !is_valid_id(id) {

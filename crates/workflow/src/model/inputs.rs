@@ -11,14 +11,14 @@ pub struct Input {
     pub name: Located<String>,
     pub kind: InputKind,
     pub required: bool,
-    /// Used if the input is not given.
+    /// The value to use if the input is not provided.
     pub default: Option<Template>,
     pub description: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InputKind {
-    /// The default.
+    /// A string. This is the default type.
     Text,
     Boolean,
     Number,

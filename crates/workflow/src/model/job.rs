@@ -31,10 +31,10 @@ pub struct Job {
     pub concurrency: Option<Concurrency>,
     /// Permissions of the job's token. If missing, the workflow's apply.
     pub permissions: Option<Permissions>,
-    /// If missing, the workflow's applies.
+    /// Access to caches. If missing, the workflow's `cache-mode` applies.
     pub cache_mode: Option<Located<domain::CacheMode>>,
     pub work: Work,
-    /// All keys in the file.
+    /// The keys that the file sets for this job, with their positions.
     pub keys: Vec<Located<String>>,
 }
 
@@ -45,12 +45,12 @@ pub enum Work {
     Call(Call),
 }
 
-/// The steps of a job and what they run in.
+/// A job's steps and the settings that they run with.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Steps {
-    /// Required, so None only after an error.
+    /// The key is required, so this is None only in an invalid file.
     pub runs_on: Option<RunsOn>,
-    /// If missing, the steps run on the machine itself or in the image of its label.
+    /// If missing, the `runs-on` label determines what the steps run in.
     pub container: Option<Container>,
     pub services: Vec<Service>,
     /// Environment variables of all steps.
@@ -58,13 +58,13 @@ pub struct Steps {
     /// Defaults for steps that run a script.
     pub defaults: Defaults,
     pub environment: Option<Deployment>,
-    /// Available to jobs that need this one.
+    /// The job's outputs, which are available to the jobs that need it.
     pub outputs: Option<Template>,
     pub timeout_minutes: Option<Located<Dynamic<f64>>>,
     /// Whether the run counts this job as successful even if it fails.
     pub continue_on_error: Option<Located<Dynamic<bool>>>,
     pub steps: Vec<Step>,
-    /// The key `x-troupe`.
+    /// The raw YAML of the `x-troupe` key.
     pub extension: Option<ExtensionYaml>,
 }
 
@@ -72,7 +72,7 @@ pub struct Steps {
 pub struct Call {
     /// `./.github/workflows/x.yml` or `owner/repo/.github/workflows/x.yml@ref`.
     pub workflow: Located<String>,
-    /// The inputs.
+    /// The inputs passed to the called workflow.
     pub with: Option<Template>,
     pub secrets: Secrets,
 }

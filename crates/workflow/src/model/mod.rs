@@ -1,4 +1,4 @@
-//! A workflow file as a typed model, as GitHub reads it. Each part has its own file.
+//! The typed model of a workflow file, as GitHub interprets it.
 //!
 //! [`crate::read`] creates the model from everything in the file, whether Troupe supports it or not.
 //! `compile` refuses what is not supported.

@@ -7,7 +7,7 @@ use super::job::Job;
 use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 
-/// Job names shown in a message. Limits the cost of many wrong names in a workflow with many jobs.
+/// Maximum number of job ids listed in an error. Keeps the messages small when many `needs` are wrong.
 const MAX_SHOWN: usize = 10;
 
 pub(super) fn check(jobs: &[Job], at: Position, diags: &mut Diagnostics) {
@@ -21,7 +21,7 @@ pub(super) fn check(jobs: &[Job], at: Position, diags: &mut Diagnostics) {
         diags.invalid(at, format!("{message}{}", here.unwrap_or_default()));
         return;
     }
-    let done = reachable(jobs, &places);
+    let done = runnable_jobs(jobs, &places);
     report_unknown_needs(jobs, &places, diags);
     for (job, _) in jobs.iter().zip(&done).filter(|(_, done)| !**done) {
         for need in &job.needs {
@@ -40,8 +40,9 @@ pub(super) fn check(jobs: &[Job], at: Position, diags: &mut Diagnostics) {
     }
 }
 
-/// Which jobs can run once the jobs that they need have ended. The others depend on a cycle or an unknown job.
-fn reachable(jobs: &[Job], places: &HashMap<&str, usize>) -> Vec<bool> {
+/// Returns one flag per job: true if the job can eventually run, false if it depends on a cycle or an unknown
+/// job.
+fn runnable_jobs(jobs: &[Job], places: &HashMap<&str, usize>) -> Vec<bool> {
     let mut waits: Vec<usize> = jobs.iter().map(|job| job.needs.len()).collect();
     let mut needed_by: Vec<Vec<usize>> = vec![Vec::new(); jobs.len()];
     for (at, job) in jobs.iter().enumerate() {
@@ -71,7 +72,7 @@ fn report_unknown_needs(jobs: &[Job], places: &HashMap<&str, usize>, diags: &mut
     }
 }
 
-/// The error message for an unknown job in `needs`.
+/// Builds the error message for an unknown job in `needs`.
 pub(crate) fn unknown_need(job: &Job, need: &str, jobs: &[Job]) -> String {
     let known: Vec<_> = jobs.iter().take(MAX_SHOWN).map(|job| excerpt(&job.id.value)).collect();
     let (name, need, known) = (excerpt(&job.id.value), excerpt(need), known.join(", "));

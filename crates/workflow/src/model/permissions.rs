@@ -18,17 +18,16 @@ pub enum Permissions {
 pub enum Level {
     None,
     Read,
-    /// Includes reading.
+    /// Write access includes read access.
     Write,
 }
 
 impl Permissions {
-    /// The level for one permission, such as `contents`.
+    /// Returns the level of one permission, such as `contents`.
     #[must_use]
     pub fn level(&self, permission: &str) -> Level {
         match self {
-            // An identity token cannot be read. `models` and a few others can only be read, so for them this
-            // is everything.
+            // `id-token` has no read level, so `read-all` does not grant it.
             Self::ReadAll if permission == "id-token" => Level::None,
             Self::ReadAll => Level::Read,
             Self::WriteAll => Level::Write,
@@ -37,7 +36,7 @@ impl Permissions {
     }
 }
 
-/// Permissions in GitHub's order. Newer ones are checked only if the file names them.
+/// The permissions in GitHub's order. Newer permissions are checked only if the file names them.
 const NAMES: [&str; 13] = [
     "actions",
     "checks",
@@ -55,7 +54,7 @@ const NAMES: [&str; 13] = [
 ];
 
 impl Permissions {
-    /// The level of each permission that is not [`Level::None`].
+    /// Lists each granted permission with its level. Omits those at [`Level::None`].
     #[must_use]
     pub fn levels(&self) -> Vec<(&str, Level)> {
         let named: Vec<&str> = match self {
@@ -69,13 +68,13 @@ impl Permissions {
             .collect()
     }
 
-    /// GitHub's default if neither the file nor the repository says otherwise: reading sources and packages.
+    /// Returns GitHub's default permissions: read access to `contents` and `packages`.
     #[must_use]
     pub fn restricted_default() -> Self {
         Self::Each([("contents".to_owned(), Level::Read), ("packages".to_owned(), Level::Read)].into())
     }
 
-    /// The permissions requested beyond the allowed ones: name, requested level and allowed level.
+    /// Lists the permissions that exceed `allowed`, each as its name, requested level and allowed level.
     pub(super) fn exceeding<'a>(&'a self, allowed: &Self) -> Vec<(&'a str, Level, Level)> {
         let named = match self {
             Self::Each(levels) => levels.keys().map(String::as_str).collect(),
@@ -89,7 +88,7 @@ impl Permissions {
 }
 
 impl Level {
-    /// The word used in workflow files.
+    /// Returns the level as it is written in workflow files.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -7,9 +7,9 @@ use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunsOn {
-    /// The runner must have all of these.
+    /// A node must have all of these labels to run the job.
     pub labels: Vec<Located<Dynamic<String>>>,
-    /// The runner group.
+    /// GitHub's runner group, which Troupe does not support.
     pub group: Option<Located<Dynamic<String>>>,
 }
 
@@ -26,7 +26,8 @@ pub(super) fn runs_on(template: &Template, diags: &mut Diagnostics) -> RunsOn {
     RunsOn { labels: get(template, "labels").map(text_list).unwrap_or_default(), group }
 }
 
-/// Why a group name is refused. Valid are a plain name, `organization/NAME` and `enterprise/NAME`.
+/// Returns why a runner group name is invalid. Valid forms are `NAME`, `organization/NAME` and
+/// `enterprise/NAME`.
 fn group_name_problem(name: &str) -> Option<String> {
     let shown = excerpt(name);
     match name.split('/').collect::<Vec<_>>().as_slice() {

@@ -13,20 +13,20 @@ use crate::template::{Content, Template};
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step {
     pub at: Position,
-    /// Begins with `__` if it was generated because the file gives none.
+    /// The step's id. If the file sets none, this is a generated id that starts with `__`.
     pub id: String,
     /// The display name.
     pub name: Option<Located<Dynamic<String>>>,
     pub condition: Option<Condition>,
     pub action: Action,
-    /// Environment variables.
+    /// The step's own environment variables.
     pub env: Option<Template>,
     /// Whether the job continues if this step fails.
     pub continue_on_error: Option<Located<Dynamic<bool>>>,
     pub timeout_minutes: Option<Located<Dynamic<f64>>>,
     /// Whether the next step starts without waiting for this one.
     pub background: bool,
-    /// All keys in the file.
+    /// The keys that the file sets for this step, with their positions.
     pub keys: Vec<Located<String>>,
 }
 
@@ -39,7 +39,7 @@ pub enum Action {
     },
     Uses {
         action: Located<String>,
-        /// The inputs.
+        /// The inputs passed to the action.
         with: Option<Template>,
     },
     /// Waits for these background steps.
@@ -52,7 +52,7 @@ pub enum Action {
     Parallel(Vec<Step>),
 }
 
-/// `scope` is what their conditions may use.
+/// Reads a list of steps. `scope` lists the contexts and functions that their conditions may use.
 pub(super) fn steps(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Vec<Step> {
     let Content::List(items) = &template.content else { return Vec::new() };
     let mut ids = IdRegistry::default();
@@ -103,7 +103,7 @@ fn action(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Option
             },
             "uses" => {
                 let action = literal_text(entry.value)?;
-                if !is_action(&action.value) {
+                if !is_valid_uses(&action.value) {
                     let message = "Expected format {org}/{repo}[/path]@ref. Actual";
                     diags.invalid(action.at, format!("{message} '{}'", excerpt(&action.value)));
                 }
@@ -120,8 +120,8 @@ fn action(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Option
     None
 }
 
-/// `docker://image`, `./path`, `$/path` or `org/repo[/path]@ref`.
-fn is_action(uses: &str) -> bool {
+/// Returns true for the forms `docker://image`, `./path`, `$/path` and `org/repo[/path]@ref`.
+fn is_valid_uses(uses: &str) -> bool {
     if uses.starts_with("docker://")
         || uses.starts_with("./")
         || uses.starts_with(".\\")
@@ -135,7 +135,7 @@ fn is_action(uses: &str) -> bool {
     }
 }
 
-/// The first two parts of a path, which name the repository.
+/// Returns the owner and the repository name, which are the first two segments of the path.
 fn repository(path: &str) -> Option<(&str, &str)> {
     let mut parts = path.split(['/', '\\']).filter(|part| !part.is_empty());
     Some((parts.next()?, parts.next()?))

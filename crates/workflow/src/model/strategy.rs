@@ -7,13 +7,13 @@ use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Strategy {
-    /// A map, or an expression for one.
+    /// The matrix: a map, or an expression that yields a map.
     pub matrix: Option<Template>,
     /// Whether a failure cancels the other jobs of the matrix. The default is true.
     pub fail_fast: Option<Located<Dynamic<bool>>>,
     /// How many jobs of the matrix may run at the same time.
     pub max_parallel: Option<Located<Dynamic<f64>>>,
-    /// The whole value, if it is an expression or has expressions as keys.
+    /// The complete `strategy` value. Set only if it is an expression or has expressions as keys.
     pub whole: Option<Template>,
 }
 

@@ -12,7 +12,7 @@ use crate::template::{Content, Template};
 /// An event that starts a workflow, with its filters.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trigger {
-    /// Such as `push`.
+    /// The event's name, such as `push`.
     pub event: Located<String>,
     /// Activity types, such as `opened`. If empty, GitHub's defaults apply.
     pub types: Vec<Located<String>>,
@@ -20,33 +20,33 @@ pub struct Trigger {
     pub tags: Patterns,
     /// Filters for changed files.
     pub paths: Patterns,
-    /// For `workflow_run`: names of workflows.
+    /// The workflows whose runs cause a `workflow_run` event. Empty for other events.
     pub workflows: Vec<Located<String>>,
-    /// For `schedule`.
+    /// The cron entries of a `schedule` trigger. Empty for other events.
     pub schedules: Vec<Schedule>,
-    /// For `workflow_dispatch` and `workflow_call`.
+    /// The inputs declared by a `workflow_dispatch` or `workflow_call` trigger.
     pub inputs: Vec<Input>,
-    /// For `workflow_call`.
+    /// The secrets declared by a `workflow_call` trigger.
     pub secrets: Vec<Secret>,
-    /// For `workflow_call`.
+    /// The outputs declared by a `workflow_call` trigger.
     pub outputs: Option<Template>,
-    /// All keys in the file.
+    /// The keys that the file sets for this trigger, with their positions.
     pub keys: Vec<Located<String>>,
 }
 
-/// A filter and its `-ignore` form, each None if the key is missing. [`crate::Filter`] parses the patterns.
+/// The patterns of a filter such as `branches` and of its counterpart such as `branches-ignore`. A field is
+/// None if its key is missing. [`crate::Filter`] parses the patterns.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Patterns {
     pub only: Option<Vec<Located<String>>>,
-    /// From the `-ignore` key.
     pub ignored: Option<Vec<Located<String>>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schedule {
-    /// Minute, hour, day, month and weekday.
+    /// A cron expression with five fields: minute, hour, day, month and weekday.
     pub cron: Located<String>,
-    /// If missing, UTC.
+    /// An IANA time zone name. The default is UTC.
     pub timezone: Option<Located<String>>,
 }
 

@@ -28,14 +28,14 @@ pub struct Workflow {
     pub permissions: Option<Permissions>,
     pub cache_mode: Option<Located<CacheMode>>,
     pub concurrency: Option<Concurrency>,
-    /// In file order.
+    /// The jobs, in file order.
     pub jobs: Vec<Job>,
     pub jobs_at: Position,
-    /// All keys in the file.
+    /// The top-level keys that the file sets, with their positions.
     pub keys: Vec<Located<String>>,
 }
 
-/// `defaults.run`, for steps that do not set these.
+/// The shell and working directory from `defaults.run`. They apply to steps that do not set their own.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Defaults {
     pub shell: Option<Located<Dynamic<String>>>,

@@ -1,5 +1,6 @@
 //! The schema of `action.yml`, for each kind of action. Rules: GitHub, "Metadata syntax"; actions/runner
-//! `action_yaml.json`, which GitHub itself uses: it allows other keys at the top level and in an input.
+//! `action_yaml.json`. GitHub validates with the latter, which allows unknown keys at the top level and in
+//! inputs.
 
 use super::scopes::{ACTION_CONDITION, ACTION_CONTAINER, ACTION_INPUT, ACTION_OUTPUT, ACTION_STEP};
 use super::{ANY, Definition, Mapping, NON_EMPTY, Property, TEXT, ValueType, optional, required};

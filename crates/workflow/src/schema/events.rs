@@ -24,7 +24,7 @@ static NAMES: [&str; EVENTS.len()] = {
 };
 
 /// Filters that GitHub ignores on events that do not support them.
-const FILTERS: ValueType = ValueType::Ignoring(&[
+const IGNORED_FILTERS: ValueType = ValueType::Ignoring(&[
     "types",
     "branches",
     "branches-ignore",
@@ -34,19 +34,18 @@ const FILTERS: ValueType = ValueType::Ignoring(&[
     "paths-ignore",
 ]);
 
-/// An event without options.
-static NO_OPTIONS: Definition = Definition::new(&[ValueType::Null, FILTERS]);
+static NO_OPTIONS: Definition = Definition::new(&[ValueType::Null, IGNORED_FILTERS]);
 
-/// An event with these optional keys.
+/// Defines the schema of an event that accepts the given optional keys.
 macro_rules! event {
     ($($key:expr),* $(,)?) => {{
         static KEYS: Mapping = Mapping::new(&[$($key),*]);
-        static EVENT: Definition = Definition::new(&[ValueType::Null, ValueType::Map(&KEYS), FILTERS]);
+        static EVENT: Definition = Definition::new(&[ValueType::Null, ValueType::Map(&KEYS), IGNORED_FILTERS]);
         &EVENT
     }};
 }
 
-/// `types`: one of these words, or a list of them.
+/// Defines an event's `types` key, which takes one of the given words or a list of them.
 macro_rules! types {
     ($($word:literal)*) => {{
         static WORD: Definition = Definition::new(&[ValueType::Words(&[$($word),*])]);
@@ -55,7 +54,7 @@ macro_rules! types {
     }};
 }
 
-/// One pattern, or a list of them.
+/// Defines a filter key, which takes one pattern or a list of patterns.
 const fn filter(name: &'static str) -> Property {
     optional(name, &NON_EMPTY_ONE_OR_MORE)
 }
@@ -136,7 +135,8 @@ const EVENTS: [Property; 37] = [
     ),
 ];
 
-/// The activity types that a workflow file can name for an event. Empty if there are none, or if they are free.
+/// Returns the activity types that a workflow can name for an event. Empty if the event has no types, or if
+/// it accepts arbitrary types as `repository_dispatch` does.
 pub(crate) fn activity_types(event: &str) -> &'static [&'static str] {
     static MAPPING: Mapping = Mapping::new(&EVENTS);
     let maps = |definition: &'static Definition| {
@@ -155,7 +155,7 @@ pub(crate) fn activity_types(event: &str) -> &'static [&'static str] {
 
 static PULL_REQUEST: Definition = Definition::new(&[
     ValueType::Null,
-    FILTERS,
+    IGNORED_FILTERS,
     ValueType::Map(&Mapping::new(&[
         types!("assigned" "unassigned" "labeled" "unlabeled" "opened" "edited" "closed" "reopened" "synchronize"
             "converted_to_draft" "locked" "unlocked" "enqueued" "dequeued" "milestoned" "demilestoned"

@@ -11,7 +11,7 @@ use super::{
     ValueType, optional, required,
 };
 
-/// Troupe's own key in a job.
+/// The job key that holds Troupe-specific settings.
 pub(crate) const EXTENSION: &str = "x-troupe";
 
 pub(crate) static JOB: Definition = Definition::new(&[ValueType::Map(&WITH_STEPS), ValueType::Map(&CALL)]);

@@ -25,12 +25,12 @@ pub(crate) use scopes::{JOB as IN_JOB, JOB_CONDITION};
 
 use crate::expression::Scope;
 
-/// The values allowed in one place.
+/// Describes which values are allowed at one place in the file.
 pub(crate) struct Definition {
-    /// What expressions may use here. None means the same as in the enclosing value. An empty scope allows no
-    /// expressions.
+    /// The contexts and functions that expressions may use here. None inherits the enclosing value's scope.
+    /// An empty scope allows no expressions.
     pub scope: Option<Scope>,
-    /// The value must match one of these.
+    /// The value must match one of these types.
     pub accepted: &'static [ValueType],
 }
 
@@ -38,7 +38,7 @@ pub(crate) enum ValueType {
     Null,
     Boolean,
     Number,
-    /// Numbers, booleans and null are accepted and converted.
+    /// A string. Numbers, booleans and null are accepted and converted to strings.
     Text,
     /// Text with at least one character.
     NonEmpty,
@@ -46,15 +46,16 @@ pub(crate) enum ValueType {
     Words(&'static [&'static str]),
     List(&'static Definition),
     Map(&'static Mapping),
-    /// With a map: GitHub ignores these keys, unless the map has them. They get a warning.
+    /// Keys that GitHub ignores unless the definition's `Map` declares them. Troupe warns about such keys.
     Ignoring(&'static [&'static str]),
-    /// Troupe's own YAML, which `compile` reads.
+    /// Troupe-specific YAML. The schema does not check it, and `compile` parses it later.
     Foreign,
 }
 
 pub(crate) struct Mapping {
     pub properties: &'static [Property],
-    /// The definitions of all other keys and their values. None if no other keys are allowed.
+    /// The key and value definitions for keys that are not in `properties`. None if such keys are not
+    /// allowed.
     pub others: Option<(&'static Definition, &'static Definition)>,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct Property {
 }
 
 impl Definition {
-    /// With the scope of the enclosing value.
+    /// Creates a definition that inherits the enclosing value's scope.
     pub(crate) const fn new(accepted: &'static [ValueType]) -> Self {
         Self { scope: None, accepted }
     }
@@ -80,7 +81,7 @@ impl Mapping {
         Self { properties, others: None }
     }
 
-    /// A map whose keys the file's author chooses.
+    /// Creates a map definition with user-defined keys.
     pub(crate) const fn with_any_keys(key: &'static Definition, value: &'static Definition) -> Self {
         Self { properties: &[], others: Some((key, value)) }
     }
@@ -90,12 +91,10 @@ impl Mapping {
     }
 }
 
-/// An optional key.
 pub(crate) const fn optional(name: &'static str, definition: &'static Definition) -> Property {
     Property { name, definition, required: false }
 }
 
-/// A required key.
 pub(crate) const fn required(name: &'static str, definition: &'static Definition) -> Property {
     Property { name, definition, required: true }
 }
@@ -104,7 +103,7 @@ pub(crate) static TEXT: Definition = Definition::new(&[ValueType::Text]);
 pub(crate) static NON_EMPTY: Definition = Definition::new(&[ValueType::NonEmpty]);
 pub(crate) static BOOLEAN: Definition = Definition::new(&[ValueType::Boolean]);
 pub(crate) static NUMBER: Definition = Definition::new(&[ValueType::Number]);
-/// A single value or a list.
+/// Accepts one non-empty string or a list of them.
 pub(crate) static NON_EMPTY_ONE_OR_MORE: Definition =
     Definition::new(&[ValueType::List(&NON_EMPTY), ValueType::NonEmpty]);
 pub(crate) static NON_EMPTY_LIST: Definition = Definition::new(&[ValueType::List(&NON_EMPTY)]);
@@ -121,7 +120,6 @@ pub(crate) static ANY: Definition = Definition::new(&[
 static ANY_MAP: Mapping = Mapping::with_any_keys(&TEXT, &ANY);
 pub(crate) static ANY_LIST: Definition = Definition::new(&[ValueType::List(&ANY)]);
 pub(crate) use whole_expressions::refuse_whole_expressions;
-/// The whole file.
 pub(crate) use workflow::WORKFLOW;
 
 #[cfg(test)]

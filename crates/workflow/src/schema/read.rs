@@ -78,7 +78,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads a map that has several possible definitions. Its keys decide which one applies.
+    /// Reads a map that may match any of the definitions in `maps`. Its keys determine which definition
+    /// applies.
     fn map(
         &mut self,
         at: Position,
@@ -150,8 +151,8 @@ impl Reader<'_> {
         self.diags.invalid(at, format!("Unexpected value '{text}'{hint} Allowed: {}", known.join(", ")));
     }
 
-    /// Reports a map whose keys fit several definitions, and lists the keys that would decide. The newest
-    /// keys are left out, as GitHub does.
+    /// Reports a map whose keys fit several definitions, and lists the keys that would resolve the ambiguity.
+    /// Leaves out the wait and cancel keys and `x-troupe`, to match GitHub's message.
     fn report_ambiguous_map(&mut self, at: Position, maps: &[&Mapping]) {
         let is_once = |name: &str| maps.iter().filter(|map| map.property(name).is_some()).count() == 1;
         let mut telling: Vec<_> = maps
@@ -166,7 +167,7 @@ impl Reader<'_> {
     }
 }
 
-/// The definition of a key. Removes the maps that do not have this key.
+/// Returns a key's definition, and narrows `maps` down to the candidates that have the key.
 fn property(maps: &mut Vec<&'static Mapping>, name: &str) -> Option<&'static Definition> {
     let found = maps.iter().rev().find_map(|map| map.property(name))?;
     maps.retain(|map| map.property(name).is_some());

@@ -27,7 +27,8 @@ pub(super) fn read(scalar: &Scalar, at: Position, scope: Scope, diags: &mut Diag
     Template { at, content }
 }
 
-/// Parses the expressions in a text. If one is invalid, reports it and keeps the text as it is.
+/// Parses the expressions in a string. If any is invalid, reports the error and returns the string as plain
+/// text.
 pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diagnostics) -> Template {
     let as_it_is = || Template { at, content: Content::Text(text.to_owned()) };
     if !text.contains(OPEN) {
@@ -81,7 +82,7 @@ pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diag
     }
 }
 
-/// The first line of a text, cut after about this many characters, but never within an expression.
+/// Returns a text's first line, truncated to about `max` characters. Never cuts inside an expression.
 pub(crate) fn first_line(text: &str, max: usize) -> String {
     let (text, mut line) = (text.trim_start(), String::new());
     for part in split(text).unwrap_or_else(|()| vec![Part::Text(text)]) {
@@ -100,14 +101,14 @@ pub(crate) fn first_line(text: &str, max: usize) -> String {
     line
 }
 
-/// A piece of text with expressions in it.
+/// A segment of a string: either plain text or one expression.
 enum Part<'a> {
     Text(&'a str),
     /// The text between `${{` and `}}`.
     Inside(&'a str),
 }
 
-/// Fails if an expression is not closed.
+/// Splits a string into plain text and expressions. Fails if an expression is not closed.
 fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
     let (mut parts, mut rest) = (Vec::new(), text);
     while let Some(open) = rest.find(OPEN) {
@@ -125,7 +126,7 @@ fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
     Ok(parts)
 }
 
-/// The position of the closing `}}`, ignoring those in quoted strings.
+/// Finds the `}}` that closes an expression, skipping braces inside quoted strings.
 fn find_closing_braces(inside: &str) -> Option<usize> {
     let bytes = inside.as_bytes();
     let mut quoted = false;
@@ -165,7 +166,7 @@ fn parse_placeholder(inside: &str, scope: Scope) -> Result<Placeholder, String> 
         .map_err(|error| message_with_hint(&error, &scope))
 }
 
-/// The error message, with the allowed names if a name is unknown.
+/// Formats an expression error. For an unknown context or function, appends the names that are allowed.
 pub(crate) fn message_with_hint(error: &Error, scope: &Scope) -> String {
     hint(error, scope).map_or_else(|| error.to_string(), |hint| format!("{error}. {hint}"))
 }
@@ -181,8 +182,8 @@ fn hint(error: &Error, scope: &Scope) -> Option<String> {
     Some(format!("{}Allowed here: {known}", near.unwrap_or_default()))
 }
 
-/// A value that is one expression. If that is only a string literal, the value is the literal: `${{ '${{'
-/// }}`.
+/// Converts an expression that is just a string literal, such as `${{ '${{' }}`, to plain text. Keeps any
+/// other expression as it is.
 fn simplify_literal(expression: Expression) -> Content {
     let literal = expression.literal_text().filter(|_| expression.text().starts_with('\''));
     match literal {

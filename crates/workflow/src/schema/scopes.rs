@@ -52,5 +52,5 @@ pub(crate) const ACTION_INPUT: Scope =
     Scope { contexts: &["github", "strategy", "matrix", "job", "runner"], functions: &[HASH_FILES] };
 pub(crate) const ACTION_OUTPUT: Scope =
     contexts(&["github", "strategy", "matrix", "job", "runner", "env", "steps", "inputs"]);
-/// For the arguments and variables of an action's container.
+/// The scope of `args` and `env` in a Docker action's `action.yml`.
 pub(crate) const ACTION_CONTAINER: Scope = contexts(&["inputs"]);

@@ -1,5 +1,6 @@
-//! Finds expressions in place of a whole map, list or key, which the typed model cannot hold. GitHub
-//! evaluates them before it reads the file. The model supports this only for `strategy`.
+//! Finds expressions that stand for a whole map, list or key, which the typed model cannot represent. GitHub
+//! evaluates such expressions before it interprets the value. Troupe supports them only for `strategy` and
+//! for maps of strings such as `env`.
 
 use super::job::STRATEGY;
 use super::{Definition, Mapping, ValueType};
@@ -7,17 +8,17 @@ use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
-/// An expression that the model cannot hold.
+/// An expression that stands for a whole map, list or key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WholeExpression {
     pub at: Position,
     /// The key whose value contains the expression.
     pub parent_key: String,
-    /// True if the expression is only a key of that value.
+    /// True if the expression is a key within that value, false if it stands for a whole map or list.
     pub is_key: bool,
 }
 
-/// Finds all of them. `template` must have been read with `definition`.
+/// Finds all such expressions in a template. `template` must have been read with `definition`.
 pub(crate) fn whole_expressions(
     template: &Template,
     definition: &'static Definition,
@@ -85,13 +86,13 @@ fn walk(
     }
 }
 
-/// True for maps of names and text such as `env`, where expressions for the whole map are supported.
+/// Returns true for maps of strings such as `env`, which may be given as a single expression.
 fn is_variable_map(map: &Mapping) -> bool {
     let is_text = |value: &Definition| value.accepted.iter().any(|form| matches!(form, ValueType::Text));
     map.properties.is_empty() && map.others.is_some_and(|(_, value)| is_text(value))
 }
 
-/// Reports maps, lists and keys given by an expression, where the model cannot hold one.
+/// Reports each expression that stands for a whole map, list or key as unsupported.
 pub(crate) fn refuse_whole_expressions(
     template: &Template,
     definition: &'static Definition,

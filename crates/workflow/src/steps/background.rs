@@ -1,5 +1,5 @@
-//! Steps that run in the background. Their output, results and variables count from when a step waits for them.
-//! Rules: actions/runner `BackgroundStepCoordinator.cs`.
+//! Tracks background steps. Their output, results and variables take effect only when another step waits for
+//! them. Rules: actions/runner `BackgroundStepCoordinator.cs`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::order_result::StepExit;
 use super::report::StepNotice;
 use super::sequencer::ActiveOrder;
 
-/// By the index of the step.
+/// The state of a job's background steps. Both maps are keyed by step index.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BackgroundSteps {
     /// Background steps that no step has waited for yet.
@@ -21,15 +21,16 @@ pub(super) struct BackgroundSteps {
 }
 
 impl StepSequencer {
-    /// The current step has started in the background.
+    /// Records that the current step is running in the background, and advances to the next step.
     pub(super) fn detach(&mut self, open: ActiveOrder) {
         self.background.detached.insert(open.order.step, open);
         self.levels[0].at += 1;
     }
 
-    /// The order that joins the next of these steps. Ends the current step if none is left.
+    /// Runs a wait step: returns an order to join the next of `steps` that is still in the background. Once
+    /// all are joined, finishes the wait step and returns None.
     pub(super) fn wait(&mut self, steps: &[u16], cancel: bool, may_fail: bool) -> Option<NextAction> {
-        self.begin(self.index());
+        self.report_started(self.top_level_index());
         if let Some(open) = steps.iter().find_map(|step| self.background.detached.remove(step)) {
             return Some(self.join(open, cancel));
         }
@@ -39,8 +40,8 @@ impl StepSequencer {
         None
     }
 
-    /// After the job's last step. When nothing is left to join, any failure counts for the job, even if the step
-    /// that waited for it was allowed to fail.
+    /// Joins the background steps that remain after the job's last step, one per call. Once all are joined, a
+    /// failed background step fails the job, even if the step that waited for it has `continue-on-error`.
     pub(super) fn join_remaining(&mut self) -> Option<NextAction> {
         if let Some((_, open)) = self.background.detached.pop_first() {
             return Some(self.join(open, false));
@@ -58,7 +59,8 @@ impl StepSequencer {
         NextAction::Order(self.active.insert(open).order.clone())
     }
 
-    /// `is_cancelled` says that a step has ended this one on purpose.
+    /// Records a background step's result. `is_cancelled` means that a `cancel` step stopped it on purpose,
+    /// which is not a failure.
     pub(super) fn finish_background(
         &mut self,
         step: u16,

@@ -1,5 +1,5 @@
-//! Limits what the steps of a job leave for later steps: outputs, variables, paths, states and post-job parts.
-//! Each step is limited by itself, but a job can have thousands.
+//! Limits the total data that a job's steps pass to later steps: outputs, variables, paths, state and
+//! post-job hooks. Each step has its own limit, but a job can have thousands of steps.
 
 use crate::budget::Budget;
 
@@ -14,8 +14,8 @@ impl Default for CarryOverBudget {
 }
 
 impl CarryOverBudget {
-    /// After an error, the caller must drop the step's values. They are not counted, so that later
-    /// steps can still clean up.
+    /// Adds a step's bytes to the total. If the limit is exceeded, fails without adding them, so that later
+    /// cleanup steps still have room. The caller must then discard the step's values.
     pub(super) fn take(&mut self, bytes: usize) -> Result<(), String> {
         let mut budget = self.0;
         budget.take(bytes).map_err(|over| {

@@ -3,7 +3,7 @@
 
 use domain::{Annotation, AnnotationLevel};
 
-/// In characters. `MAX_NAME_CHARS` is for the title and the file.
+/// Maximum length of an annotation's message. `MAX_NAME_CHARS` limits its title and file name.
 pub(super) const MAX_MESSAGE_CHARS: usize = 4096;
 const MAX_NAME_CHARS: usize = 255;
 
@@ -23,38 +23,39 @@ pub enum Command {
     State(String, String),
     /// `set-env`: disabled unless the step allows it.
     Env(String, String),
-    /// `add-path`: the same.
+    /// `add-path`: disabled unless the step allows it.
     Path(String),
-    /// One of these two without its values, as release 0.2 stores it. It is never obeyed.
+    /// A `set-env` or `add-path` command without its values, as stored by release 0.2. It is never applied.
     Refused(&'static str),
     /// `add-matcher`, with the path of a file.
     AddMatcher(String),
-    /// `remove-matcher`.
+    /// `remove-matcher`, with either the matcher's owner or the path of its file.
     RemoveMatcher { owner: String, file: String },
-    /// One of these two after its file was read: JSON with the matchers to add, and the owners of those to remove.
+    /// An `add-matcher` or `remove-matcher` command after its file was read. Holds the JSON of the matchers
+    /// to add and the owners of the matchers to remove.
     Matchers { add: String, remove: Vec<String> },
     /// `group`, `endgroup` and `echo`: only change how the log is displayed.
     DisplayOnly,
 }
 
-/// One way to write commands.
+/// The delimiters and escaping rules of one workflow command syntax.
 struct CommandSyntax {
     open: &'static str,
     close: &'static str,
-    /// Between properties.
+    /// The character between two properties.
     separator: char,
-    /// The characters that are escaped with `%`.
+    /// The characters that are percent-encoded in property values.
     in_properties: &'static str,
     in_data: &'static str,
 }
 
-/// `::name key=value,key=value::data`, and the older `##[name key=value;key=value]data`.
+/// The current syntax, `::name key=value,key=value::data`, and the older `##[name key=value;key=value]data`.
 static SYNTAXES: [CommandSyntax; 2] = [
     CommandSyntax { open: "::", close: "::", separator: ',', in_properties: "\r\n%:,", in_data: "\r\n%" },
     CommandSyntax { open: "##[", close: "]", separator: ';', in_properties: "\r\n%;]", in_data: "\r\n%;]" },
 ];
 
-/// The form of a line, its name with the properties, and its data.
+/// Splits a command line into its syntax, its name with the properties, and its data.
 fn split(line: &str) -> Option<(&'static CommandSyntax, &str, &str)> {
     SYNTAXES.iter().find_map(|form| {
         let (head, data) = line.trim_start().strip_prefix(form.open)?.split_once(form.close)?;
@@ -68,7 +69,7 @@ pub fn may_be_command(line: &[u8]) -> bool {
     SYNTAXES.iter().any(|form| line.trim_ascii_start().starts_with(form.open.as_bytes()))
 }
 
-/// The length of the value in a line with `add-mask`, as it is written. None for other lines.
+/// Returns the length of the still-escaped value in an `add-mask` line, or None for any other line.
 #[must_use]
 pub fn masked_bytes(line: &[u8]) -> Option<usize> {
     let line = line.trim_ascii_start();
@@ -121,7 +122,7 @@ pub fn parse(line: &str) -> Option<Command> {
     }
 }
 
-/// True if the line has the token that ends `stop-commands`.
+/// Returns true if the line is the token that resumes command processing after `stop-commands`.
 #[must_use]
 pub fn is_resume_token(line: &str, token: &str) -> bool {
     SYNTAXES.iter().any(|form| {
@@ -129,7 +130,7 @@ pub fn is_resume_token(line: &str, token: &str) -> bool {
     })
 }
 
-/// Decodes these characters in one pass, so that the results are not decoded again.
+/// Decodes the percent-encoded forms of the `escaped` characters. Uses one pass, so nothing is decoded twice.
 fn unescape(text: &str, escaped: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(at) = rest.find('%') {

@@ -8,10 +8,10 @@ use super::StepSequencer;
 use super::report::JobResult;
 use crate::expression::Environment;
 
-/// In bytes, for the URL of an environment.
+/// Maximum length of `environment.url`.
 const MAX_URL_BYTES: usize = 2048;
-/// Outputs that contain a secret are not passed to later jobs. Shorter secrets are ignored here, because they
-/// occur in too many values.
+/// Shorter secrets are ignored when checking outputs, step names and URLs for secrets. They would match too
+/// many values by chance.
 const MIN_SECRET_BYTES: usize = 4;
 
 impl StepSequencer {

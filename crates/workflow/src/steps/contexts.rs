@@ -10,19 +10,18 @@ use super::frame::{self, CompositeAction, StepFrame};
 use crate::expression::{Environment, Object, Value};
 
 impl StepSequencer {
-    /// The environment of the current step, without the step's own `env`.
+    /// Returns the environment variables that the current step inherits, without its own `env`.
     pub(super) fn inherited_env(&self) -> Variables {
         [self.env.clone(), self.enclosing_actions_env()].concat()
     }
 
-    /// Environment variables of the steps that use the actions around the current step.
+    /// Returns the `env` that the current step inherits from the composite actions that enclose it.
     pub(super) fn enclosing_actions_env(&self) -> Variables {
         self.levels.last().and_then(|level| level.action.as_ref()).map(|a| a.env.clone()).unwrap_or_default()
     }
 
-    /// Adds variables that a file can override before `env`, and those that it cannot override after it.
-    /// Later ones win.
-    /// `called` is the name of the step.
+    /// Adds Troupe's own variables to `env`. Later entries win, so defaults such as `CI` go before `env` and
+    /// fixed variables go after it. `called` is the step's name for `GITHUB_ACTION`.
     pub(super) fn with_runner_env(&self, env: Variables, called: &str) -> Variables {
         let mut env = [env, self.input.fixed_env.clone()].concat();
         if self.input.spec.expressions {
@@ -52,12 +51,12 @@ impl StepSequencer {
         Evaluator { contexts: self.contexts(env), files, expressions: self.input.spec.expressions, place }
     }
 
-    /// The name of the current or next step.
+    /// Returns the id or generated name of the current step, as used in `github.action`.
     pub(super) fn current_step_name(&self) -> String {
         self.levels.last().map(|level| frame::step_name(&level.steps, level.at)).unwrap_or_default()
     }
 
-    /// The context `github` for the current step.
+    /// Builds the `github` context for the current step.
     fn github_context(&self, github: &Value, action: Option<&CompositeAction>) -> Value {
         let own = with_entries(github, [("action", Value::text(self.current_step_name()))]);
         let Some(action) = action else { return own };
@@ -84,7 +83,7 @@ impl StepSequencer {
             (None, true) => "failure",
             (None, false) => "success",
         };
-        // An action cannot use `secrets`, `vars` and `needs`, so that it behaves the same wherever it is
+        // Hide `secrets`, `vars` and `needs` from actions, so that an action behaves the same wherever it is
         // used.
         let kept = |name: &str| action.is_none() || !matches!(name, "secrets" | "vars" | "needs");
         for (name, value) in self.input.contexts.iter().filter(|(name, _)| kept(name)) {
@@ -104,7 +103,8 @@ impl StepSequencer {
     }
 }
 
-/// The contexts for the inputs of an action and their defaults, which see the action's own repository and ref.
+/// Returns the contexts for evaluating an action's inputs. They have the action's own repository and ref in
+/// `github.action_repository` and `github.action_ref`.
 pub(super) fn action_contexts(contexts: &Object, source: Option<&ActionSource>) -> Object {
     let Some(source) = source else { return contexts.clone() };
     let own = [
@@ -114,7 +114,7 @@ pub(super) fn action_contexts(contexts: &Object, source: Option<&ActionSource>) 
     contexts.with([("github", with_entries(contexts.get("github").unwrap_or(&Value::Null), own))])
 }
 
-/// Adds names to a map, or replaces their values.
+/// Returns a copy of an object with these entries added or replaced.
 fn with_entries(value: &Value, added: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
     let none = Object::default();
     let map = if let Value::Object(map) = value { map } else { &none };

@@ -1,4 +1,4 @@
-//! Evaluates the expressions of a step. Errors name the field and the place of the step.
+//! Evaluates a step's expressions. Errors name the field and the step's position in the file.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::schema;
 const CONTEXTS: &[&str] =
     &["github", "inputs", "vars", "needs", "strategy", "matrix", "secrets", "steps", "job", "runner", "env"];
 const HASH_FILES: Function = Function::new("hashFiles", 1, 255);
-/// Allows everything that any text of a step or job may use. What is not allowed in a particular place was
-/// refused when the file was read.
+/// The widest scope for any string in a step or job. The stricter per-field scopes were already enforced when
+/// the file was parsed.
 const TEXT: Scope = Scope { contexts: CONTEXTS, functions: &[HASH_FILES] };
 const CONDITION: Scope = Scope {
     contexts: CONTEXTS,
@@ -32,20 +32,20 @@ const CONDITION: Scope = Scope {
 
 /// Limits an evaluated list or map, such as `env`. This is twice Linux's limit for a process's environment.
 const COLLECTION_BUDGET: Budget = Budget::mebibytes(4);
-/// In characters. An error may quote a long value.
+/// Longer errors are truncated. An error may quote a long value.
 const MAX_ERROR_CHARS: usize = 2000;
 
 pub(super) struct Evaluator<'a> {
     pub(super) contexts: Object,
     pub(super) files: &'a dyn Environment,
-    /// False if the texts have no expressions, so that `${{` has no meaning.
+    /// False if the job does not use expressions. `${{` is then plain text.
     pub(super) expressions: bool,
-    /// Path, line and column, for errors.
+    /// The prefix for error messages: the file's path, with line and column if known.
     pub(super) place: String,
 }
 
 impl Evaluator<'_> {
-    /// The place of a step, for errors.
+    /// Formats a step's position as `PATH:LINE:COLUMN`, for error messages.
     pub(super) fn place(path: &str, step: &StepSpec) -> String {
         match step.at {
             (0, _) => path.to_owned(),
@@ -78,7 +78,8 @@ impl Evaluator<'_> {
         Ok(self.value(field, text)?.as_text().to_string())
     }
 
-    /// Evaluates what must be text: a map or a list would become the word `Object` or `Array`.
+    /// Evaluates a field that must be a scalar. Fails for a map or a list, which would otherwise turn into
+    /// the word `Object` or `Array`.
     pub(super) fn scalar_text(&self, field: &str, text: &str) -> Result<String, String> {
         match self.value(field, text)? {
             Value::Object(_) | Value::Array(_) => {
@@ -98,7 +99,8 @@ impl Evaluator<'_> {
         Ok(found)
     }
 
-    /// Evaluates names and values. An entry without a name is a map whose entries are inserted.
+    /// Evaluates name-value pairs. An entry with an empty name must yield a map, whose entries are inserted
+    /// instead.
     pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, String> {
         let (mut found, mut budget) = (Variables::new(), COLLECTION_BUDGET);
         for (name, text) in variables {
@@ -122,7 +124,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// An empty text is false.
+    /// Evaluates a boolean field. An empty string counts as false.
     pub(super) fn boolean(&self, field: &str, text: &str) -> Result<bool, String> {
         match &*self.text(field, text)? {
             "true" => Ok(true),
@@ -131,7 +133,8 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Converts minutes to milliseconds. An empty text is 0, which means no limit.
+    /// Evaluates a timeout in minutes and returns it in milliseconds. An empty string gives 0, which means no
+    /// limit.
     pub(super) fn minutes(&self, field: &str, text: &str) -> Result<u64, String> {
         let text = self.text(field, text)?;
         if text.is_empty() {
@@ -165,7 +168,7 @@ impl Evaluator<'_> {
     }
 }
 
-/// Converts variables to a context. Of duplicate names, the last value counts.
+/// Converts variables to a context object. If a name appears twice, the last value wins.
 pub(super) fn to_object(variables: &[(String, String)]) -> Value {
     let last: HashMap<_, _> = variables.iter().map(|(name, value)| (name, value)).collect();
     let mut object = Object::default();

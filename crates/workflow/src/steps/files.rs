@@ -1,7 +1,7 @@
-//! Parses what a step writes to `GITHUB_OUTPUT`, `GITHUB_ENV` and `GITHUB_PATH`. Rules:
+//! Parses what a step writes to `GITHUB_OUTPUT`, `GITHUB_ENV`, `GITHUB_STATE` and `GITHUB_PATH`. Rules:
 //! GitHub, "Environment files"; actions/runner `src/Runner.Worker/FileCommandManager.cs`.
 
-/// Parses names and values: `NAME=value`, or `NAME<<DELIMITER`, lines and `DELIMITER`. Later ones win.
+/// Parses `NAME=value` lines and multi-line `NAME<<DELIMITER` blocks. Returns the pairs in file order.
 pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
     let text = String::from_utf8_lossy(bytes);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
@@ -46,7 +46,7 @@ pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String>
     Ok(found)
 }
 
-/// Directories for the PATH, one per line.
+/// Parses the contents of `GITHUB_PATH`: one directory per line.
 pub(super) fn parse_paths(bytes: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(bytes);
     text.lines()

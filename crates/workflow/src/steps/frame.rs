@@ -1,4 +1,4 @@
-//! A list of steps being run: those of the job, or those of an action within it.
+//! Tracks the progress of one list of steps: either the job's own steps or those of a composite action.
 
 use std::sync::Arc;
 
@@ -8,15 +8,15 @@ use super::evaluate::to_object;
 use crate::expression::{Object, Value};
 use crate::graph;
 
-/// A list of steps and its progress.
+/// One level in the stack of nested step lists.
 #[derive(Debug, Clone)]
 pub(super) struct StepFrame {
     pub(super) steps: Arc<[StepSpec]>,
     /// The index of the current or next step.
     pub(super) at: usize,
-    /// The context `steps`: finished steps that have an id.
+    /// The results of the finished steps that have an id, for the `steps` context.
     done: Vec<(String, Value)>,
-    /// The first failure, except for steps that may fail.
+    /// The outcome of the first failed step, ignoring steps with `continue-on-error`.
     pub(super) outcome: Option<Outcome>,
     /// None for the steps of the job itself.
     pub(super) action: Option<CompositeAction>,
@@ -31,21 +31,21 @@ pub(super) struct CompositeAction {
     pub(super) source: Option<ActionSource>,
     pub(super) inputs: Value,
     pub(super) outputs: Variables,
-    /// Environment variables of the step that uses the action, and of those around that step.
+    /// The `env` of the step that uses the action, including the `env` of any enclosing actions.
     pub(super) env: Variables,
     /// The timeout of the step that uses the action, which covers all steps of the action. 0 if there is
     /// none.
     pub(super) limit_ms: u64,
-    /// When the timeout ends. Set when the first step of the action starts.
+    /// The timeout's deadline, in milliseconds. Set when the action's first step starts.
     pub(super) ends_at: Option<u64>,
-    /// Whether the step that uses the action may fail.
+    /// Whether the step that uses the action has `continue-on-error`.
     pub(super) may_fail: bool,
-    /// Whether the condition of that step also holds after a cancel.
+    /// Whether the step that uses the action would also run after the job is cancelled.
     pub(super) runs_after_cancel: bool,
 }
 
 impl CompositeAction {
-    /// Milliseconds until the timeout ends. None if there is no timeout.
+    /// Returns the milliseconds left until the action times out, or None if it has no timeout.
     pub(super) fn remaining_ms(&self, now: u64) -> Option<u64> {
         let left = self.ends_at.map_or(self.limit_ms, |end| end.saturating_sub(now));
         (self.limit_ms > 0).then_some(left)
@@ -57,12 +57,12 @@ impl StepFrame {
         Self { steps: steps.into(), at: 0, done: Vec::new(), outcome: None, action }
     }
 
-    /// The current or next step.
+    /// Returns the current step, or None after the last step.
     pub(super) fn step(&self) -> Option<&StepSpec> {
         self.steps.get(self.at)
     }
 
-    /// The time is over: skips the remaining steps.
+    /// Marks the frame as timed out and skips its remaining steps.
     pub(super) fn time_out(&mut self) {
         self.outcome.get_or_insert(Outcome::TimedOut);
         self.at = self.steps.len();
@@ -72,7 +72,7 @@ impl StepFrame {
         self.outcome.is_some()
     }
 
-    /// What the condition of the current step asks about.
+    /// Returns the status that the current step's `if` is evaluated against.
     pub(super) fn status(&self, cancelled: bool) -> graph::StepStatus {
         let lasting = self.action.as_ref().is_some_and(|action| action.runs_after_cancel);
         graph::StepStatus {
@@ -82,17 +82,18 @@ impl StepFrame {
         }
     }
 
-    /// The context `steps`.
+    /// Builds the `steps` context.
     pub(super) fn context(&self) -> Value {
         let mut all = Object::default();
-        // Of steps with the same id, the last one counts, and `insert` keeps the first value.
+        // Iterate in reverse: the last step with a given id must win, and `insert` keeps the first value.
         for (id, end) in self.done.iter().rev() {
             all.insert(id, end.clone());
         }
         Value::Object(Arc::new(all))
     }
 
-    /// Ends the current step and returns its conclusion. A failure that is allowed counts as a success.
+    /// Finishes the current step and returns its conclusion. If `may_fail` is set, a failure concludes as a
+    /// success.
     pub(super) fn finish(
         &mut self,
         outcome: Outcome,
@@ -107,7 +108,7 @@ impl StepFrame {
         conclusion
     }
 
-    /// Adds a step to the context `steps`, and returns its conclusion.
+    /// Adds a step's result to the `steps` context, and returns the step's conclusion.
     pub(super) fn record(
         &mut self,
         step: usize,
@@ -131,23 +132,22 @@ impl StepFrame {
     }
 }
 
-/// The id of a step. Without one, the name that GitHub gives: the kind of step, with a number from the second
-/// one on.
+/// Returns a step's id, or else a name generated as on GitHub: `__run`, `__run_2` and so on.
 pub(super) fn step_name(steps: &[StepSpec], at: usize) -> String {
     let Some(step) = steps.get(at) else { return String::new() };
     if !step.id.is_empty() {
         return step.id.clone();
     }
-    let name = kind(step);
-    let alike = |other: &&StepSpec| other.id.is_empty() && kind(other) == name;
+    let name = generated_name_base(step);
+    let alike = |other: &&StepSpec| other.id.is_empty() && generated_name_base(other) == name;
     match steps[..at].iter().filter(alike).count() {
         0 => name,
         before => format!("{name}_{}", before + 1),
     }
 }
 
-/// The kind of a step, as part of its generated name.
-fn kind(step: &StepSpec) -> String {
+/// Returns the base of a step's generated name, such as `__run` or `__actions_checkout`.
+fn generated_name_base(step: &StepSpec) -> String {
     let of_source = |source: &Option<ActionSource>| match source {
         Some(source) => source.repository.clone(),
         None => "self".to_owned(),
@@ -164,7 +164,7 @@ fn kind(step: &StepSpec) -> String {
     format!("__{}", of.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))
 }
 
-/// The word used in contexts.
+/// Returns the outcome as it appears in the `steps` context.
 fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Succeeded => "success",

@@ -6,20 +6,21 @@ use super::StepSequencer;
 use super::frame::StepFrame;
 
 impl StepSequencer {
-    /// Sets the current time, in milliseconds since any fixed point. Pauses of the job do not count.
+    /// Sets the current time, in milliseconds since any fixed point. The time must not advance while the job
+    /// is paused.
     pub fn set_time(&mut self, ms: u64) {
         self.now = ms;
     }
 
-    /// A step starts. The timeouts of the actions around it start, too, if this is their first step.
+    /// Starts the timeouts of all enclosing composite actions, unless they are already running.
     pub(super) fn start_timeouts(&mut self) {
         for action in self.levels.iter_mut().filter_map(|level| level.action.as_mut()) {
             action.ends_at.get_or_insert(self.now.saturating_add(action.limit_ms));
         }
     }
 
-    /// The timeout for a step with this own timeout (0 for none), and the level of the action if that
-    /// action's timeout ends first.
+    /// Returns the shorter of a step's `own` timeout (0 for none) and the time left for its enclosing
+    /// actions. If an action's timeout is shorter, also returns that action's nesting level.
     pub(super) fn effective_timeout(&self, own: u64) -> (u64, Option<usize>) {
         let left =
             |(at, level): (usize, &StepFrame)| Some((level.action.as_ref()?.remaining_ms(self.now)?, at));
@@ -30,14 +31,15 @@ impl StepSequencer {
         }
     }
 
-    /// The timeout of this action ended a step. Its time is over, even if the clock says a little less.
+    /// Marks the action at nesting level `of` as timed out after its timeout has ended a step. The clock may
+    /// still be slightly short of the deadline.
     pub(super) fn expire_timeout(&mut self, of: Option<usize>) {
         if let Some(action) = of.and_then(|at| self.levels.get_mut(at)?.action.as_mut()) {
             action.ends_at = Some(self.now);
         }
     }
 
-    /// True if the timeout of a current action is over.
+    /// Returns true if any enclosing composite action has run out of time.
     pub(super) fn is_action_timed_out(&self) -> bool {
         let mut actions = self.levels.iter().filter_map(|level| level.action.as_ref());
         actions.any(|action| action.remaining_ms(self.now) == Some(0))

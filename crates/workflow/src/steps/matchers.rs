@@ -12,15 +12,15 @@ use serde::Deserialize;
 
 use super::commands::{MAX_MESSAGE_CHARS, truncate};
 
-/// Limits all matchers of a job together. Each pattern is tried on every line.
+/// Maximum number of patterns in all of a job's matchers. Each pattern is tried on every output line.
 const MAX_PATTERNS: usize = 64;
-/// The names of [`CapturedFields`], in their order.
+/// The names of the entries in [`CapturedFields`], in order.
 const FIELD_NAMES: [&str; 6] = ["file", "line", "column", "severity", "message", "fromPath"];
 const MESSAGE: usize = 4;
 
 static COLOURS: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"\x1b\[[0-9;]*m?").ok());
 
-/// What the patterns of one matcher have found so far.
+/// The annotation fields that a matcher's patterns have captured so far.
 type CapturedFields = [Option<String>; FIELD_NAMES.len()];
 
 #[derive(Deserialize)]
@@ -55,7 +55,7 @@ struct PatternDefinition {
 #[derive(Debug)]
 struct Pattern {
     regex: Regex,
-    /// The group of each of [`CapturedFields`].
+    /// The regex group number for each entry in [`CapturedFields`].
     groups: [Option<usize>; FIELD_NAMES.len()],
 }
 
@@ -69,23 +69,24 @@ struct Matcher {
     loops: bool,
 }
 
-/// The matchers of one stream of output, newest first.
+/// The active matchers for one output stream, newest first.
 #[derive(Debug, Clone, Default)]
 pub struct Matchers(Vec<MatcherState>);
 
 #[derive(Debug, Clone)]
 struct MatcherState {
     matcher: Arc<Matcher>,
-    /// For each pattern but the last: what was found if it matched the line before.
+    /// The state of a multi-line match. For each pattern except the last, holds the captured fields if that
+    /// pattern matched the previous line.
     found: Vec<Option<CapturedFields>>,
 }
 
 impl Matchers {
-    /// Parses a file of matchers. The error says what is wrong.
+    /// Parses a problem matcher file. Fails if a matcher is invalid or there are too many patterns.
     pub fn parse(json: &str) -> Result<Self, String> {
         let file: File =
             serde_json::from_str(json.trim_start_matches('\u{feff}')).map_err(|e| e.to_string())?;
-        within_limit(file.problem_matcher.iter().map(|one| one.pattern.len()).sum())?;
+        check_pattern_count(file.problem_matcher.iter().map(|one| one.pattern.len()).sum())?;
         let running = |definition: Definition| {
             let owner = truncate(&definition.owner, 100);
             let matcher = Matcher::new(definition).map_err(|why| format!("the matcher {owner:?}: {why}"))?;
@@ -94,14 +95,15 @@ impl Matchers {
         file.problem_matcher.into_iter().map(running).collect::<Result<_, String>>().map(Self)
     }
 
-    /// Replaces matchers of the same owners. Changes nothing if there would be too many patterns.
+    /// Adds matchers, replacing those with the same owner. Fails without a change if there would be too many
+    /// patterns.
     pub fn add(&mut self, new: &Self) -> Result<(), String> {
         let mut all = self.clone();
         for running in &new.0 {
             all.remove(&running.matcher.owner);
             all.0.insert(0, running.clone());
         }
-        within_limit(all.0.iter().map(|one| one.matcher.patterns.len()).sum())?;
+        check_pattern_count(all.0.iter().map(|one| one.matcher.patterns.len()).sum())?;
         *self = all;
         Ok(())
     }
@@ -120,12 +122,13 @@ impl Matchers {
         self.0.is_empty()
     }
 
-    /// Forgets the lines so far, as at the end of a step.
+    /// Discards partial multi-line matches, for example at the end of a step.
     pub fn reset(&mut self) {
         self.0.iter_mut().for_each(|one| one.found.fill(None));
     }
 
-    /// Reads the next line, without its end. The annotation's file is as the output names it.
+    /// Matches the next output line, given without its line ending. A returned annotation has the file name
+    /// as it appears in the output.
     pub fn read(&mut self, line: &[u8]) -> Option<Annotation> {
         let line = COLOURS.as_ref().map_or(line.into(), |colours| colours.replace_all(line, b""));
         for at in 0..self.0.len() {
@@ -140,7 +143,7 @@ impl Matchers {
     }
 }
 
-fn within_limit(patterns: usize) -> Result<(), String> {
+fn check_pattern_count(patterns: usize) -> Result<(), String> {
     match patterns <= MAX_PATTERNS {
         true => Ok(()),
         false => Err(format!("the matchers have {patterns} patterns, the limit is {MAX_PATTERNS}")),
@@ -148,7 +151,8 @@ fn within_limit(patterns: usize) -> Result<(), String> {
 }
 
 impl MatcherState {
-    /// Later patterns come first, so that each sees what the one before it found in the previous line.
+    /// Matches one line. Tries the patterns in reverse order, so that each pattern still sees what its
+    /// predecessor captured from the previous line.
     fn read(&mut self, line: &[u8]) -> Option<CapturedFields> {
         let Self { matcher, found } = self;
         for (at, pattern) in matcher.patterns.iter().enumerate().rev() {
@@ -200,7 +204,8 @@ impl Matcher {
         Ok(Self { owner, severity, from_path, patterns, loops })
     }
 
-    /// None for an empty message or an unknown severity.
+    /// Builds an annotation from captured fields. Returns None if the message is empty or the severity is
+    /// unknown.
     fn annotation(&self, parts: CapturedFields) -> Option<Annotation> {
         let [file, line, column, severity, message, from_path] = parts.map(Option::unwrap_or_default);
         let or = |found: String, default: &String| if found.is_empty() { default.clone() } else { found };

@@ -1,8 +1,8 @@
 //! Controls the steps of a job: which step comes next, with which inputs, and what the job's result is.
 //!
-//! [`StepSequencer`] receives what happened and returns the next thing to do, one at a time. It is deterministic,
-//! because a node that restarts repeats everything from the start. Rules: GitHub, "Workflow syntax" and
-//! "Contexts"; actions/runner `src/Runner.Worker/StepsRunner.cs`, `Handlers/CompositeActionHandler.cs`.
+//! [`StepSequencer`] is told what happened and returns the next thing to do. It must be deterministic,
+//! because a restarted node replays the job's history to rebuild the state. Rules: GitHub, "Workflow syntax"
+//! and "Contexts"; actions/runner `src/Runner.Worker/StepsRunner.cs`, `Handlers/CompositeActionHandler.cs`.
 
 mod background;
 mod carry_over;

@@ -1,4 +1,4 @@
-//! The input of a sequencer, and the orders it returns.
+//! The sequencer's input, and the orders that it returns. An order tells the caller to run one piece of work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,30 +13,30 @@ use crate::expression::Value;
 #[derive(Debug, Clone)]
 pub struct SequencerInput {
     pub spec: Arc<JobSpec>,
-    /// The workflow file, for errors.
+    /// The workflow file's path, for error messages.
     pub path: String,
-    /// The workspace directory, as the steps see it.
+    /// The workspace's path inside the container.
     pub workspace: String,
-    /// The directory with the actions of other repositories, as the steps see it.
+    /// The directory inside the container that holds the actions from other repositories.
     pub actions: String,
-    /// The directory of a Node.js, as the steps see it, without the major version at its end.
+    /// The path prefix of Node.js installations inside the container. The major version is appended to it.
     pub node: String,
     /// `github`, `runner`, `matrix`, `strategy`, `inputs`, `needs`, `secrets` and `vars`, by name. Missing
     /// ones are null. The sequencer adds `env`, `steps` and `job.status`.
     pub contexts: Vec<(String, Value)>,
     /// Environment variables that no step can change.
     pub fixed_env: Variables,
-    /// Values that must not reach later jobs or be shown.
+    /// Secret values, which must not be shown or passed to later jobs.
     pub secrets: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NextAction {
-    /// Carry this out, and report the result with [`Course::over`](super::Course::over).
+    /// Run this order, and report the result with `StepSequencer::complete_order`.
     Order(StepOrder),
-    /// Read this action, and report it with [`Course::read`](super::Course::read).
+    /// Look up this action, and report the result with `StepSequencer::provide_action`.
     Read(ActionRequest),
-    /// An order is still being carried out.
+    /// The previous order has not completed yet.
     Wait,
     /// The job has ended.
     Done(JobResult),
@@ -44,27 +44,28 @@ pub enum NextAction {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepOrder {
-    /// Starts at 1.
+    /// The order's sequence number within the job, starting at 1.
     pub number: u32,
-    /// Index of the job's step that this belongs to.
+    /// The index of the top-level step that this order belongs to.
     pub step: u16,
-    /// True if the job was already cancelled or timed out when this was ordered.
+    /// True if the job was already cancelled or timed out when the order was created.
     pub stopping: bool,
-    /// Milliseconds. 0 if the step has no timeout.
+    /// 0 if the step has no timeout.
     pub timeout_ms: u64,
-    /// No order follows this one, whatever its outcome.
+    /// True if this is the job's last order, whatever its outcome.
     pub last: bool,
     pub mode: Mode,
     pub what: StepWork,
 }
 
-/// A background step has two orders with the same [`StepWork::Run`]. Its output belongs to the second.
+/// Whether an order runs in the foreground. A background step gets two orders with the same
+/// [`StepWork::Run`]: `Detach` and later `Join`. The step's output belongs to the `Join` order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     Foreground,
-    /// Start the process. The order ends at once.
+    /// Start the process in the background. The order completes immediately.
     Detach,
-    /// Wait for the process that the order with this number has started, or end it.
+    /// Wait for the process that order number `detached` started. If `cancel` is set, stop the process.
     Join {
         detached: u32,
         cancel: bool,
@@ -79,32 +80,32 @@ pub enum StepWork {
         script: String,
         /// The working directory, relative to the workspace.
         cwd: String,
-        /// Later ones win.
+        /// Environment variables. If a name appears twice, the last value wins.
         env: Variables,
-        /// Directories for the PATH. The last one comes first in the PATH.
+        /// Directories to prepend to `PATH`. The last directory has the highest priority.
         path: Vec<String>,
     },
     /// An action that is built into Troupe.
     Native {
         what: BuiltinAction,
-        /// See [`domain::Action::Native`].
+        /// Selects version-specific behaviour. See [`domain::Action::Native`].
         version: u16,
         with: BTreeMap<String, String>,
-        /// Later ones win.
+        /// Environment variables. If a name appears twice, the last value wins.
         env: Variables,
-        /// The state for the post-job part. None for the main part.
+        /// The saved state if this order runs the action's post-job hook. None if it runs the main part.
         post: Option<String>,
     },
     /// A step that runs in its own container.
     Docker {
         image: Image,
-        /// Empty for the image's own.
+        /// If empty, the image's default entrypoint is used.
         entrypoint: String,
         args: Args,
         with: BTreeMap<String, String>,
-        /// Later ones win.
+        /// Environment variables. If a name appears twice, the last value wins.
         env: Variables,
-        /// Directories for the PATH. The last one comes first in the PATH.
+        /// Directories to prepend to `PATH`. The last directory has the highest priority.
         path: Vec<String>,
     },
 }
@@ -113,13 +114,13 @@ pub enum StepWork {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Image {
     Name(String),
-    /// To be built from an action's directory.
+    /// An image that must be built from the action's Dockerfile.
     Dockerfile {
         /// None if the action is in the workspace.
         source: Option<Box<ActionSource>>,
         /// The action's directory in its repository.
         directory: String,
-        /// Relative to that directory.
+        /// The Dockerfile's path, relative to `directory`.
         file: String,
     },
 }
@@ -127,13 +128,14 @@ pub enum Image {
 /// The arguments of a container step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Args {
-    /// As on a command line. Empty for the image's own.
+    /// One string in command-line syntax. If empty, the image's default arguments are used.
     Text(String),
     List(Vec<String>),
 }
 
 impl StepOrder {
-    /// Whether `set-env` and `add-path` are obeyed. Otherwise anybody who can print a line could use them.
+    /// Returns true if the step opts in to the `set-env` and `add-path` commands. They are off by default,
+    /// because anything that can print a line could use them.
     pub(super) fn allows_unsecure_commands(&self) -> bool {
         let (StepWork::Run { env, .. } | StepWork::Native { env, .. } | StepWork::Docker { env, .. }) =
             &self.what;
@@ -142,25 +144,25 @@ impl StepOrder {
     }
 }
 
-/// An action that the caller must read. See [`crate::late_action`].
+/// Asks the caller to look up an action at run time. See [`crate::compile_runtime_action`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActionRequest {
-    /// Identifies the step.
+    /// The step's index at each nesting level.
     pub step: Vec<usize>,
     pub late: DeferredAction,
-    /// The inputs of a built-in action, not yet evaluated.
+    /// The step's unevaluated inputs, if a published action is to replace a built-in action.
     pub inputs: Variables,
 }
 
 /// The result of looking up an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ActionLookup {
-    /// The workspace has the same file as the commit.
+    /// The action's file in the workspace is identical to the one in the commit.
     Unchanged,
-    /// The workspace has no action there.
+    /// The workspace has no action at that path.
     Absent,
-    /// A different action, whose files and runtime are ready.
+    /// This action must run instead. Its files and runtime are ready.
     Other(Box<Action>),
-    /// Why the action cannot be used.
+    /// The action cannot be used. Holds the reason.
     Unusable(String),
 }

@@ -5,21 +5,21 @@ use domain::Outcome;
 use super::files;
 use crate::budget::{size_of_texts, size_of_variables};
 
-/// The result of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrderResult {
-    /// If the process exited by itself.
+    /// The exit code, if the process exited normally.
     pub exit_code: Option<i32>,
-    /// If a signal ended the process.
+    /// The signal number, if a signal killed the process.
     pub signal: Option<i32>,
-    /// Skipped if it was ordered before the stop of the job was known, or too late.
+    /// `Skipped` if the order did not run, for example because the job was stopped after the order was
+    /// created.
     pub outcome: Outcome,
     pub written: EnvironmentFiles,
-    /// For actions that the caller carried out itself.
+    /// The result of a built-in action, which the caller runs without starting a process.
     pub answer: BuiltInResult,
 }
 
-/// The contents of the files that a step wrote.
+/// The contents of the files that a step writes, such as `GITHUB_OUTPUT` and `GITHUB_ENV`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EnvironmentFiles {
     pub output: Vec<u8>,
@@ -31,7 +31,7 @@ pub struct EnvironmentFiles {
     pub unreadable: Vec<&'static str>,
 }
 
-/// The result of an action that the caller carried out itself.
+/// The outputs, post-job state and error of a built-in action.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BuiltInResult {
     pub outputs: Vec<(String, String)>,
@@ -40,12 +40,12 @@ pub struct BuiltInResult {
     pub why: Option<String>,
 }
 
-/// The post-job part of an action, which runs after all steps.
+/// A built-in action's request to run a post-job hook after all steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostState {
-    /// Run it only if the job succeeded.
+    /// If true, the hook runs only if the job succeeded.
     pub on_success: bool,
-    /// Passed to the post-job part.
+    /// Data that the action passes to its hook.
     pub state: String,
 }
 
@@ -55,18 +55,19 @@ pub(super) struct StepEffects {
     pub(super) outputs: Vec<(String, String)>,
     pub(super) env: Vec<(String, String)>,
     pub(super) paths: Vec<String>,
-    /// For the later parts of the same action.
+    /// State that the action saves for its later stages, such as its post-job hook.
     pub(super) states: Vec<(String, String)>,
     /// Errors, which fail the step.
     pub(super) errors: Vec<String>,
-    /// A warning about what is not kept.
+    /// A warning that the step's summary or state was dropped.
     pub(super) warning: Option<String>,
     /// Whether the step tried to set `NODE_OPTIONS`, which would change how actions run.
     pub(super) has_node_options: bool,
 }
 
 impl EnvironmentFiles {
-    /// Adds the files to what the commands have set. Valid parts count even if others are invalid.
+    /// Parses the files and adds their contents to `found`, which holds the effects of workflow commands. An
+    /// invalid file does not affect the other files.
     pub(super) fn parse_into(&self, mut found: StepEffects) -> StepEffects {
         if found.env.iter().any(|(name, _)| name.is_empty() || name.contains('=')) {
             found.errors.push("set-env: expected the name of a variable".to_owned());
@@ -76,7 +77,7 @@ impl EnvironmentFiles {
             let why = format!("{name}: larger than 1 MiB, or not a regular file");
             match *name {
                 "GITHUB_STEP_SUMMARY" => found.warning = Some(format!("{why}; the summary is not kept")),
-                // Only the later parts of an action read it.
+                // Only warn, because nothing but the action's own later stages reads the state.
                 "GITHUB_STATE" => {
                     found.warning.get_or_insert(format!("{why}; the state is not kept"));
                 }
@@ -112,7 +113,7 @@ impl StepEffects {
     }
 }
 
-/// How a step ended. Code and signal are None unless it ran a process.
+/// How a step ended. The exit code and signal are None if the step ran no process.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StepExit {
     pub(super) exit_code: Option<i32>,

@@ -15,13 +15,14 @@ use super::{StepSequencer, shell};
 use crate::expression::Environment;
 use crate::{contexts, graph};
 
-/// Matches GitHub's value.
+/// Maximum nesting depth of composite actions, as on GitHub.
 const MAX_NESTING: usize = 10;
-/// A longer script is shown as it is written, and cut.
+/// A longer script is logged truncated and with its expressions unevaluated.
 const MAX_LOGGED_SCRIPT_BYTES: usize = 16 * 1024;
 
 impl StepSequencer {
-    /// None if the step is skipped or is a composite action, whose steps come next.
+    /// Evaluates the current step and returns what to do for it. Returns None if there is nothing to run: the
+    /// step was skipped, has already finished, or is a composite action whose steps come next.
     pub(super) fn prepare(
         &mut self,
         step: &StepSpec,
@@ -33,10 +34,10 @@ impl StepSequencer {
         let own = e.variables("env", &step.env)?;
         let env = [around, own.clone()].concat();
         e.contexts = self.contexts(&env);
-        if self.levels.len() == 1 && step.name.contains("${{") && !is_named_after_secrets(step) {
+        if self.levels.len() == 1 && step.name.contains("${{") && !default_name_mentions_secrets(step) {
             // If a name cannot be evaluated or would show a secret, keep it as written.
             let name = e.text("name", &step.name).ok().filter(|name| !self.contains_secret(name));
-            self.notes.extend(name.map(|name| StepNotice::Named { step: self.index(), name }));
+            self.notes.extend(name.map(|name| StepNotice::Named { step: self.top_level_index(), name }));
         }
         let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
         if !e.condition(&step.condition, status)? {
@@ -50,7 +51,8 @@ impl StepSequencer {
         })
     }
 
-    /// The rest of [`Self::prepare`], whose errors `continue-on-error` covers. `own` is the step's own part of `env`.
+    /// Continues [`Self::prepare`] after the condition has passed. Errors from here on are subject to
+    /// `continue-on-error`. `own` is the part of `env` that the step itself sets.
     fn start(
         &mut self,
         step: &StepSpec,
@@ -61,7 +63,7 @@ impl StepSequencer {
         may_fail: bool,
     ) -> Result<Option<NextAction>, String> {
         let own_limit = e.minutes("timeout-minutes", &step.timeout_minutes)?;
-        let late = match self.resolve(step, &e)? {
+        let late = match self.resolve_action(step, &e)? {
             ActionResolution::Unknown(question) => return Ok(Some(NextAction::Read(question))),
             ActionResolution::Known(late) => late,
         };
@@ -78,7 +80,7 @@ impl StepSequencer {
                     return Err(format!("{path}: actions are nested more than {MAX_NESTING} levels deep"));
                 }
                 let action = frame::CompositeAction {
-                    path: self.directory(source.as_ref(), path),
+                    path: self.action_directory(source.as_ref(), path),
                     source: (**source).clone(),
                     inputs: to_object(&inputs),
                     outputs: outputs.clone(),
@@ -88,14 +90,14 @@ impl StepSequencer {
                     may_fail,
                     runs_after_cancel: lasting,
                 };
-                self.begin(self.index());
+                self.report_started(self.top_level_index());
                 self.levels.push(StepFrame::new(steps, Some(action)));
                 return Ok(None);
             }
             Action::Run { script, shell, working_directory } => {
                 let argv = self.argv(&e.text("shell", shell)?)?;
                 let text = e.text("run", script)?;
-                // A script that is cut could show the beginning of a secret.
+                // Never truncate an evaluated script: a secret that is cut in half would no longer be masked.
                 shown = (self.input.spec.expressions && shows_values(script)).then(|| {
                     match text.len() > MAX_LOGGED_SCRIPT_BYTES {
                         true => script.chars().take(MAX_LOGGED_SCRIPT_BYTES).collect(),
@@ -139,7 +141,7 @@ impl StepSequencer {
                     may_fail,
                     limit_ms: own_limit,
                 };
-                let what = self.program(&invocation, Stage::Main, e.files)?;
+                let what = self.stage_work(&invocation, Stage::Main, e.files)?;
                 used = Some(invocation);
                 what
             }
@@ -151,7 +153,7 @@ impl StepSequencer {
             && self.levels[0].steps.iter().all(|step| !*step.background)
             && matches!(action, Action::Run { .. });
         let (timeout_ms, limited_by) = self.effective_timeout(own_limit);
-        let mut next = self.order(self.index(), timeout_ms, Stage::Main, used, what);
+        let mut next = self.issue_order(self.top_level_index(), timeout_ms, Stage::Main, used, what);
         if let (Some(open), NextAction::Order(order)) = (&mut self.active, &mut next) {
             (open.limited_by, open.may_fail, open.logged_script) = (limited_by, may_fail, shown);
             for order in [&mut open.order, order] {
@@ -177,25 +179,26 @@ pub(super) fn evaluate_built_in_inputs(
 ) -> Result<BTreeMap<String, String>, String> {
     let mut with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
     if what == BuiltinAction::Checkout && input(&with, "token").is_empty() {
-        // The default in GitHub's own action.
+        // GitHub's checkout action defaults to `github.token`.
         let token = e.contexts.get("github").map(|github| contexts::text_at(github, &["token"]));
         with.extend(token.filter(|token| !token.is_empty()).map(|token| ("token".to_owned(), token)));
     }
     Ok(with)
 }
 
-/// Whether the log shows this script with the values of its expressions.
+/// Returns true if the log shows this script with its expressions evaluated.
 #[must_use]
 pub fn shows_values(script: &str) -> bool {
     script.contains("${{") && !mentions_secrets(script)
 }
 
-fn is_named_after_secrets(step: &StepSpec) -> bool {
+fn default_name_mentions_secrets(step: &StepSpec) -> bool {
     matches!(&step.action, Action::Run { script, .. } if step.name == crate::default_script_title(script))
         && mentions_secrets(&step.name)
 }
 
-/// Whether a script may have a value that is not masked yet, or that is a part of a secret.
+/// Returns true if the script mentions `secrets` or `add-mask`. Its evaluated text might then contain part of
+/// a secret, or a value that is not masked yet.
 fn mentions_secrets(script: &str) -> bool {
     let script = script.to_ascii_lowercase();
     script.contains("add-mask") || script.contains("secrets")

@@ -18,55 +18,55 @@ use crate::graph;
 /// Contexts that actions do not see, so that they behave the same wherever they are used.
 const HIDDEN_FROM_ACTIONS: &[&str] = &["secrets", "vars", "needs"];
 
-/// The index of a post-job hook's step, and either its work or why it cannot run.
+/// A post-job hook's step index, and either the work to run or the reason why the hook cannot run.
 pub(super) type PreparedPostHook = (u16, Result<(Option<ActionInvocation>, StepWork), String>);
 
-/// Identifies a step, also within actions: its index at each level.
+/// Identifies a step, even inside composite actions, by its index at each nesting level.
 pub(super) type StepPath = Vec<usize>;
 
 /// The part of an action that an order runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Before all steps.
+    /// The pre-job hook, which runs before all steps.
     Pre,
     Main,
-    /// After all steps.
+    /// The post-job hook, which runs after all steps.
     Post,
 }
 
-/// A step's use of an action.
+/// One step's use of a JavaScript or container action, with everything needed to run each of its stages.
 #[derive(Debug, Clone)]
 pub(super) struct ActionInvocation {
     pub(super) path: StepPath,
     pub(super) program: Program,
     /// The step's own `env`, not yet evaluated.
     pub(super) own_env: Variables,
-    /// From the actions around the step.
+    /// The `env` inherited from enclosing composite actions.
     pub(super) env_around: Variables,
-    /// The step's name in `GITHUB_ACTION`.
+    /// The value of `GITHUB_ACTION` for this step.
     pub(super) step_name: String,
-    /// What the expressions of the step see.
+    /// The contexts for evaluating the step's expressions.
     pub(super) contexts: Object,
     /// `continue-on-error` of the step.
     pub(super) may_fail: bool,
-    /// The step's time limit, which applies to each part. 0 if there is none.
+    /// The step's timeout, which applies to each stage separately. 0 if there is none.
     pub(super) limit_ms: u64,
 }
 
 /// An action's pre-job hook. Its expressions are not evaluated yet.
 #[derive(Debug, Clone)]
 pub(super) struct PreHook {
-    /// The index of the job's step.
+    /// The index of the top-level step that the hook belongs to.
     pub(super) step: u16,
     path: StepPath,
     program: Program,
     spec: StepSpec,
     step_name: String,
-    /// Inputs and `env` of the actions around it, outermost first, not yet evaluated.
+    /// The unevaluated inputs and `env` of the enclosing composite actions, outermost first.
     around: Vec<Arc<(Variables, Variables)>>,
 }
 
-/// An action's post-job hook.
+/// A post-job hook that is registered to run after the job's last step.
 #[derive(Debug, Clone)]
 pub(super) struct PostHook {
     pub(super) step: u16,
@@ -84,8 +84,8 @@ pub(super) enum PostWork {
     Program(Box<ActionInvocation>),
 }
 
-/// Finds the pre-job hooks. As on GitHub, those of actions in the run's own repository do
-/// not run, because their files are not checked out yet.
+/// Collects the pre-job hooks of all steps. As on GitHub, skips actions in the run's own repository, because
+/// their files are not checked out yet.
 pub(super) fn collect_pre_hooks(steps: &[StepSpec]) -> VecDeque<PreHook> {
     let mut found = VecDeque::new();
     collect(steps, &[], &[], &mut found);
@@ -127,7 +127,7 @@ pub(super) fn input(with: &BTreeMap<String, String>, name: &str) -> String {
 }
 
 impl StepSequencer {
-    /// None if the hook's condition is false.
+    /// Evaluates a pre-job hook and returns its work, or None if its `pre-if` is false.
     pub(super) fn prepare_pre_hook(
         &self,
         pre_hook: PreHook,
@@ -157,11 +157,11 @@ impl StepSequencer {
         if !self.should_run_hook(&invocation.contexts, &invocation.program.pre, files)? {
             return Ok(None);
         }
-        let what = self.program(&invocation, Stage::Pre, files)?;
+        let what = self.stage_work(&invocation, Stage::Pre, files)?;
         Ok(Some((invocation, what)))
     }
 
-    /// The next post-job hook whose condition holds, in reverse order of the steps.
+    /// Pops and prepares the next post-job hook whose condition holds. Hooks run in reverse step order.
     pub(super) fn next_post_hook(&mut self, files: &dyn Environment) -> Option<PreparedPostHook> {
         while let Some(PostHook { step, what }) = self.post_hooks.pop() {
             match what {
@@ -172,7 +172,8 @@ impl StepSequencer {
                     }
                 }
                 PostWork::Program(mut invocation) => {
-                    // It sees the end of the job. Within another action, `steps` stays that action's.
+                    // Give the hook the final `job` and `steps` contexts. A hook inside a composite action
+                    // keeps that action's `steps`.
                     let end = self.contexts(&[]);
                     let names = if invocation.path.len() == 1 { &["job", "steps"][..] } else { &["job"] };
                     let late = names.iter().filter_map(|name| Some((name, end.get(name)?.clone())));
@@ -187,7 +188,7 @@ impl StepSequencer {
                         self.should_run_hook(&contexts, &invocation.program.post, files)
                     }) {
                         Ok(true) => {
-                            let what = self.program(&invocation, Stage::Post, files);
+                            let what = self.stage_work(&invocation, Stage::Post, files);
                             return Some((step, what.map(|what| (Some(*invocation), what))));
                         }
                         Ok(false) => {}
@@ -203,8 +204,8 @@ impl StepSequencer {
         Evaluator { contexts: contexts.clone(), files, expressions: true, place: self.input.path.clone() }
     }
 
-    /// Evaluates a step's `env` and adds it to that of the actions around. Returns the contexts with it, and all
-    /// of it.
+    /// Evaluates a step's `own` variables and appends them to those of the enclosing actions. Returns the
+    /// contexts with `env` updated, and the combined variables.
     fn with_env(
         &self,
         contexts: &Object,
@@ -235,7 +236,7 @@ impl StepSequencer {
             "" => "always()".to_owned(),
             condition => format!("always() && ({condition})"),
         };
-        // The action's author wrote the condition, and must not learn anything about these.
+        // The action's author wrote the condition, so it must not see `secrets`, `vars` or `needs`.
         self.evaluator_with(&contexts.without(HIDDEN_FROM_ACTIONS), files).condition(&condition, steps)
     }
 
@@ -244,7 +245,7 @@ impl StepSequencer {
         override_variables(self.states.entry(path.clone()).or_default(), states);
     }
 
-    /// Does nothing if the action has no post-job hook.
+    /// Registers an action's post-job hook, if it has one.
     pub(super) fn register_post_hook(&mut self, step: u16, invocation: ActionInvocation) {
         if invocation.program.post.program.is_empty() {
             return;
@@ -254,14 +255,14 @@ impl StepSequencer {
             _ => None,
         });
         match known {
-            // The pre-job hook has already registered it.
+            // The hook was registered after the action's pre-job stage, so only update it.
             Some(known) => **known = invocation,
             None => self.post_hooks.push(PostHook { step, what: PostWork::Program(Box::new(invocation)) }),
         }
     }
 
-    /// The directory of an action, as the steps see it.
-    pub(super) fn directory(&self, source: Option<&ActionSource>, path: &str) -> String {
+    /// Returns an action's directory inside the container.
+    pub(super) fn action_directory(&self, source: Option<&ActionSource>, path: &str) -> String {
         let root = match source {
             None => self.input.workspace.clone(),
             Some(source) => format!("{}/{}", self.input.actions, source.directory()),
@@ -269,8 +270,8 @@ impl StepSequencer {
         if path.is_empty() { root } else { format!("{root}/{path}") }
     }
 
-    /// The work for one stage of an action.
-    pub(super) fn program(
+    /// Builds the work for one stage of a JavaScript or container action.
+    pub(super) fn stage_work(
         &self,
         invocation: &ActionInvocation,
         stage: Stage,
@@ -297,9 +298,9 @@ impl StepSequencer {
         env.extend(states.map(|(name, value)| (format!("STATE_{name}"), value.clone())));
         match runtime {
             Runtime::Node { version } => {
-                server_url::adapt(&mut env, source.as_ref());
+                server_url::override_if_needed(&mut env, source.as_ref());
                 env.extend(with.into_iter().map(|(name, value)| (input_variable(&name), value)));
-                let file = format!("{}/{program}", self.directory(source.as_ref(), path));
+                let file = format!("{}/{program}", self.action_directory(source.as_ref(), path));
                 Ok(StepWork::Run {
                     argv: vec![format!("{}{version}/bin/node", self.input.node), file],
                     script: String::new(),
@@ -338,7 +339,7 @@ impl StepSequencer {
     }
 }
 
-/// The environment variable of an input.
+/// Returns the name of the environment variable that carries an action's input, such as `INPUT_TOKEN`.
 pub fn input_variable(input: &str) -> String {
     format!("INPUT_{}", input.replace(' ', "_").to_uppercase())
 }
@@ -352,13 +353,13 @@ pub(super) fn without_overridden(inputs: &Variables) -> Variables {
 }
 
 impl ActionInvocation {
-    /// Approximate memory retained for the post-job hook, in bytes.
+    /// Estimates how many bytes are kept in memory until the post-job hook runs.
     pub(super) fn size_of_post(&self) -> usize {
         if self.program.post.program.is_empty() {
             return 0;
         }
         let own = ["env", "inputs"].into_iter().filter_map(|name| self.contexts.get(name)).map(Value::size);
-        // The results of earlier steps are shared, but the map of them is not.
+        // The results of earlier steps are shared, so count only the map that points to them.
         let steps = match self.contexts.get("steps") {
             Some(Value::Object(steps)) => {
                 steps.iter().map(|(id, _)| ENTRY_OVERHEAD_BYTES + 2 * id.len()).sum()

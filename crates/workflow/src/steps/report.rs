@@ -4,51 +4,49 @@ use domain::{Annotation, AnnotationLevel, Outcome, limits};
 
 /// Bytes reserved for the annotation with the URL of the job's environment.
 const ENVIRONMENT_URL_RESERVE_BYTES: usize = 4096;
-/// Limit for each level.
+/// Maximum number of annotations per step and severity level.
 const MAX_PER_STEP: usize = 10;
 
-/// Something to report about a step, in order.
+/// An event for the caller to log or report. Notices must be handled in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StepNotice {
     Started {
-        /// Index of the step.
         step: u16,
     },
     /// The step has started in the background. [`StepNotice::Started`] follows just before its output.
     Detached { step: u16 },
-    /// The script that starts now, with the values of its expressions.
+    /// The script that is about to run, with its expressions evaluated.
     Script { step: u16, text: String },
     /// The step's evaluated display name. It is not truncated, so that secrets in it can be masked.
     Named { step: u16, name: String },
     /// A line for the step's log.
     Message {
         step: u16,
-        /// Without the line end.
+        /// The message, without a line ending.
         words: String,
     },
     /// The step's summary, in Markdown.
     Summary { step: u16, text: Vec<u8> },
     Finished {
         step: u16,
-        /// If the process exited by itself.
+        /// The exit code, if the process exited normally.
         exit_code: Option<i32>,
-        /// If a signal ended the process.
+        /// The signal number, if a signal killed the process.
         signal: Option<i32>,
         outcome: Outcome,
     },
 }
 
-/// The result of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobResult {
     pub outcome: Outcome,
-    /// Empty after a success.
+    /// Why the job did not succeed. Empty if it succeeded.
     pub reason: String,
-    /// For later jobs.
+    /// The outputs that are passed to later jobs.
     pub outputs: Vec<(String, String)>,
 }
 
-/// Annotations of all steps, within limits.
+/// Collects the annotations of all steps, and limits their number and size.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Annotations {
     pub(super) entries: Vec<Annotation>,
@@ -63,13 +61,13 @@ impl Annotations {
         self.entries.push(annotation);
     }
 
-    /// Adds a message of Troupe about a step, if there is room.
+    /// Adds one of Troupe's own messages as an annotation. Drops it if a limit is reached.
     pub(super) fn add_message(&mut self, step: u16, level: AnnotationLevel, message: String) {
         let (title, file, line, column) = (String::new(), String::new(), 0, 0);
         self.add(step, Annotation { level, message, title, file, line, column, step });
     }
 
-    /// Adds an annotation of a step, if there is room.
+    /// Adds a step's annotation. Drops it if a limit is reached.
     pub(super) fn add(&mut self, step: u16, annotation: Annotation) {
         let level = annotation.level;
         let at = self.counts.iter().position(|(of, known, _)| (*of, *known) == (step, level));

@@ -1,4 +1,4 @@
-//! Chooses the action of a step that is known only when the step is reached. Rules: actions/runner `ActionRunner.cs`.
+//! Resolves actions that are known only when their step is reached. Rules: actions/runner `ActionRunner.cs`.
 
 use domain::{Action, AnnotationLevel, DeferredAction, StepSpec, Variables};
 
@@ -11,17 +11,17 @@ use crate::expression::Value;
 
 pub(super) enum ActionResolution {
     Unknown(ActionRequest),
-    /// None if the step's own action runs.
+    /// Holds the replacement action, or None if the step's compiled action runs.
     Known(Option<Action>),
 }
 
 impl StepSequencer {
-    /// Answers [`super::Next::Read`].
+    /// Supplies the result of the lookup that [`super::NextAction::Read`] requested.
     pub fn provide_action(&mut self, step: Vec<usize>, found: ActionLookup) {
         self.lookup_result = Some((step, found));
     }
 
-    pub(super) fn resolve(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<ActionResolution, String> {
+    pub(super) fn resolve_action(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<ActionResolution, String> {
         let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
         let (mut lack, mut inputs) = ("", &Variables::new());
         if let Action::Native { what, with, .. } = &step.action {
@@ -33,8 +33,8 @@ impl StepSequencer {
             };
             (lack, inputs) = (found, with);
         }
-        let (path, index) = (self.path(), self.index());
-        // A cancel may have made the sequencer skip the step that an answer is for.
+        let (path, index) = (self.path(), self.top_level_index());
+        // Ignore a result for another step. The sequencer may have skipped that step because of a cancel.
         let Some((_, found)) = self.lookup_result.take().filter(|(of, _)| *of == path) else {
             return Ok(ActionResolution::Unknown(ActionRequest {
                 step: path,
@@ -44,14 +44,15 @@ impl StepSequencer {
         };
         let warning = match (found, late) {
             (ActionLookup::Other(action), DeferredAction::Published { uses }) => {
-                self.begin(index);
+                self.report_started(index);
                 self.log_message(index, &format!("the built-in action cannot {lack}, so {uses} itself runs"));
                 return Ok(ActionResolution::Known(Some(*action)));
             }
             (ActionLookup::Other(action), _) => return Ok(ActionResolution::Known(Some(*action))),
             (ActionLookup::Unusable(why), DeferredAction::Published { .. }) => {
                 let why = format!("the built-in action cannot {lack}, and {why}");
-                // It would take the repository of that name from the run's own forge.
+                // Do not fall back to the built-in checkout: it would fetch a repository of the same name
+                // from the run's own forge.
                 if matches!(step.action, Action::Native { what: domain::BuiltinAction::Checkout, .. }) {
                     return Err(why);
                 }
@@ -64,14 +65,14 @@ impl StepSequencer {
                     e.place
                 ));
             }
-            // Only a warning, because release 0.2 ran such steps.
+            // Only warn, to stay compatible with release 0.2, which runs such steps.
             (ActionLookup::Absent, DeferredAction::InWorkspace { path, .. }) => format!(
                 "the workspace has no action.yml in {path:?}, so that of the commit is used; on GitHub, this step fails \
                  unless actions/checkout comes first"
             ),
             (ActionLookup::Unchanged | ActionLookup::Absent, _) => return Ok(ActionResolution::Known(None)),
         };
-        self.begin(index);
+        self.report_started(index);
         self.log_message(index, &warning);
         self.annotations.add_message(index, AnnotationLevel::Warning, warning);
         Ok(ActionResolution::Known(None))

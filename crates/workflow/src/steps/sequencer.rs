@@ -16,15 +16,15 @@ use super::report::{Annotations, JobResult, StepNotice};
 use crate::budget::size_of_variables;
 use crate::expression::Environment;
 
-/// The order that is running.
+/// The running order, and the state needed to process its result.
 #[derive(Debug, Clone)]
 pub(super) struct ActiveOrder {
     pub(super) order: StepOrder,
     stage: Stage,
-    /// The action whose program runs, if it brings its own.
+    /// Set if the order runs a JavaScript or container action.
     used: Option<ActionInvocation>,
     pub(super) may_fail: bool,
-    /// The level of the action whose time limit applies, if it ends before the step's own.
+    /// The nesting level of the enclosing action whose timeout ends before the step's own timeout, if any.
     pub(super) limited_by: Option<usize>,
     /// The script to show in the log.
     pub(super) logged_script: Option<String>,
@@ -33,12 +33,12 @@ pub(super) struct ActiveOrder {
     disabled_command: Option<&'static str>,
 }
 
-/// Controls the steps of a job. It is pure: call [`StepSequencer::next`] for an order and [`StepSequencer::complete_order`] with its
-/// result, in turn.
+/// Decides which step of a job runs next. Performs no I/O: the caller gets an order from
+/// [`StepSequencer::next`], runs it, and passes the result to [`StepSequencer::complete_order`].
 #[derive(Debug, Clone)]
 pub struct StepSequencer {
     pub(super) input: SequencerInput,
-    /// The environment of all steps, including what steps added.
+    /// The job's environment variables, including those that earlier steps added.
     pub(super) env: Variables,
     pub(super) paths: Vec<String>,
     pub(super) levels: Vec<StepFrame>,
@@ -54,7 +54,7 @@ pub struct StepSequencer {
     /// The answer to the last [`NextAction::Read`].
     pub(super) lookup_result: Option<(StepPath, ActionLookup)>,
     pub(super) count: u32,
-    /// Milliseconds. Pauses of the job do not count.
+    /// The current time in milliseconds, excluding time during which the job was paused.
     pub(super) now: u64,
     /// The last step that was reported as started.
     last_started: Option<u16>,
@@ -63,7 +63,7 @@ pub struct StepSequencer {
     /// The first failure, with its reason.
     pub(super) first_failure: Option<(Outcome, String)>,
     pub(super) annotations: Annotations,
-    /// Why the current action fails.
+    /// Why a step inside the current composite action failed. Becomes the action's failure reason.
     inner_failure: Option<String>,
     pub(super) notes: Vec<StepNotice>,
     end: Option<JobResult>,
@@ -95,7 +95,7 @@ impl StepSequencer {
             end: None,
             input: given,
         };
-        // Without expressions, these variables are already in the container's environment.
+        // For a job without expressions, its `env` is already part of the container's environment.
         if sequencer.input.spec.expressions {
             let evaluator = sequencer.pre_job_evaluator();
             match evaluator.variables("env", &sequencer.input.spec.env) {
@@ -110,18 +110,18 @@ impl StepSequencer {
         sequencer
     }
 
-    /// Returns the notes since the last call.
+    /// Returns and clears the notices collected since the last call.
     pub fn notes(&mut self) -> Vec<StepNotice> {
         std::mem::take(&mut self.notes)
     }
 
-    /// The annotations of all steps.
+    /// Returns the annotations of all steps so far.
     #[must_use]
     pub fn annotations(&self) -> &[Annotation] {
         &self.annotations.entries
     }
 
-    /// The number of orders so far.
+    /// Returns the number of orders issued so far.
     #[must_use]
     pub fn count(&self) -> u32 {
         self.count
@@ -133,7 +133,8 @@ impl StepSequencer {
         self.first_failure.is_none() && self.stopped.is_none()
     }
 
-    /// The job was cancelled or timed out. From now on, only steps run whose condition allows that.
+    /// Marks the job as cancelled or timed out. Later steps run only if their condition allows it, as
+    /// `always()` does.
     pub fn stop(&mut self, outcome: Outcome, reason: &str) {
         if self.stopped.is_none() && self.end.is_none() {
             self.stopped = Some(outcome);
@@ -141,7 +142,7 @@ impl StepSequencer {
         }
     }
 
-    /// The order with this number has started.
+    /// Records that the order with this number has started.
     pub fn started(&mut self, number: u32) {
         let open =
             self.active.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
@@ -151,7 +152,7 @@ impl StepSequencer {
         match mode {
             Mode::Foreground => {
                 self.start_timeouts();
-                self.begin(step);
+                self.report_started(step);
             }
             Mode::Detach => self.notes.push(StepNotice::Detached { step }),
             Mode::Join { .. } => self.notes.push(StepNotice::Started { step }),
@@ -172,7 +173,8 @@ impl StepSequencer {
             Command::Env(..) => open.disabled_command = Some("set-env"),
             Command::Path(_) => open.disabled_command = Some("add-path"),
             Command::Refused(name) => open.disabled_command = Some(name),
-            // The log limits the number of masks, but does not count blanks or what only differs in line ends.
+            // Ignore blank masks and trim line endings, because the log's limit on the number of masks does
+            // not count such variants.
             Command::Mask(secret) if secret.trim().is_empty() => {}
             Command::Mask(secret) => {
                 self.input.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
@@ -187,7 +189,7 @@ impl StepSequencer {
         }
     }
 
-    /// The order with this number has ended. Unknown or repeated numbers are ignored.
+    /// Processes the result of the order with this number. Ignores unknown or repeated numbers.
     pub fn complete_order(&mut self, number: u32, mut over: OrderResult) {
         let Some(mut open) = self.active.take_if(|open| open.order.number == number) else { return };
         let step = open.order.step;
@@ -199,7 +201,8 @@ impl StepSequencer {
             return self.detach(open);
         }
         if mode == Mode::Foreground && over.outcome == Outcome::Skipped || mode == Mode::Detach {
-            // It was ordered before the stop was known. Evaluate the step's condition again.
+            // The order did not run. If the job was stopped after the order was created, evaluate the step's
+            // condition again.
             let again = self.stopped.is_some() && !open.order.stopping;
             if let (true, Stage::Post, Some(used)) = (again, open.stage, open.used) {
                 self.post_hooks.push(PostHook { step, what: PostWork::Program(Box::new(used)) });
@@ -287,7 +290,7 @@ impl StepSequencer {
         StepEffects { errors: found.errors, warning: found.warning, ..StepEffects::default() }
     }
 
-    /// The next order. `files` answers `hashFiles`.
+    /// Returns what the caller must do next. `files` implements `hashFiles`.
     pub fn next(&mut self, files: &dyn Environment) -> NextAction {
         loop {
             if self.active.is_some() {
@@ -300,7 +303,7 @@ impl StepSequencer {
                 let step = hook.step;
                 match self.prepare_pre_hook(hook, files) {
                     Ok(Some((used, what))) => {
-                        return self.order(step, used.limit_ms, Stage::Pre, Some(used), what);
+                        return self.issue_order(step, used.limit_ms, Stage::Pre, Some(used), what);
                     }
                     Ok(None) => {}
                     Err(why) => self.hook_failed(step, why),
@@ -324,7 +327,7 @@ impl StepSequencer {
                     None => match self.next_post_hook(files) {
                         Some((step, Ok((used, what)))) => {
                             let limit_ms = used.as_ref().map_or(0, |used| used.limit_ms);
-                            return self.order(step, limit_ms, Stage::Post, used, what);
+                            return self.issue_order(step, limit_ms, Stage::Post, used, what);
                         }
                         Some((step, Err(why))) => self.hook_failed(step, why),
                         None => self.end = Some(self.conclude(files)),
@@ -341,15 +344,15 @@ impl StepSequencer {
         }
     }
 
-    /// Ends the current step, which could not be started.
+    /// Fails the current step because it could not be started.
     pub(super) fn fail_step(&mut self, why: String, may_fail: bool) {
-        let at = self.index();
-        self.begin(at);
+        let at = self.top_level_index();
+        self.report_started(at);
         self.log_message(at, &why);
         self.finish(Outcome::Failed.into(), may_fail, &[], why);
     }
 
-    pub(super) fn order(
+    pub(super) fn issue_order(
         &mut self,
         step: u16,
         timeout_ms: u64,
@@ -387,7 +390,8 @@ impl StepSequencer {
         self.fail_outside_steps(Outcome::Failed, why);
     }
 
-    /// Fails the job for something other than a step. Later steps run only if their conditions allow a failure.
+    /// Fails the job without failing a step. Later steps run only if their condition allows running after a
+    /// failure.
     pub(super) fn fail_outside_steps(&mut self, outcome: Outcome, why: String) {
         self.first_failure.get_or_insert((outcome, why));
         self.levels[0].outcome.get_or_insert(outcome);
@@ -402,7 +406,7 @@ impl StepSequencer {
         reason: String,
     ) {
         let StepExit { exit_code, signal, outcome } = exit;
-        let (index, top) = (self.index(), self.levels.len() == 1);
+        let (index, top) = (self.top_level_index(), self.levels.len() == 1);
         if top && self.levels[0].step().is_some_and(|step| *step.background) {
             self.levels[0].at += 1;
             return self.finish_background(index, false, exit, may_fail, outputs, reason);
@@ -410,11 +414,11 @@ impl StepSequencer {
         let last = self.levels.len() - 1;
         let conclusion = self.levels[last].finish(outcome, may_fail, outputs);
         if !top {
-            // `continue-on-error` does not help if the time of the whole action is over.
+            // `continue-on-error` does not apply once the enclosing action itself has timed out.
             if outcome == Outcome::TimedOut && self.is_action_timed_out() {
                 self.levels[last].outcome.get_or_insert(outcome);
             }
-            // The failure of an inner step is the reason why the action fails.
+            // Keep the inner step's reason, to report it as the composite action's failure reason.
             if let Some(why) =
                 Some(reason).filter(|_| conclusion == Outcome::Failed || conclusion == Outcome::TimedOut)
             {
@@ -433,7 +437,8 @@ impl StepSequencer {
         let Some(action) = &level.action else { return };
         let (mut outcome, may_fail) = (level.outcome.unwrap_or(Outcome::Succeeded), action.may_fail);
         let (variables, env) = (action.outputs.clone(), [self.env.clone(), action.env.clone()].concat());
-        // Its outputs are evaluated with its own steps and inputs, so its level must be there.
+        // Push the action's frame back temporarily, because its outputs refer to its own `steps` and
+        // `inputs`.
         self.levels.push(level);
         let step = self.levels.get(self.levels.len() - 2).and_then(StepFrame::step);
         let place = step.map(|step| Evaluator::place(&self.input.path, step)).unwrap_or_default();
@@ -443,27 +448,27 @@ impl StepSequencer {
             outputs.and_then(|outputs| self.carry_over.take(size_of_variables(&outputs)).map(|()| outputs));
         let mut reason = self.inner_failure.take();
         let outputs = outputs.unwrap_or_else(|why| {
-            self.log_message(self.index(), &why);
+            self.log_message(self.top_level_index(), &why);
             if outcome == Outcome::Succeeded {
                 (outcome, reason) = (Outcome::Failed, Some(why));
             }
             Vec::new()
         });
-        let reason = reason.unwrap_or_else(|| failure_reason(self.index(), None, None, outcome));
+        let reason = reason.unwrap_or_else(|| failure_reason(self.top_level_index(), None, None, outcome));
         self.finish(outcome.into(), may_fail, &outputs, reason);
     }
 
-    /// Where the current step is: its index at each level.
+    /// Returns the current step's index at each nesting level.
     pub(super) fn path(&self) -> StepPath {
         self.levels.iter().map(|level| level.at).collect()
     }
 
-    /// The index of the job's current step, also within an action.
-    pub(super) fn index(&self) -> u16 {
+    /// Returns the index of the current top-level step, even while a composite action's steps are running.
+    pub(super) fn top_level_index(&self) -> u16 {
         self.levels[0].at as u16
     }
 
-    pub(super) fn begin(&mut self, step: u16) {
+    pub(super) fn report_started(&mut self, step: u16) {
         if self.last_started != Some(step) && usize::from(step) >= self.levels[0].at {
             self.last_started = Some(step);
             self.notes.push(StepNotice::Started { step });

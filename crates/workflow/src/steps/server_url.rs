@@ -1,19 +1,20 @@
-//! The `GITHUB_SERVER_URL` of JavaScript actions that use `@actions/artifact`. That library takes an unknown host
-//! for an old GitHub Enterprise Server, and refuses to work.
+//! Overrides `GITHUB_SERVER_URL` for JavaScript actions that use `@actions/artifact`. That library mistakes
+//! any unknown host for an old GitHub Enterprise Server and refuses to work.
 
 use domain::{ActionSource, BuiltinAction, Variables};
 
 const SERVER_URL_VARIABLE: &str = "GITHUB_SERVER_URL";
-/// The library accepts this host. Nothing is sent there.
+/// A URL whose host `@actions/artifact` accepts. No requests are sent to it.
 const PLACEHOLDER_URL: &str = "http://troupe.localhost";
 
-/// Replaces a URL that the library refuses, for GitHub's artifact actions and for steps whose `env` has the
-/// stand-in. Other actions keep the real URL, because they may talk to the forge. In `env`, the last value wins.
-pub(super) fn adapt(env: &mut Variables, source: Option<&ActionSource>) {
+/// Replaces the server URL with the placeholder if `@actions/artifact` would refuse it. Applies only to
+/// GitHub's artifact actions and to steps that opt in by setting the placeholder in `env`. Other actions keep
+/// the real URL, because they may call the forge.
+pub(super) fn override_if_needed(env: &mut Variables, source: Option<&ActionSource>) {
     let values =
         || env.iter().filter(|(name, _)| name == SERVER_URL_VARIABLE).map(|(_, value)| value.as_str());
     let is_wanted = source.is_some_and(is_artifact_action) || values().any(|value| value == PLACEHOLDER_URL);
-    if is_wanted && values().next_back().is_some_and(is_refused) {
+    if is_wanted && values().next_back().is_some_and(artifact_library_refuses) {
         env.push((SERVER_URL_VARIABLE.to_owned(), PLACEHOLDER_URL.to_owned()));
     }
 }
@@ -25,7 +26,7 @@ fn is_artifact_action(source: &ActionSource) -> bool {
         .any(|action| repository.ends_with(&format!("/{}", action.as_str())))
 }
 
-fn is_refused(url: &str) -> bool {
+fn artifact_library_refuses(url: &str) -> bool {
     let host = url.split_once("://").and_then(|(_, rest)| rest.split([':', '/']).next()).unwrap_or_default();
     host != "github.com" && !host.ends_with(".ghe.com") && !host.ends_with(".localhost")
 }
@@ -50,7 +51,7 @@ mod tests {
             let source = ActionSource { repository: repository.to_owned(), git_ref, clone_url, commit };
             let mut env: Variables =
                 values.iter().map(|url| (SERVER_URL_VARIABLE.to_owned(), (*url).to_owned())).collect();
-            adapt(&mut env, Some(&source));
+            override_if_needed(&mut env, Some(&source));
             assert_eq!(env.pop().unwrap().1, wanted, "{repository} {values:?}");
         }
     }

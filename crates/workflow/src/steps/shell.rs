@@ -1,7 +1,7 @@
 //! Chooses the command that runs a script. Rules: GitHub, "Workflow syntax", `jobs.<job_id>.steps[*].shell`.
 
-/// Program and arguments for a shell, with `{0}` for the script's file. Empty for the default shell, which
-/// the caller chooses from those that exist.
+/// Returns a shell's command line, with `{0}` in place of the script file. Returns an empty list for the
+/// default shell, which the caller picks from the installed shells.
 pub(super) fn argv(shell: &str) -> Result<Vec<String>, String> {
     let words = |words: &[&str]| Ok(words.iter().map(|word| (*word).to_owned()).collect());
     match shell.trim() {
@@ -17,8 +17,8 @@ pub(super) fn argv(shell: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Adapts a script to its shell. Without these lines, PowerShell would continue after errors and ignore the
-/// exit code of the last program.
+/// Wraps a PowerShell script so that it stops on errors and exits with the last program's exit code. Other
+/// scripts are returned unchanged.
 pub(super) fn wrap_script(argv: &[String], script: String) -> String {
     if argv.first().is_none_or(|program| program != "pwsh") {
         return script;

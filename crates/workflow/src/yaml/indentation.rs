@@ -6,18 +6,19 @@
 //! ]
 //! ```
 //!
-//! libyaml accepts them, and so does GitHub. The parser here refuses some of them. Their lines are then
-//! indented further and parsed again, which changes no value.
+//! libyaml and GitHub accept such files, but Troupe's YAML parser refuses some of them. This module indents
+//! the offending lines and parses the file again, which changes no value.
 
 use std::collections::BTreeMap;
 
 use super::{MAX_BYTES, Node, Value};
 use crate::diagnostic::{Diagnostic, Position};
 
-/// Each time lines are moved, the text is parsed again. This limits the total, in bytes.
+/// Limits the total bytes that are parsed again. Every indentation fix parses the whole text once more.
 const MAX_REPARSED_BYTES: usize = 8 * MAX_BYTES;
 
-/// Parses a text with `document`, whose errors name the line with the wrong indentation.
+/// Parses a text with `document`. After an indentation error, indents the reported lines and retries.
+/// Positions in the result refer to the original text.
 pub(super) fn read(
     text: &str,
     document: impl Fn(&str) -> Result<Node, Diagnostic>,
@@ -27,7 +28,8 @@ pub(super) fn read(
         return read;
     }
     let mut lines: Vec<_> = text.split('\n').map(str::to_owned).collect();
-    // The parser also ends a line at a single carriage return, so its line numbers would differ from ours.
+    // Give up if there is a lone carriage return. The parser treats it as a line break, so its line numbers
+    // would not match `lines`.
     if lines.iter().any(|line| line.strip_suffix('\r').unwrap_or(line).contains('\r')) {
         return read;
     }
@@ -54,15 +56,15 @@ pub(super) fn read(
     }
 }
 
-/// The parser reports this only by its message.
+/// Detects indentation errors by their message, because the parser has no error kind for them.
 fn is_indentation_error(error: &Diagnostic) -> bool {
     ["invalid indentation", "invalid indentation in flow construct", "invalid indentation in quoted scalar"]
         .iter()
         .any(|words| error.message.ends_with(words))
 }
 
-/// Indents the lines from the reported one to the one that closes the list, map or string. Returns false if
-/// nothing can be moved.
+/// Indents the lines from the reported line to the line that closes the list, map or string. Returns false if
+/// no line can be indented.
 fn indent_lines(lines: &mut [String], error: &Diagnostic, moved: &mut BTreeMap<usize, usize>) -> bool {
     let Some(before) = lines.get(..error.line) else { return false };
     let indentation = |line: &String| line.len() - line.trim_start_matches(' ').len();

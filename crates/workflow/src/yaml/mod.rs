@@ -1,9 +1,8 @@
 //! Parses YAML into a tree with positions, within limits on size, depth and number of values.
 //!
-//! Scalars have the types of YAML's core schema. Anchors and aliases are resolved, as GitHub does since 2025.
-//! An aliased value counts with its values and bytes each time it is used, so that a small file cannot expand
-//! beyond the limits.
-//! Duplicate keys are kept, and the caller reports them.
+//! Scalars have the types of YAML's core schema. Anchors and aliases are resolved, as on GitHub. Each alias
+//! counts against the limits like a full copy of its value, so that a small file cannot expand without bound.
+//! Duplicate keys are kept for the caller to report.
 
 mod indentation;
 mod parse;
@@ -17,18 +16,19 @@ use crate::diagnostic::Position;
 
 pub(crate) const TAG_HINT: &str = "YAML reads a leading ! as a tag: put the value in quotes";
 
-/// In bytes.
+/// Maximum size of a YAML file.
 const MAX_BYTES: usize = 1024 * 1024;
-/// Matches GitHub's value.
+/// Maximum nesting depth, as on GitHub.
 const MAX_DEPTH: usize = 50;
-/// Per file.
+/// Maximum number of values in a file, after aliases are resolved.
 const MAX_VALUES: usize = 20_000;
-/// For the text of all keys and values of a file. No file without aliases reaches it.
+/// Limits the total text of a file's keys and values. Only a file with aliases can reach this limit.
 const TEXT_BUDGET: Budget = Budget::mebibytes(2);
-/// For the copies that are kept for aliases. A value is copied once for each anchor around it.
+/// Limits the copies of anchored values that are kept for resolving aliases. A value is copied once for each
+/// anchor that encloses it.
 const ANCHORS_BUDGET: Budget = Budget::mebibytes(16);
 
-/// A value and where it begins.
+/// A YAML value and its start position.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Node {
     pub at: Position,
@@ -39,7 +39,7 @@ pub(crate) struct Node {
 pub(crate) enum Value {
     Scalar(Scalar),
     List(Vec<Node>),
-    /// In order, with duplicate keys.
+    /// The entries in file order, including duplicate keys.
     Map(Vec<(Key, Node)>),
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Key {
 }
 
 impl Node {
-    /// The type, for messages.
+    /// Describes the value's type for error messages, such as "a list".
     pub(crate) fn kind(&self) -> &'static str {
         match &self.value {
             Value::Scalar(_) if self.is_null() => "empty",

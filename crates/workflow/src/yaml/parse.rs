@@ -64,8 +64,8 @@ struct Reader<'input> {
     anchored: HashMap<usize, MeasuredNode>,
     /// The line where the last event ended.
     last_line: usize,
-    /// The last place that was looked up, and the bytes before it in its line. The next place is usually
-    /// behind it.
+    /// The last position passed to `rest_of_line`, and its byte offset within the line. The next lookup is
+    /// usually further along the same line, so it can resume from here.
     last_lookup: (Position, usize),
 }
 
@@ -74,7 +74,7 @@ struct Reader<'input> {
 struct MeasuredNode {
     node: Node,
     values: usize,
-    /// The bytes of its keys and scalars.
+    /// The total size of the node's keys and scalars, in bytes.
     text: usize,
     height: usize,
 }
@@ -98,8 +98,8 @@ impl<'input> Reader<'input> {
         }
     }
 
-    /// Where a person would say that the value begins. The library reports the colon for an empty value, and
-    /// the first line of content for a block scalar.
+    /// Returns the position that error messages should show for a value. The library's own position is the
+    /// colon for an empty value, and the first content line for a block scalar.
     fn value_position(&mut self, event: &Event<'_>, span: &Span) -> Position {
         let at = Position::from(&span.start);
         match event {
@@ -115,7 +115,7 @@ impl<'input> Reader<'input> {
         }
     }
 
-    /// The text of a line from a place on.
+    /// Returns the text from a position to the end of its line.
     fn rest_of_line(&mut self, at: Position) -> Option<&'input str> {
         let line: &'input str = self.lines.get(at.line - 1)?;
         let (column, bytes) = match self.last_lookup {
@@ -243,7 +243,7 @@ impl<'input> Reader<'input> {
     }
 }
 
-/// The position of `|` or `>` in a line that ends with the header of a block scalar.
+/// Finds the `|` or `>` that starts a block scalar at the end of this line, if there is one.
 fn block_header(line: usize, text: &str) -> Option<Position> {
     let is_header = |at: usize| {
         let rest = text[at + 1..].trim_start_matches(['+', '-', '1', '2', '3', '4', '5', '6', '7', '8', '9']);
@@ -262,7 +262,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: Position) -> Re
         // The tag `!` alone makes the value a string.
         Some(tag) if tag.handle.is_empty() && tag.suffix == "!" => ScalarType::Text,
         Some(tag) => {
-            let name = core_name(tag).ok_or_else(|| unknown_tag(tag, at))?;
+            let name = core_tag_name(tag).ok_or_else(|| unknown_tag(tag, at))?;
             ScalarType::from_tag(name, text).ok_or_else(|| {
                 let (text, Position { line, column }) = (excerpt(text), at);
                 let of = format!("invalid for the type '{CORE_TAG_PREFIX}{name}'");
@@ -273,11 +273,10 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: Position) -> Re
     Ok(Scalar { text: text.to_owned(), plain, has_tag: tag.is_some() })
 }
 
-/// The prefix of the core schema's tags.
 const CORE_TAG_PREFIX: &str = "tag:yaml.org,2002:";
 
-/// The name of a core schema tag, whether written short (`!!int`) or in full.
-fn core_name(tag: &Tag) -> Option<&str> {
+/// Returns the name of a core schema tag, whether the tag is written in short form (`!!int`) or in full.
+fn core_tag_name(tag: &Tag) -> Option<&str> {
     match tag.handle.as_str() {
         CORE_TAG_PREFIX => Some(&tag.suffix),
         "" => tag.suffix.strip_prefix(CORE_TAG_PREFIX),
@@ -287,7 +286,7 @@ fn core_name(tag: &Tag) -> Option<&str> {
 
 fn refuse_tag(tag: Option<&Tag>, own: &str, at: Position) -> Result<(), Diagnostic> {
     match tag {
-        Some(tag) if core_name(tag) != Some(own) => Err(unknown_tag(tag, at)),
+        Some(tag) if core_tag_name(tag) != Some(own) => Err(unknown_tag(tag, at)),
         _ => Ok(()),
     }
 }

@@ -2,7 +2,7 @@
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Scalar {
-    /// As written, without quotes.
+    /// The scalar's source text, without quotes.
     pub text: String,
     pub plain: ScalarType,
     pub has_tag: bool,
@@ -18,7 +18,7 @@ pub(crate) enum ScalarType {
 }
 
 impl Scalar {
-    /// The scalar as text, for keys and strings: null is empty, and `0x10` is `16`.
+    /// Converts the scalar to a normalized string: null becomes empty, and `0x10` becomes `16`.
     pub(crate) fn as_text(&self) -> String {
         match self.plain {
             ScalarType::Null => String::new(),
@@ -30,17 +30,17 @@ impl Scalar {
 }
 
 impl ScalarType {
-    /// The type of an unquoted scalar without a tag.
+    /// Infers the type of an unquoted scalar that has no tag.
     pub(crate) fn infer(text: &str) -> Self {
-        // Most scalars begin with a letter that none of the special words begins with.
+        // Fast path: most scalars cannot be null, a boolean or a number, judging by their first character.
         if !text.starts_with(|c: char| "~nNtTfF.+-0123456789".contains(c)) && !text.is_empty() {
             return Self::Text;
         }
         null(text).or_else(|| boolean(text)).or_else(|| number(text, true)).unwrap_or(Self::Text)
     }
 
-    /// The type of a scalar with a core schema tag. None if the text does not fit the tag, or if the tag is
-    /// not for scalars.
+    /// Parses a scalar that has a core schema tag. Returns None if the text does not fit the tag, or if the
+    /// tag is not for scalars.
     pub(crate) fn from_tag(tag: &str, text: &str) -> Option<Self> {
         match tag {
             "str" => Some(Self::Text),
@@ -87,7 +87,7 @@ fn number(text: &str, fractions: bool) -> Option<ScalarType> {
     let allowed = |b: u8| b.is_ascii_digit() || (fractions && matches!(b, b'.' | b'e' | b'E' | b'+' | b'-'));
     let is_number =
         unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.') && unsigned.bytes().all(allowed);
-    // For these characters, Rust and the schema accept the same numbers.
+    // With only these characters, Rust's float parser accepts the same numbers as YAML's core schema.
     if is_number { text.parse().ok().map(ScalarType::Number) } else { None }
 }
 

@@ -18,7 +18,7 @@ use crate::remote::{Remote, local_directory};
 use crate::template::{Content, Template};
 use crate::variants::Variant;
 
-/// GitHub's limit, which counts the first workflow too.
+/// GitHub's limit on nested workflow calls. The top-level workflow counts as one level.
 const MAX_LEVELS: usize = 10;
 
 impl RunBuilder<'_> {
@@ -36,7 +36,7 @@ impl RunBuilder<'_> {
             return Err(at(format!("workflow calls are nested more than {MAX_LEVELS} levels deep")));
         }
         if Remote::parse(uses).is_some_and(|remote| self.files.pin(&remote) == PinResult::Unknown) {
-            // The file is only planned here, so the call stays a group without members.
+            // The other repository cannot be queried, as in a dry run. Leave the call as an empty group.
             let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
             let new = &mut self.jobs[index];
             (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
@@ -66,7 +66,7 @@ impl RunBuilder<'_> {
             let of_call = &mut self.jobs[index].concurrency;
             *of_call = own.or(of_call.take());
         }
-        // Outputs are computed from these when the called workflow has ended.
+        // Store the contexts: the called workflow's outputs are evaluated with them when it has ended.
         self.jobs[index].contexts = encode_contexts(&contexts)?;
         if let Some(secrets) = passed_secrets(call, &variant.contexts) {
             contexts.insert("secrets", secrets);
@@ -106,7 +106,8 @@ impl RunBuilder<'_> {
         found
     }
 
-    /// Makes a job a group, and returns the index of its only member. Each of the two can be in a concurrency group.
+    /// Turns a job into a group with a single member, and returns the member's index. This lets the calling
+    /// job and the called workflow have different concurrency groups.
     fn wrap_in_group(&mut self, index: usize) -> Result<usize, String> {
         let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
         let outer = &mut self.jobs[index];
@@ -116,7 +117,7 @@ impl RunBuilder<'_> {
     }
 }
 
-/// Records the files that a called workflow and its jobs need.
+/// Records in `used` the files that a called workflow needs, including those of nested calls.
 pub(super) fn record_called_files(
     call: &Call,
     source: Option<&ActionSource>,
@@ -125,7 +126,7 @@ pub(super) fn record_called_files(
 ) {
     let uses = qualify_uses(&call.workflow.value, source);
     let (Some(bytes), source) = (used.file(&uses), used.resolve_source(&uses)) else { return };
-    // A workflow with errors is refused when the job is decided.
+    // Ignore errors here. They are reported when the deferred job is decided.
     let Ok(workflow) = lint_with_warnings(&bytes, source.as_ref(), used).0 else { return };
     for job in workflow.jobs.iter().filter(|_| depth < MAX_LEVELS) {
         if let Work::Call(call) = &job.work {
@@ -134,8 +135,9 @@ pub(super) fn record_called_files(
     }
 }
 
-/// The secrets of a called workflow, as text with expressions. None if it inherits all secrets of its caller.
-/// The entry with the empty name has the caller's contexts that these expressions use.
+/// Returns the secrets passed to a called workflow, with their expressions unevaluated. The entry with the
+/// empty name holds the caller's contexts that those expressions use. Returns None if the workflow inherits
+/// all of the repository's secrets.
 fn passed_secrets(call: &Call, caller: &Object) -> Option<Value> {
     match &call.secrets {
         Secrets::Inherit => caller.get("secrets").cloned(),

@@ -1,4 +1,4 @@
-//! Gives a job with steps its specification, labels and resources.
+//! Fills in the specification, labels and resources of a job that runs steps.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -17,12 +17,12 @@ use crate::expand::values::{evaluate_bool, evaluate_image_hint, evaluate_minutes
 use crate::model::{Job, Steps};
 use crate::variants::Variant;
 
-/// A job with steps, whose expressions are still text.
+/// A compiled job whose expressions are not evaluated yet. All jobs of a matrix share one.
 pub(super) struct ConvertedJob {
-    /// Has the timeout written in the file. Jobs of a matrix may have a different one.
+    /// Holds the literal or default timeout. Each job of a matrix replaces it with its evaluated timeout.
     spec: JobSpec,
     extension: Extension,
-    /// Indexes into the run's specifications, by timeout in seconds.
+    /// Maps a timeout in seconds to the index of the run's specification with that timeout.
     spec_by_timeout: RefCell<HashMap<u32, u16>>,
 }
 
@@ -70,7 +70,8 @@ impl RunBuilder<'_> {
         Ok(())
     }
 
-    /// Converts a job once for all its variants. Errors are ignored, because the file was checked before.
+    /// Compiles a job, or returns the cached result. Ignores errors, because the file has already been
+    /// linted.
     fn convert_cached(&mut self, job: &Job, work: &Steps, scope: &WorkflowScope<'_>) -> Rc<ConvertedJob> {
         let Self { converted, files, .. } = self;
         let convert = || {
@@ -94,7 +95,7 @@ impl RunBuilder<'_> {
     }
 }
 
-/// Returns the label in the case that the nodes use. GitHub ignores case, but the queue does not.
+/// Returns the label with the capitalization that the nodes use. GitHub ignores case, but the queue does not.
 fn canonical_label<'a>(label: &'a str, known: &'a BTreeSet<String>) -> &'a str {
     let found = known.get(label).or_else(|| known.iter().find(|known| known.eq_ignore_ascii_case(label)));
     found.map_or(label, String::as_str)

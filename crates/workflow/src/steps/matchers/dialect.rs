@@ -1,28 +1,29 @@
 //! Compiles the regular expressions of problem matchers, which are written for .NET in its ECMAScript mode.
 //!
-//! The node runs them, so they must take linear time. That rules out look-around and backreferences.
+//! Matching runs in the node's process, so it must take linear time. That rules out look-around and
+//! backreferences.
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Limits the compiled size of one pattern, and separately its cache.
+/// Limits the size of one compiled pattern. The same limit applies separately to the pattern's DFA cache.
 const MAX_BYTES: usize = 256 * 1024;
-/// A search takes memory for each group in each state.
+/// Maximum number of capture groups. A search needs memory for every group in every automaton state.
 const MAX_GROUPS: usize = 32;
 
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
     let mut builder = RegexBuilder::new(&to_rust_syntax(pattern));
-    // `\w`, `\d` and `\s` are ASCII in that mode.
+    // In ECMAScript mode, `\w`, `\d` and `\s` match only ASCII.
     let built = builder.unicode(false).size_limit(MAX_BYTES).dfa_size_limit(MAX_BYTES).build();
     if built.as_ref().is_ok_and(|regex| regex.captures_len() > MAX_GROUPS + 1) {
         return Err(format!("a pattern has more than {MAX_GROUPS} groups"));
     }
-    // The lines before the last only quote the pattern.
+    // Keep only the error's last line. The earlier lines just quote the pattern.
     built.map_err(|error| {
         error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
     })
 }
 
-/// Escapes what is plain text there and syntax here.
+/// Translates a .NET pattern. Escapes characters that are literal in .NET but special in the `regex` crate.
 fn to_rust_syntax(pattern: &str) -> String {
     let (mut out, mut in_class, mut chars) = (String::new(), false, pattern.chars());
     let is_set = |text: &str| [r"\w", r"\d", r"\s", r"\W", r"\D", r"\S"].contains(&text);
@@ -49,7 +50,7 @@ fn to_rust_syntax(pattern: &str) -> String {
     out
 }
 
-/// Whether the text after a brace goes on as in `{2}`, `{2,}` or `{2,5}`.
+/// Returns true if `rest`, the text after a `{`, completes a repetition such as `{2}`, `{2,}` or `{2,5}`.
 fn is_repetition_count(rest: &str) -> bool {
     rest.starts_with(|c: char| c.is_ascii_digit())
         && rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',').starts_with('}')
