@@ -1,14 +1,14 @@
-//! Checks the addresses of servers that other people name. A host name is resolved once, the addresses are
-//! checked, and only those are contacted. So nobody can use this node to reach servers that only the node can
-//! reach.
+//! Protects against server-side request forgery when the node contacts a user-supplied host. The host name is
+//! resolved once, its addresses are checked, and callers connect only to those addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {
-    /// An administrator, when registering a repository. A forge may be in a private network.
+    /// An administrator named the server, for example when registering a repository. Private addresses are
+    /// allowed.
     Registered,
-    /// Anybody else, for example through a file in a repository.
+    /// Someone else named the server, for example in a repository's file. Only public addresses are allowed.
     Others,
 }
 
@@ -17,12 +17,12 @@ pub enum Trust {
 pub enum Refused {
     #[error("cannot find the address of {host}: {source}")]
     NotFound { host: String, source: std::io::Error },
-    /// An address that is never allowed.
+    /// The address is always forbidden, such as a link-local, multicast or cloud metadata address.
     #[error(
         "{host} is {address}, which is never called: it is not a server's address, or it may reveal a machine's credentials"
     )]
     Never { host: String, address: IpAddr },
-    /// An address that only an administrator may name.
+    /// The address is private or loopback, and the server was not named by an administrator.
     #[error(
         "{host} is {address}, an address of this machine or of a private network: only the server of the repository's own URL may have one"
     )]
@@ -58,10 +58,10 @@ fn check(host: &str, address: IpAddr, trust: Trust) -> Result<(), Refused> {
     }
 }
 
-/// Where clouds serve metadata, besides link-local addresses: Azure, Alibaba Cloud, Oracle.
+/// The cloud metadata addresses outside the link-local range: Azure, Alibaba Cloud and Oracle Cloud.
 pub const METADATA_V4: [Ipv4Addr; 3] =
     [Ipv4Addr::new(168, 63, 129, 16), Ipv4Addr::new(100, 100, 100, 200), Ipv4Addr::new(192, 0, 0, 192)];
-/// AWS, Google Cloud.
+/// The IPv6 metadata addresses of AWS and Google Cloud.
 pub const METADATA_V6: [Ipv6Addr; 2] = [
     Ipv6Addr::new(0xfd00, 0x0ec2, 0, 0, 0, 0, 0, 0x0254),
     Ipv6Addr::new(0xfd20, 0x00ce, 0, 0, 0, 0, 0, 0x0254),
@@ -74,8 +74,7 @@ enum AddressClass {
     Never,
 }
 
-/// Classifies an address by the registries of special addresses (RFC 6890) and the metadata services of
-/// clouds.
+/// Classifies an address using the special-purpose ranges of RFC 6890 and the known cloud metadata addresses.
 fn classify(address: IpAddr) -> AddressClass {
     match address {
         IpAddr::V4(address) => classify_v4(address),
@@ -116,7 +115,7 @@ fn classify_v6(address: Ipv6Addr) -> AddressClass {
     if public { AddressClass::Public } else { AddressClass::Private }
 }
 
-/// The IPv4 address in `::ffff:a.b.c.d`, `::a.b.c.d` or `64:ff9b::a.b.c.d`.
+/// Extracts the IPv4 address from `::ffff:a.b.c.d`, `::a.b.c.d` or `64:ff9b::a.b.c.d`.
 fn embedded_ipv4(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let [a, b, c, d, e, f, g, h] = address.segments();
     let inner = Ipv4Addr::from((u32::from(g) << 16) | u32::from(h));

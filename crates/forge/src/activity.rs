@@ -14,23 +14,23 @@ pub struct Activity {
     pub kind: EventKind,
     /// GitHub's name of the activity type, such as `created`. Empty if the event has none.
     pub action: String,
-    /// At most 200 characters.
+    /// A one-line title of at most 200 characters.
     pub title: String,
     pub target: BuildTarget,
-    /// What GitHub's payload has for this event, if the forge's own payload lacks it.
+    /// Extra fields for `github.event`: those that GitHub would send for this event but this forge does not.
     pub details: Map<String, Value>,
 }
 
-/// What the runs of an activity build.
+/// The revision that an activity's runs check out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BuildTarget {
     DefaultBranch,
     /// A branch, tag or commit of the repository.
     Ref {
-        /// The full name, or for a deployment the short one, because GitHub does not say whether it is a branch
-        /// or a tag. Empty if only the commit is known.
+        /// The full ref name. Deployments use the short name, because GitHub does not say whether it is a
+        /// branch or a tag. Empty if only the commit is known.
         git_ref: String,
-        /// Empty for the commit that the ref points to when the runs are created.
+        /// The commit id. If empty, the ref is resolved when the runs are created.
         commit: String,
     },
     /// The head of a pull request.
@@ -38,7 +38,7 @@ pub enum BuildTarget {
 }
 
 impl Activity {
-    /// An activity for which the default branch is built.
+    /// Creates an activity whose runs build the default branch.
     pub(crate) fn new(kind: EventKind, action: &str, title: &str) -> Self {
         let (action, title) = (title_line(action), title_line(title));
         Self { kind, action, title, target: BuildTarget::DefaultBranch, details: Map::new() }
@@ -48,7 +48,7 @@ impl Activity {
         Self { target: place, ..self }
     }
 
-    /// Adds the fields of a JSON object.
+    /// Merges the fields of a JSON object into `details`. Ignores any other JSON value.
     pub(crate) fn with_details(mut self, details: Value) -> Self {
         if let Value::Object(details) = details {
             self.details.extend(details);
@@ -60,7 +60,7 @@ impl Activity {
         ParsedEvent::Event(Event::Activity(Box::new(self)))
     }
 
-    /// The creation or deletion of a branch or tag.
+    /// Builds the `create` or `delete` activity for a branch or tag.
     pub(crate) fn from_ref_change(kind: EventKind, change: &RefChange) -> Self {
         let names = [("refs/heads/", "branch"), ("refs/tags/", "tag")];
         let named = names.iter().find_map(|(prefix, of)| Some((change.git_ref.strip_prefix(prefix)?, *of)));
@@ -68,7 +68,8 @@ impl Activity {
         let activity = Self::new(kind, "", name)
             .with_details(json!({ "ref": name, "ref_type": of, "pusher_type": "user" }));
         match kind {
-            // The last commit of the new ref is looked up, because the ref may have moved on.
+            // Leave the commit empty so that it is resolved later: the ref may have moved since it was
+            // created.
             EventKind::Create => activity
                 .with_target(BuildTarget::Ref { git_ref: change.git_ref.clone(), commit: String::new() }),
             _ => activity,
@@ -76,7 +77,7 @@ impl Activity {
     }
 }
 
-/// An issue in GitHub's format.
+/// The fields needed to build the `issue` object of a GitHub-style payload.
 pub(crate) struct Issue<'a> {
     pub number: Option<u64>,
     pub title: &'a str,
@@ -101,12 +102,12 @@ impl Issue<'_> {
 
 /// A comment on an issue or pull request.
 pub(crate) struct Comment<'a> {
-    /// GitHub's name: `created`, `edited` or `deleted`.
+    /// The activity type, as GitHub names it: `created`, `edited` or `deleted`.
     pub action: &'a str,
     pub body: &'a str,
     pub url: &'a str,
     pub author: &'a Person,
-    /// Whether it is about a changed line of a pull request.
+    /// Whether the comment is attached to a line in a pull request's diff.
     pub is_on_line: bool,
 }
 
@@ -115,7 +116,8 @@ impl Comment<'_> {
         json!({ "body": self.body, "html_url": self.url, "user": { "login": self.author.login_or_name() } })
     }
 
-    /// Turns the pull request that was read from the payload into a comment on it.
+    /// Builds the event for this comment on the pull request in `parsed`: `pull_request_review_comment` for a
+    /// comment on a line, and `issue_comment` otherwise.
     pub(crate) fn to_event(&self, parsed: ParsedEvent) -> ParsedEvent {
         let comment = json!({ "comment": self.to_json() });
         if self.is_on_line {
@@ -135,7 +137,7 @@ impl Comment<'_> {
             labels: &request.labels,
         };
         let mut issue = issue.to_json();
-        // This is how workflows tell a pull request from an issue.
+        // Workflows test for this key to tell a pull request from an issue.
         issue["pull_request"] = json!({ "draft": request.draft });
         Activity::new(EventKind::IssueComment, self.action, &request.title)
             .with_details(comment)
@@ -144,21 +146,23 @@ impl Comment<'_> {
     }
 }
 
-/// Turns the pull request that was read from the payload into a comment on one of its lines. The payload has the
-/// comment.
+/// Converts a parsed pull request into a `pull_request_review_comment` event. Adds no `comment` object,
+/// because the forge's payload already has one.
 pub(crate) fn into_review_comment(parsed: ParsedEvent, action: &str) -> ParsedEvent {
     attach_to_pull_request(parsed, Activity::new(EventKind::PullRequestReviewComment, action, ""))
 }
 
-/// Turns the pull request that was read from the payload into a review of it. `state` is GitHub's: `approved`,
-/// `changes_requested`, `commented` or `dismissed`. Empty if the payload has it.
+/// Converts a parsed pull request into a `pull_request_review` event. `state` is `approved`,
+/// `changes_requested`, `commented` or `dismissed`. Pass an empty `state` if the forge's payload already has
+/// a `review` object.
 pub(crate) fn into_review(parsed: ParsedEvent, action: &str, state: &str, body: &str) -> ParsedEvent {
     let activity = Activity::new(EventKind::PullRequestReview, action, "");
     let review = json!({ "review": { "state": state, "body": body } });
     attach_to_pull_request(parsed, if state.is_empty() { activity } else { activity.with_details(review) })
 }
 
-/// Makes an activity build the pull request of its payload.
+/// Sets the pull request in `parsed` as the activity's build target. Returns `parsed` unchanged if it is not
+/// a pull request.
 fn attach_to_pull_request(parsed: ParsedEvent, activity: Activity) -> ParsedEvent {
     match parsed {
         ParsedEvent::Event(Event::PullRequest(request)) => {

@@ -1,6 +1,5 @@
-//! GitHub Apps: builds the requests for a token that belongs to one job, and reads the answers.
-//!
-//! Pure.
+//! Builds the requests with which a GitHub App obtains and revokes a job's token, and defines the response
+//! types. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +10,16 @@ use serde_json::json;
 
 use crate::status::{Request, encode_path};
 
-/// What a token may do: `read` or `write` by permission, such as `contents`.
+/// Maps a permission name, such as `contents`, to its access level: `read` or `write`.
 pub type Permissions = BTreeMap<String, String>;
 
-/// Seconds by which a JSON Web Token is backdated, as GitHub recommends, because clocks differ.
+/// How far a JWT's issue time is backdated to allow for clock skew, as GitHub recommends.
 const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
 const LIFETIME_SECONDS: u64 = 300;
 
-/// The part of a JSON Web Token that the app's key signs, with RSA and SHA-256. `app` is the app's client id or id, `now`
-/// is in seconds since 1970.
+/// Builds the header and claims of a JWT, which the app's key then signs with RS256. `app` is the app's
+/// client id or app id. `now` is Unix time in seconds.
 #[must_use]
 pub fn jwt_signing_input(app: &str, now: u64) -> String {
     let encode = |json: serde_json::Value| URL_SAFE_NO_PAD.encode(json.to_string());
@@ -37,12 +36,12 @@ pub fn assemble_jwt(unsigned: &str, signature: &[u8]) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Installation {
     id: u64,
-    /// What the owner of the repository has granted.
+    /// The permissions that the repository's owner has granted to the app.
     #[serde(default)]
     permissions: Permissions,
 }
 
-/// Asks for the [`Installation`] in a repository.
+/// Builds the request that looks up the app's [`Installation`] in a repository.
 #[must_use]
 pub fn installation_request(api_url: &str, repository: &str, jwt: &str) -> Request {
     request(
@@ -54,15 +53,16 @@ pub fn installation_request(api_url: &str, repository: &str, jwt: &str) -> Reque
 }
 
 impl Installation {
-    /// Asks for a token for one repository. GitHub refuses permissions that the owner has not granted, so the token gets
-    /// as much of `wanted` as possible. The answer is a [`Token`].
+    /// Builds the request for a [`Token`] limited to one repository. Reduces `wanted` to the permissions that
+    /// the owner has granted, because GitHub rejects a request for more.
     #[must_use]
     pub fn token_request(&self, api_url: &str, repository: &str, wanted: &Permissions, jwt: &str) -> Request {
         let name = repository.rsplit('/').next().unwrap_or(repository);
-        // Every token can read this, and a request without permissions would mean all of them.
+        // Always request `metadata`, which every token can read anyway. GitHub treats an empty set as a
+        // request for all permissions.
         let mut permissions = Permissions::from([("metadata".to_owned(), "read".to_owned())]);
         for (name, level) in wanted {
-            // Workflow files write `pull-requests`.
+            // Workflow files write `pull-requests`, but the API expects `pull_requests`.
             let name = name.replace('-', "_");
             match self.permissions.get(&name).map(String::as_str) {
                 None => {}
@@ -81,7 +81,6 @@ pub struct Token {
     pub token: String,
 }
 
-/// Revokes a token.
 #[must_use]
 pub fn revocation_request(api_url: &str, token: &str) -> Request {
     request("DELETE", format!("{}/installation/token", api_url.trim_end_matches('/')), token, "")

@@ -1,14 +1,13 @@
-//! Bitbucket Cloud.
+//! Parses Bitbucket Cloud's webhooks and builds its commit status requests.
 //!
 //! Pitfalls:
-//! - One push may contain several refs. `new` is null for a deleted ref, `old` for a new one. No paths are
-//!   listed.
-//! - Commits of pull requests are cut to 12 digits.
-//! - `pullrequest:updated` is sent for new commits and for a changed text alike.
+//! - One push may contain several refs. `new` is null for a deleted ref, and `old` is null for a new ref.
+//!   Changed paths are not listed.
+//! - Commit ids in pull requests are abbreviated to 12 digits.
+//! - `pullrequest:updated` is sent both for new commits and for an edited title or description.
 //! - Git cannot fetch a fork's pull request, because it has no ref. `source.repository` is null when the fork
 //!   was deleted.
-//! - Display names are not unique. Most payloads no longer have `username`, so `account_id` identifies a
-//!   person.
+//! - Display names are not unique, and most payloads lack `username`, so `account_id` identifies a person.
 
 use common::text::shorten;
 use serde::Deserialize;
@@ -23,7 +22,7 @@ use crate::refs;
 use crate::status::{self, Request, State, Status};
 use crate::{ParsedEvent, WebhookError};
 
-/// The JSON paths of ids in the payload.
+/// Where Bitbucket Cloud's payload stores the sender, repository and owner ids.
 pub(crate) const IDS: IdPointers = IdPointers {
     sender: &["/actor/uuid"],
     repository: &["/repository/uuid"],
@@ -45,7 +44,7 @@ struct Body {
 struct CloudComment {
     content: Object<Content>,
     links: Object<Links>,
-    /// The place of a comment on a changed line.
+    /// Present only if the comment is attached to a line of the diff.
     inline: Object<IgnoredAny>,
 }
 
@@ -119,7 +118,7 @@ struct Target {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Author {
-    /// `Name <address>`
+    /// The author as git records it: `Name <address>`.
     raw: Text,
     user: Object<Account>,
 }
@@ -184,7 +183,7 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Webh
     Ok(ParsedBody { repository: body.repository.or_empty().into(), sender, events: parsed })
 }
 
-/// Reads a review of a pull request, or a comment on it.
+/// Parses a pull request review or comment event. `request` parses the pull request itself.
 fn parse_review_or_comment(
     event: &str,
     comment: &CloudComment,
@@ -278,8 +277,7 @@ fn parse_side(side: CloudSide) -> Result<Side, WebhookError> {
     })
 }
 
-/// Builds the request for a build status. The URL is required. The key has at most 40 characters; the name
-/// may be longer.
+/// Builds the request that sets a build status. Bitbucket requires `url` and limits `key` to 40 characters.
 pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let state = match status.state {
         State::Pending | State::Running => "INPROGRESS",

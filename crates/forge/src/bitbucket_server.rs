@@ -1,13 +1,14 @@
-//! Bitbucket Data Center, formerly Bitbucket Server and Stash.
+//! Parses the webhooks of Bitbucket Data Center (formerly Bitbucket Server and Stash) and builds its commit
+//! status requests.
 //!
 //! Pitfalls:
 //! - One push may contain several refs.
 //! - Names are `PROJECT/repository` in webhooks, but clone URLs have the project in lower case. Personal
 //!   projects begin with `~`.
-//! - Dates are numbers in some versions and texts in others.
-//! - Pushes contain commits only since version 8, and never paths.
-//! - The test of a webhook is `diagnostics:ping`. Its body names no repository.
-//! - Failed webhooks are not repeated.
+//! - Dates are numbers in some versions and strings in others.
+//! - Pushes list commits only since version 8, and never list changed paths.
+//! - Testing a webhook sends `diagnostics:ping`, whose body names no repository.
+//! - Failed webhooks are not retried.
 
 use common::text::shorten;
 use serde::Deserialize;
@@ -21,7 +22,7 @@ use crate::refs::{self, CommitId};
 use crate::status::{self, Request, RequestError, State, Status};
 use crate::{ParsedEvent, WebhookError};
 
-/// The JSON paths of ids in the payload.
+/// Where Data Center's payload stores the sender, repository and owner ids.
 pub(crate) const IDS: IdPointers = IdPointers {
     sender: &["/actor/id"],
     repository: &["/repository/id", "/pullRequest/toRef/repository/id"],
@@ -190,7 +191,7 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Webh
         ("diagnostics:ping", _) => vec![no_run("a ping: the webhook works")],
         (_, Some(action)) => {
             let (parsed, to) = parse_pull_request(event, body.pull_request, action, before)?;
-            // The webhook of a pull request has its repository only here.
+            // Pull request webhooks have no top-level `repository`, so use the pull request's target.
             repository.0 = repository.0.or(to);
             vec![into_review_or_comment(event, parsed, &body.comment.or_empty().text, &sender)]
         }
@@ -203,7 +204,8 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Webh
     Ok(ParsedBody { repository: into_repository(repository), sender, events: parsed })
 }
 
-/// Turns a pull request into a review of it or a comment on it, if that is what the event is about.
+/// Converts a parsed pull request into a review or comment event, if `event` names one. Other pull request
+/// events are returned unchanged.
 fn into_review_or_comment(event: &str, request: ParsedEvent, body: &str, author: &Person) -> ParsedEvent {
     let commented = |action, request| {
         // The webhook does not say whether the comment is on a changed line.
@@ -282,8 +284,8 @@ fn parse_side(side: &ServerRef) -> Result<Side, WebhookError> {
     })
 }
 
-/// Builds the request for a build status of a repository, as supported since version 7.4. The URL is required
-/// and has at most 450 characters.
+/// Builds the request that sets a build status, using the per-repository API of version 7.4 and later. That
+/// API requires `url` and limits it to 450 characters.
 pub(crate) fn status_request(status: &Status<'_>) -> Result<Request, RequestError> {
     let Some((project, repository)) = status.repository.split_once('/') else {
         return Err(status::invalid_field("repository", "PROJECT/name"));

@@ -1,4 +1,4 @@
-//! Decodes the body of a webhook to JSON. Also holds what the readers of all forges share.
+//! Extracts the JSON from a webhook's body, and holds helpers shared by the parsers of all forges.
 
 use std::borrow::Cow;
 
@@ -7,15 +7,15 @@ use crate::event::{Person, Repository};
 use crate::json::{List, Object};
 use crate::{ParsedEvent, WebhookError};
 
-/// The parsed body of a webhook.
 pub(crate) struct ParsedBody {
     pub repository: Repository,
     pub sender: Person,
-    /// Never empty.
+    /// The events in the body. There is always at least one.
     pub events: Vec<ParsedEvent>,
 }
 
-/// Returns the JSON of a body. GitHub, Gitea, Forgejo and Gogs can be configured to send it form-encoded.
+/// Returns the JSON in a webhook's body. GitHub, Gitea, Forgejo and Gogs can be configured to send it in the
+/// form field `payload`.
 pub(crate) fn extract_json<'a>(content_type: &str, body: &'a [u8]) -> Result<Cow<'a, [u8]>, WebhookError> {
     const FORM: &str = "application/x-www-form-urlencoded";
     if !content_type.get(..FORM.len()).is_some_and(|kind| kind.eq_ignore_ascii_case(FORM)) {
@@ -31,18 +31,18 @@ pub(crate) fn no_run(reason: impl Into<String>) -> ParsedEvent {
     ParsedEvent::NoRun(reason.into())
 }
 
-/// The result for an event that workflow files cannot name.
+/// Returns the "no run" result for an event type that cannot trigger workflows.
 pub(crate) fn unsupported_event(event: &str) -> ParsedEvent {
     no_run(format!("no workflow can run for the event {event:?}"))
 }
 
-/// The result for an event that should contain a pull request but does not.
+/// Returns the "no run" result for a pull request event whose payload lacks the pull request.
 pub(crate) fn no_pull_request(event: &str) -> ParsedEvent {
     no_run(format!("event {event:?} does not contain its pull request"))
 }
 
-/// Reads all refs of a push in order. An invalid ref among several must not affect the others. If it is the
-/// only one, the webhook is rejected.
+/// Parses each ref of a push, in order. An invalid ref is skipped with a reason, so that it does not affect
+/// the other refs. Fails only if the push has a single ref and that ref is invalid.
 pub(crate) fn parse_each_ref<T: Default>(
     refs: List<Object<T>>,
     read: impl Fn(T) -> Result<ParsedEvent, WebhookError>,
@@ -60,13 +60,13 @@ pub(crate) fn parse_each_ref<T: Default>(
     Ok(all.into_iter().map(|one| one.unwrap_or_else(|why| no_run(why.to_string()))).collect())
 }
 
-/// Truncates untrusted text for a message.
+/// Truncates untrusted text so that it can be quoted in an error message.
 pub(crate) fn excerpt(text: &str) -> String {
     text.chars().take(80).collect()
 }
 
-/// JSON pointers to the ids that GitHub's payload has, for forges with another format. The first pointer that
-/// exists is used.
+/// JSON pointers to the sender, repository and owner ids in a payload that is not in GitHub's format. In each
+/// list, the first pointer that resolves is used.
 #[derive(Default)]
 pub(crate) struct IdPointers {
     pub(crate) sender: &'static [&'static str],

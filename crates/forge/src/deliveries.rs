@@ -10,42 +10,44 @@ use crate::{
     payload,
 };
 
-/// The deliveries of one webhook. Everything in the webhook becomes either a delivery or a reason why it does
-/// not.
+/// The deliveries made from one webhook. Each event in the webhook yields either a delivery or a reason why
+/// it starts no run.
 #[must_use]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deliveries {
-    /// Each one is accepted separately, in this order.
+    /// The events that the forge sent, in order. The cluster accepts each delivery separately.
     pub all: Vec<Delivery>,
-    /// Events that the forge does not send by themselves, but that follow from those above: a pull request is
-    /// also a `pull_request_target`, and some forges announce new and deleted refs only by a push. Few workflows
-    /// ask for them.
+    /// Events that the forge did not send but that follow from those in `all`. A pull request also triggers
+    /// `pull_request_target`, and on some forges a push stands for `create` or `delete`. Few workflows
+    /// subscribe to these events.
     pub implied: Vec<Delivery>,
-    /// Why the other parts of the webhook start no runs.
+    /// One reason for each part of the webhook that starts no run.
     pub no_runs: Vec<String>,
 }
 
 /// One event in the form that the cluster stores.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivery {
-    /// The key of the webhook, made unique for each delivery. Empty when the forge sent no id. At most 255
-    /// bytes.
+    /// The deduplication key: the webhook's key, numbered if the webhook yields several deliveries. Empty if
+    /// the forge sent no id. At most 255 bytes.
     pub key: String,
-    /// The digest of the webhook, made unique in the same way.
+    /// The webhook's digest, rehashed with the delivery's number for every delivery but the first.
     pub digest: [u8; 32],
     /// GitHub's name of the activity type, such as `opened`. Empty if the event has none.
     pub action: String,
-    /// The event with its payload in both forms, see [`domain::Event::for_release`].
+    /// The event, with both its normalized and its full payload. [`domain::Event::for_release`] later drops
+    /// one of the two.
     pub event: domain::Event,
 }
 
 /// Limits the number of reasons shown for one webhook.
 const MAX_REASONS: usize = 5;
-/// Limits the payloads of one webhook, in bytes. Each of its refs repeats the repository and the sender.
+/// Limits the total payload size of one webhook's deliveries. The total can exceed the webhook's own size,
+/// because the payload of each ref repeats the repository and the sender.
 const MAX_TOTAL_PAYLOAD_BYTES: usize = 16 << 20;
 
 impl Deliveries {
-    /// Why parts of the webhook, or all of it, start no runs. None when every part became a delivery.
+    /// Summarizes `no_runs` in one line. Returns None if every part of the webhook became a delivery.
     #[must_use]
     pub fn reason(&self) -> Option<String> {
         let shown: Vec<&str> = self.no_runs.iter().take(MAX_REASONS).map(String::as_str).collect();
@@ -59,9 +61,8 @@ impl Deliveries {
 }
 
 impl Webhook {
-    /// Converts the webhook to deliveries. The same webhook always gives the same keys and digests. So when
-    /// the forge repeats a webhook that failed half-way, the deliveries that were accepted are not accepted
-    /// twice.
+    /// Converts the webhook to deliveries. Keys and digests are deterministic, so if the forge resends a
+    /// partly accepted webhook, no delivery is accepted twice.
     pub fn deliveries(&self) -> Deliveries {
         let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
@@ -88,7 +89,8 @@ impl Webhook {
     }
 
     fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {
-        // Omit the body if the webhook contains several events, because it describes all of them.
+        // Attach the forge's full payload only to a single event. With several events, the body describes all
+        // of them at once.
         let whole: Arc<[u8]> = match self.events.len() {
             1 => full_payload::build_compressed(self.forge, &self.json, &event.payload).into(),
             _ => Arc::default(),
@@ -103,7 +105,8 @@ impl Webhook {
         Delivery { key, digest, action: action.to_owned(), event }
     }
 
-    /// Depends only on the position in the webhook, not on whether earlier events were accepted.
+    /// Returns the key of the delivery with this number. The key depends only on the event's position in the
+    /// webhook, so it stays the same when the webhook is resent.
     fn delivery_key(&self, number: usize) -> String {
         match self.key.split_once(':') {
             Some((forge, id)) if number > 0 => format!("{forge}#{number}:{id}"),
@@ -135,7 +138,8 @@ impl Webhook {
     }
 
     fn implied_event(&self, what: &ParsedEvent) -> Option<domain::Event> {
-        // Forges that call a push `push` also send `create` and `delete`.
+        // Forges whose push event is named `push` send separate `create` and `delete` events. For the other
+        // forges, derive these events from the push.
         let is_alone = self.event_name != "push";
         match what {
             ParsedEvent::Event(Event::PullRequest(request)) => Some(self.pull_request_target(request)),
@@ -162,7 +166,7 @@ impl Webhook {
         }
     }
 
-    /// Accepts every action on a pull request. Workflows select the ones that they want.
+    /// Builds the `pull_request` event for any action. Workflows do their own filtering by action.
     fn pull_request(&self, request: &PullRequest) -> domain::Event {
         let git_ref = match request.fetch_ref.as_str() {
             "" => format!("refs/pull/{}/head", request.number),
@@ -181,8 +185,8 @@ impl Webhook {
         }
     }
 
-    /// Has neither the commit nor the ref of the pull request, because its runs have secrets. They build the
-    /// default branch, and `from_fork` is false, because the commits are the repository's own.
+    /// Builds the `pull_request_target` event. Its runs get secrets, so they build the default branch and
+    /// never the pull request's code. The ref and commit therefore stay empty, and `from_fork` is false.
     fn pull_request_target(&self, request: &PullRequest) -> domain::Event {
         domain::Event {
             sender: self.sender.login_or_name().to_owned(),

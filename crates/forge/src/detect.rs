@@ -31,7 +31,7 @@ impl Forge {
         Self::Generic,
     ];
 
-    /// The name used in keys and metrics.
+    /// Returns the name used in delivery keys and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -47,7 +47,7 @@ impl Forge {
     }
 }
 
-/// Returns the forge and its name for the event.
+/// Identifies the forge from the headers. Returns the forge and the event name that it sent.
 pub(crate) fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
     let by_event = [
         ("x-forgejo-event", Forge::Forgejo),
@@ -65,9 +65,9 @@ pub(crate) fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
     headers.get("webhook-id").map(|_| (Forge::Generic, "push".to_owned()))
 }
 
-/// Tells Bitbucket Cloud from Data Center. Data Center sends `X-Request-Id`, but a proxy may add that header
-/// to webhooks of Cloud as well. So Cloud's own headers are checked first. If a proxy removed them, the names
-/// of the events still differ.
+/// Distinguishes Bitbucket Cloud from Data Center by Cloud's own headers, or by the event name in case a
+/// proxy stripped them. Data Center's `X-Request-Id` proves nothing, because a proxy may add it to any
+/// request.
 fn detect_bitbucket_edition(headers: &dyn Headers) -> Forge {
     let header = ["x-hook-uuid", "x-request-uuid"].iter().any(|name| headers.get(name).is_some());
     let event = headers.get("x-event-key").unwrap_or_default();
@@ -75,7 +75,8 @@ fn detect_bitbucket_edition(headers: &dyn Headers) -> Forge {
     if cloud { Forge::Bitbucket } else { Forge::BitbucketDataCenter }
 }
 
-/// The id by which repeated posts of the same webhook are recognised, if the forge sends one.
+/// Returns the forge's delivery id, which is used to detect a resent webhook. None if the id is missing or
+/// invalid.
 pub(crate) fn delivery_id(forge: Forge, headers: &dyn Headers, digest: &[u8; 32]) -> Option<String> {
     let header = match forge {
         Forge::Forgejo => "x-forgejo-delivery",
@@ -90,9 +91,9 @@ pub(crate) fn delivery_id(forge: Forge, headers: &dyn Headers, digest: &[u8; 32]
     valid_delivery_id(headers.get(header)?)
 }
 
-/// GitLab's `Idempotency-Key` (since 17.4) is the same for all attempts to send one delivery.
-/// `X-Gitlab-Event-UUID` alone is not enough: events that trigger each other through GitLab's API share it.
-/// Together with the digest of the body it is unique.
+/// Returns GitLab's delivery id. Prefers `Idempotency-Key` (GitLab 17.4 and later), which stays the same
+/// across retries. Otherwise combines `X-Gitlab-Event-UUID` with the body's digest, because events that
+/// trigger each other through GitLab's API share one UUID.
 fn gitlab_id(headers: &dyn Headers, digest: &[u8; 32]) -> Option<String> {
     if let Some(id) = headers.get("idempotency-key").and_then(valid_delivery_id) {
         return Some(id);
@@ -101,7 +102,8 @@ fn gitlab_id(headers: &dyn Headers, digest: &[u8; 32]) -> Option<String> {
     valid_delivery_id(&format!("{event}/{}", hex::encode(&digest[..16])))
 }
 
-/// Returns a valid id. Without one, the digest of the body still identifies the webhook.
+/// Returns the trimmed id if it has 1 to 200 visible ASCII characters. A webhook without a valid id is
+/// deduplicated by its digest alone.
 pub(crate) fn valid_delivery_id(id: &str) -> Option<String> {
     let id = id.trim();
     let usable = (1..=200).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_graphic());

@@ -1,9 +1,9 @@
-//! The errors of receiving a webhook.
+//! The reasons for rejecting a webhook.
 
 /// Why a webhook was rejected. Nothing in it was used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WebhookError {
-    /// No header that identifies a forge.
+    /// The request has none of the headers that identify a forge.
     #[error(
         "no webhook headers: expected X-Forgejo-Event, X-Gitea-Event, X-Gogs-Event, X-GitHub-Event, X-Gitlab-Event, \
          X-Event-Key or webhook-id"
@@ -20,6 +20,6 @@ pub enum WebhookError {
 }
 
 pub(crate) fn malformed(why: impl ToString) -> WebhookError {
-    // The parser quotes names and values, however long they are.
+    // Truncate the message, because the JSON parser quotes names and values of any length.
     WebhookError::Malformed { why: why.to_string().chars().take(1000).collect() }
 }

@@ -1,4 +1,4 @@
-//! An event in a repository, in the same form for all forges. It has more details than the cluster stores.
+//! The forge-independent form of a repository event. It has more details than the cluster stores.
 //!
 //! All texts are untrusted data and must never reach a shell.
 
@@ -8,11 +8,11 @@ use crate::activity::Activity;
 use crate::json::{Paths, Text};
 use crate::refs::CommitId;
 
-/// Limits a title or a name, in characters.
+/// Titles, logins, display names and labels are truncated to this length.
 const MAX_TITLE_CHARS: usize = 200;
-/// Limits the paths of a push.
+/// Maximum number of changed paths kept for one push.
 const MAX_PATHS: usize = 3000;
-/// Limits the labels of a pull request.
+/// Maximum number of labels kept for one pull request.
 const MAX_LABELS: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,34 +38,33 @@ pub struct Push {
     /// The new target of the ref: 40 or 64 lower-case hexadecimal digits. For an annotated tag, this is the
     /// id of the tag object. Empty when the forge does not send it (Gogs, for tags).
     pub after: String,
-    /// The commit to build: `after`, or the commit behind an annotated tag if the forge sends it. Empty when
-    /// `after` is; it must be looked up then.
+    /// The commit to build. Equals `after`, except for an annotated tag whose commit the forge sent. If
+    /// `after` is empty, this is empty too and the ref must be resolved with git.
     pub commit: String,
-    /// Whether the ref is new.
+    /// Whether the push created the ref.
     pub created: bool,
-    /// Whether the push removed commits from the ref. None when the forge does not say.
+    /// Whether this was a force push. None if the forge does not say.
     pub forced: Option<bool>,
     /// Details of `commit`, if the forge sends them.
     pub head: Option<Commit>,
     pub changed: ChangedPaths,
 }
 
-/// A commit with the data its author chose. None of it is verified.
+/// A commit's message and author. Both are unverified: the committer can write anything there.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Commit {
     /// The message, cut to 4096 bytes.
     pub message: String,
-    /// The author named in the commit.
     pub author: Person,
 }
 
 /// The paths that a push changed, sorted and without duplicates.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ChangedPaths {
-    /// At most 3000.
+    /// At most 3000 paths are kept.
     pub paths: Vec<String>,
-    /// Whether `paths` is complete: the forge listed every new commit with its paths. If not, only git has
-    /// the full list. (Commits that a forced push removed are never listed.)
+    /// Whether the forge listed every new commit with all its paths. If false, only git has the full list.
+    /// Commits that a force push removed are never listed.
     pub is_complete: bool,
 }
 
@@ -74,15 +73,16 @@ pub struct ChangedPaths {
 pub struct RefChange {
     /// The full name, for example `refs/tags/v1`.
     pub git_ref: String,
-    /// The new or last target of the ref. Empty when the forge does not send it.
+    /// The commit that a new ref points to, or that a deleted ref last pointed to. Empty if the forge does
+    /// not send it.
     pub commit: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefKind {
-    /// `refs/heads/`
+    /// A ref under `refs/heads/`.
     Branch,
-    /// `refs/tags/`
+    /// A ref under `refs/tags/`.
     Tag,
 }
 
@@ -92,7 +92,7 @@ pub struct PullRequest {
     pub action: Action,
     /// The number of the pull request in its repository.
     pub number: u64,
-    /// At most 200 characters.
+    /// The first line of the title, cut to 200 characters.
     pub title: String,
     /// The description, cut to 4096 bytes. Empty when the forge does not send it.
     pub body: String,
@@ -101,38 +101,38 @@ pub struct PullRequest {
     /// The added or removed label, for [`Action::Labeled`] and [`Action::Unlabeled`]. Empty when the forge
     /// does not send it.
     pub label: String,
-    /// The person who opened the pull request. Empty when the forge does not say (GitLab, when somebody else
-    /// acts).
+    /// The person who opened the pull request. Empty if unknown: GitLab names the author only when the author
+    /// caused the event.
     pub author: Person,
-    /// The side with the new commits.
+    /// The source branch, with the proposed commits.
     pub head: Side,
-    /// The side into which they are to be merged.
+    /// The target branch of the merge.
     pub base: Side,
-    /// Whether the head is in another repository than the base, or in an unknown or deleted one. Its authors
-    /// may not have the right to push.
+    /// Whether the head is in a different repository from the base, or in an unknown or deleted one. If so,
+    /// the authors may lack push access to the base.
     pub from_fork: bool,
     pub draft: bool,
     pub merged: bool,
     /// The previous head, for `synchronize`. Empty when the forge does not send it.
     pub before: String,
-    /// The ref in the base repository under which git finds the head, even of a fork. Empty when the forge
-    /// has none.
+    /// The ref in the base repository from which git can fetch the head, even for a fork. Empty if the forge
+    /// provides no such ref.
     pub fetch_ref: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Side {
-    /// Without `refs/heads/`.
+    /// The branch name, without `refs/heads/`.
     pub branch: String,
-    /// Empty when the forge does not send it (Gogs). Only the first 12 digits on Bitbucket Cloud.
+    /// The branch's latest commit. Gogs leaves it empty, and Bitbucket Cloud sends only the first 12 digits.
     pub commit: String,
     /// The repository's name on the forge. Empty when the repository was deleted.
     pub repository: String,
 }
 
 impl Side {
-    /// Whether this side is in another repository than `base`, or in an unknown one. Its authors may not have
-    /// the right to push to `base`. For forges that identify repositories by name.
+    /// Returns whether this side's repository is unknown or differs from that of `base`. Compares names, so
+    /// use it only for forges that identify repositories by name.
     pub(crate) fn is_fork_of(&self, base: &Self) -> bool {
         self.repository.is_empty() || self.repository != base.repository
     }
@@ -145,13 +145,13 @@ pub enum Action {
     /// The head has moved. Bitbucket Cloud also sends this when only the text has changed.
     Synchronize,
     Reopened,
-    /// Merged or closed without a merge, see [`PullRequest::merged`].
+    /// The pull request was closed. [`PullRequest::merged`] tells whether it was merged.
     Closed,
     /// The title, text or base has changed.
     Edited,
     Labeled,
     Unlabeled,
-    /// No longer a draft.
+    /// The pull request stopped being a draft.
     ReadyForReview,
     ConvertedToDraft,
     /// Any other action, under the forge's own name, cut to 100 characters.
@@ -159,7 +159,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Converts GitHub's name of an action.
+    /// Parses an action name as GitHub spells it.
     #[must_use]
     pub fn from_name(name: &str) -> Self {
         match name {
@@ -176,7 +176,7 @@ impl Action {
         }
     }
 
-    /// The name used in workflow files.
+    /// Returns the name used in workflow files.
     #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
@@ -204,7 +204,7 @@ pub struct Person {
 }
 
 impl Person {
-    /// The login, or the display name if there is no login.
+    /// Returns the login, or the display name if there is no login.
     #[must_use]
     pub fn login_or_name(&self) -> &str {
         if self.login.is_empty() { &self.name } else { &self.login }
@@ -220,13 +220,10 @@ impl Person {
 pub struct Repository {
     /// The name with its owner, group or project: `owner/name`, `group/subgroup/name`, `PROJECT/name`.
     pub name: String,
-    /// The URL to clone over HTTP.
     pub http_url: String,
-    /// The URL to clone over SSH.
     pub ssh_url: String,
-    /// The web page.
     pub web_url: String,
-    /// Without `refs/heads/`.
+    /// The branch name, without `refs/heads/`.
     pub default_branch: String,
 }
 
@@ -248,7 +245,7 @@ impl Commit {
         Self { message: message.to_string(), author }
     }
 
-    /// The first line of the message, at most 200 characters.
+    /// Returns the first line of the message, at most 200 characters.
     #[must_use]
     pub fn title(&self) -> String {
         title_line(&self.message)
@@ -256,7 +253,8 @@ impl Commit {
 }
 
 impl ChangedPaths {
-    /// Sorts the paths of all listed commits and removes duplicates.
+    /// Collects the changed paths of all commits. `whole` says whether the forge listed every commit. The
+    /// result is also marked incomplete if a list was truncated or there are too many paths.
     pub(crate) fn new<'a>(lists: impl Iterator<Item = &'a Paths>, mut whole: bool) -> Self {
         let mut paths = BTreeSet::new();
         for list in lists {
@@ -274,8 +272,8 @@ impl ChangedPaths {
 }
 
 impl Push {
-    /// Creates a push of which only the ref and its old and new target are known. An invalid `before` counts
-    /// as empty.
+    /// Creates a push from the ref and its old and new targets, without commit details. An invalid `before`
+    /// is stored as an empty string.
     pub(crate) fn new(git_ref: String, before: &CommitId, after: &CommitId) -> Self {
         Self {
             git_ref,
@@ -290,21 +288,21 @@ impl Push {
     }
 }
 
-/// Cuts the names and the list to their limits.
+/// Truncates each label name, drops empty names, and keeps the first `MAX_LABELS`.
 pub(crate) fn limit_labels(names: impl Iterator<Item = Text>) -> Vec<String> {
     names.map(|name| title_line(&name)).filter(|name| !name.is_empty()).take(MAX_LABELS).collect()
 }
 
-/// The first line, cut to the limit of a title.
+/// Returns the first line of `text`, truncated to `MAX_TITLE_CHARS`.
 pub(crate) fn title_line(text: &str) -> String {
     text.lines().next().unwrap_or_default().chars().take(MAX_TITLE_CHARS).collect()
 }
 
-/// The result of a webhook, or of one of its events.
+/// The result of parsing one event of a webhook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ParsedEvent {
     /// An event that may start workflows.
     Event(Event),
-    /// The reason why no run can follow, for the answer to the forge.
+    /// The event starts no run. Holds the reason, which is returned to the forge.
     NoRun(String),
 }

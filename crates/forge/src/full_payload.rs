@@ -1,8 +1,8 @@
-//! Builds the full `github.event` for workflows: everything that the forge sent, combined with the known
-//! facts in GitHub's format.
+//! Builds the full `github.event` object by merging the forge's original payload with the normalized payload,
+//! which Troupe builds in GitHub's format.
 //!
-//! For forges that use GitHub's format, the payload itself takes precedence. For other forges, the facts in
-//! GitHub's format do, and the forge's own fields are added.
+//! If both have a field, the original wins for forges that use GitHub's format. For other forges, the
+//! normalized payload wins.
 
 use std::io::Write as _;
 
@@ -15,15 +15,16 @@ use crate::body::IdPointers;
 use crate::truncating_json::{ReadError, TruncatingReader};
 use crate::{Forge, bitbucket, gitlab};
 
-/// Limits a payload as JSON, in bytes. The long lists of a larger one are shortened.
+/// Maximum size of the payload as uncompressed JSON. A larger payload has its long lists shortened.
 const MAX_BYTES: usize = 1 << 20;
 /// The list lengths to try, one after the other, until the payload is small enough.
 const LIST_LENGTH_LIMITS: [usize; 7] = [usize::MAX, 1000, 300, 100, 30, 10, 3];
 
-/// The payload as JSON in a zlib stream. Empty when it is not an object or cannot be made small enough.
+/// Builds the merged payload as zlib-compressed JSON. Returns an empty vector if the original is not a JSON
+/// object or cannot be made small enough.
 ///
-/// Shortens lists until the payload is small enough. `shortened` then names the lists and their original
-/// lengths.
+/// Lists are shortened until the payload fits. An added `shortened` field then names these lists and their
+/// original lengths.
 pub(crate) fn build_compressed(forge: Forge, original: &[u8], normalized: &str) -> Vec<u8> {
     for length in LIST_LENGTH_LIMITS {
         let mut reader = TruncatingReader::new(length, MAX_BYTES);
@@ -56,7 +57,8 @@ fn merge_payloads(
     original.remove("secret");
     match forge {
         Forge::GitHub | Forge::Gitea | Forge::Forgejo | Forge::Gogs => {
-            // Some of these forges use other values for these fields than GitHub.
+            // Prefer the normalized `action` and `ref`, because some of these forges use other values than
+            // GitHub.
             for name in ["action", "ref"] {
                 original.extend(normalized.remove(name).map(|value| (name.to_owned(), value)));
             }

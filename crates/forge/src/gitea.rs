@@ -1,13 +1,13 @@
-//! Gitea, and Forgejo, which uses the same format.
+//! Parses the webhooks of Gitea and Forgejo, which share one format, and builds their commit status requests.
 //!
 //! Pitfalls:
 //! - Both also send GitHub's headers.
 //! - A push lists only the newest commits (five by default). `total_commits` has the full number, but only
 //!   since version 1.16.
 //! - A deleted ref is sent only as `delete`, without a push.
-//! - GitHub's `synchronize` is called `synchronized`, and the label actions have names of their own.
-//! - A review is an event of its own for each verdict, such as `pull_request_approved`.
-//! - Old versions write the secret into the body. It is not read.
+//! - GitHub's `synchronize` is called `synchronized`, and the label actions also have different names.
+//! - Each review verdict is a separate event type, such as `pull_request_approved`.
+//! - Old versions write the secret into the body. That field is ignored.
 
 use domain::EventKind;
 use serde::Deserialize;
@@ -22,14 +22,14 @@ use crate::json::{self, Object, Text};
 use crate::status::{self, Request, Status};
 use crate::{ParsedEvent, WebhookError};
 
-/// The fields that GitHub does not have.
+/// The payload fields that Gitea sends but GitHub does not.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct GiteaFields {
     action: Text,
     sender: Object<User>,
     review: Object<Review>,
-    /// The changed page of a wiki.
+    /// The name of the changed wiki page.
     page: Text,
     package: Object<Package>,
 }
@@ -105,7 +105,7 @@ fn parse_package(action: &str, package: &Package) -> ParsedEvent {
     Activity::new(EventKind::RegistryPackage, action, &package.name).with_details(details).into_parsed()
 }
 
-/// Converts an action of Gitea, Forgejo or Gogs.
+/// Parses a pull request action as Gitea, Forgejo and Gogs spell it.
 pub(crate) fn parse_action(name: &str) -> Action {
     match name {
         "synchronized" => Action::Synchronize,
@@ -115,8 +115,8 @@ pub(crate) fn parse_action(name: &str) -> Action {
     }
 }
 
-/// Builds the request for a commit status, like GitHub's. The limit of the description is not documented; 255
-/// is enough for one line.
+/// Builds the request that sets a commit status, with the same body as for GitHub. Gitea documents no limit
+/// for the description, and 255 characters are enough for one line.
 pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let path = format!("/repos/{}/statuses/{}", status::encode_path(status.repository), status.commit);
     status::post(status, &path, "token", "application/json", &status_body(status, 255))

@@ -1,4 +1,4 @@
-//! GitHub.
+//! Parses GitHub's webhooks and builds its commit status requests.
 //!
 //! Pitfalls:
 //! - The commits of a push are cut off after 2048 without notice.
@@ -20,7 +20,7 @@ use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
 use crate::{ParsedEvent, WebhookError};
 
-/// The largest number of commits that a push lists.
+/// GitHub lists at most this many commits in a push payload.
 const MAX_LISTED_COMMITS: usize = 2048;
 
 #[derive(Debug, Default, Deserialize)]
@@ -91,8 +91,8 @@ pub(crate) fn parse_pull_request(
     let Some(pr) = body.pull_request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.number.0.or(body.number.0) else { return Ok(no_pull_request(event)) };
     let head = pr.head.or_empty();
-    // On Gitea and Forgejo, anyone who can read a repository can push to `refs/for/...` there. Such a pull
-    // request claims to come from the same repository, but it has no branch and must count as a fork.
+    // On Gitea and Forgejo, anyone with read access can open a pull request by pushing to `refs/for/...`.
+    // Such a pull request appears to come from the same repository, but must be treated as a fork's.
     let is_agit = head.label.is_empty() && head.branch.starts_with("refs/pull/");
     let (head, base) = (parse_side(head)?, parse_side(pr.base.or_empty())?);
     Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
@@ -126,13 +126,13 @@ fn parse_side(side: GitHubSide) -> Result<Side, WebhookError> {
 /// most 1000 statuses with the same name for a commit.
 pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let path = format!("/repos/{}/statuses/{}", status::encode_path(status.repository), status.commit);
-    // It refuses a description with characters of four bytes, such as emoji.
+    // GitHub rejects descriptions that contain four-byte UTF-8 characters, such as emoji.
     let description: String = status.description.chars().filter(|c| c.len_utf8() < 4).collect();
     let body = status_body(&Status { description: &description, ..*status }, 140);
     status::post(status, &path, "Bearer", "application/vnd.github+json", &body)
 }
 
-/// The body of a status. Gitea and Forgejo use the same fields.
+/// Builds the JSON body of a commit status for GitHub, Gitea and Forgejo.
 pub(crate) fn status_body(status: &Status<'_>, longest_description: usize) -> Value {
     let state = match status.state {
         State::Pending | State::Running => "pending",

@@ -1,7 +1,7 @@
-//! The payload types that GitHub introduced and Gitea, Forgejo and Gogs adopted: repository, user, push,
-//! create and delete. Other events are in `activity`.
+//! The payload types that GitHub, Gitea, Forgejo and Gogs share: repository, user, push, create and delete.
+//! Other events are in `activity`.
 //!
-//! Differences of one forge are in the module of that forge.
+//! Each forge's own module handles its deviations from this format.
 
 pub(crate) mod activity;
 
@@ -80,7 +80,7 @@ pub(crate) struct GitHubPush {
     pub total_commits: Number,
 }
 
-/// A ref that was created or deleted.
+/// The payload of a `create` or `delete` event.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct GitHubRef {
@@ -92,7 +92,7 @@ struct GitHubRef {
 
 impl From<GitHubRepository> for Repository {
     fn from(repository: GitHubRepository) -> Self {
-        // Some events of GitHub have no full name.
+        // Some GitHub events lack `full_name`, so fall back to `owner/name`.
         let owner = repository.owner.or_empty().login;
         let parts =
             if owner.is_empty() { String::new() } else { format!("{}/{}", &*owner, &*repository.name) };
@@ -118,19 +118,19 @@ impl From<GitHubCommit> for Commit {
     }
 }
 
-/// Adds the repository and the sender to the events of a payload.
+/// Reads the repository and the sender from the payload and combines them with the parsed events.
 pub(crate) fn parse_envelope(json: &[u8], parsed: Vec<ParsedEvent>) -> Result<ParsedBody, WebhookError> {
     let envelope: Envelope = json::read(json)?;
     let mut sender = Person::from(envelope.sender.or_empty());
     if sender.login_or_name().is_empty() {
-        // GitHub's pusher has only a name, which is the login.
+        // GitHub puts the pusher's login in `name` and sends no `login` field.
         let pusher = Person::from(envelope.pusher.or_empty());
         sender = Person { login: pusher.login_or_name().to_owned(), name: pusher.name };
     }
     Ok(ParsedBody { repository: envelope.repository.or_empty().into(), sender, events: parsed })
 }
 
-/// Reads a push. `whole` tells whether the listed commits are complete.
+/// Parses a push. The callback `whole` decides whether the payload lists every pushed commit.
 pub(crate) fn parse_push(
     json: &[u8],
     whole: impl FnOnce(&GitHubPush) -> bool,
@@ -171,7 +171,7 @@ fn add_commits(mut push: Push, body: GitHubPush, whole: bool) -> Push {
 
 fn changed_paths(commits: &[GitHubCommit], whole: bool) -> ChangedPaths {
     let lists = commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]);
-    // Without listed commits the paths are unknown: a new ref at an existing commit lists none.
+    // An empty commit list means that the paths are unknown, as for a new ref at an existing commit.
     ChangedPaths::new(lists, whole && !commits.is_empty())
 }
 

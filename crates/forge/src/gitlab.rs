@@ -1,4 +1,4 @@
-//! GitLab.
+//! Parses GitLab's webhooks and builds its commit status requests.
 //!
 //! Pitfalls:
 //! - Webhooks of a whole installation always have the header "System Hook", so only `object_kind` in the body
@@ -33,7 +33,7 @@ use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
 use crate::{ParsedEvent, WebhookError};
 
-/// The JSON paths of ids in the payload.
+/// Where GitLab's payload stores the sender and repository ids.
 pub(crate) const IDS: IdPointers =
     IdPointers { sender: &["/user_id", "/user/id"], repository: &["/project_id", "/project/id"], owner: &[] };
 
@@ -113,7 +113,7 @@ struct MergeRequest {
     work_in_progress: Flag,
 }
 
-/// What an update changed. Each field has `previous` and `current`.
+/// The fields that a merge request update changed. GitLab sends each with a `previous` and a `current` value.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Changes {
@@ -148,7 +148,7 @@ fn label_names(list: &List<Object<Label>>) -> Vec<String> {
 }
 
 impl LabelChange {
-    /// The label that was added or removed, if there is exactly one.
+    /// Returns the label that was added or removed, if there is exactly one.
     fn single_label(&self) -> Option<String> {
         let (previous, current) = (label_names(&self.previous), label_names(&self.current));
         let only = |of: &[String], others: &[String]| {
@@ -236,8 +236,8 @@ fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, Webho
     let action = parse_action(&attributes, &changes);
     let labelled = matches!(action, Action::Labeled | Action::Unlabeled);
     let label = changes.labels.0.filter(|_| labelled).and_then(|changed| changed.single_label());
-    // The person who opens a merge request is its author. Later events contain only the number of the author,
-    // which may match that of the sender.
+    // GitLab sends only the author's numeric id. The author's name is therefore known only if the sender is
+    // the author: on `open`, or when the two ids match.
     let by_author =
         &*attributes.action == "open" || user.id.0.is_some() && user.id.0 == attributes.author_id.0;
     let (source, target) = (attributes.source_project_id.0, attributes.target_project_id.0);
@@ -286,8 +286,8 @@ fn parse_action(request: &MergeRequest, changes: &Changes) -> Action {
     }
 }
 
-/// The action behind an update without new commits. Marking a draft also changes the title, so check the
-/// draft flag first.
+/// Determines the action for a merge request update that adds no commits. Checks the draft flag first,
+/// because marking a draft also changes the title.
 fn classify_update(changes: &Changes) -> Action {
     if let Some(draft) = changes.draft.0.as_ref().and_then(|draft| draft.current.0) {
         return if draft { Action::ConvertedToDraft } else { Action::ReadyForReview };
@@ -303,8 +303,8 @@ fn classify_update(changes: &Changes) -> Action {
     }
 }
 
-/// Builds the request for a commit status. The whole path of the project is one segment of the URL. GitLab
-/// accepts a `target_url` of at most 255 characters, so a longer one is left out.
+/// Builds the request that sets a commit status. The project's full path is encoded as one URL segment. Omits
+/// a `target_url` that exceeds GitLab's limit of 255 characters.
 pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let state = match status.state {
         State::Pending => "pending",

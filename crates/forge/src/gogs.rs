@@ -1,4 +1,4 @@
-//! Gogs.
+//! Parses the webhooks of Gogs.
 //!
 //! Pitfalls:
 //! - A pushed tag is sent only as `create`, without a push and without commits. Old versions do not even send

@@ -1,8 +1,8 @@
-//! Access to the headers of a request or response, whichever HTTP library has them.
+//! A trait for reading HTTP headers that is independent of the HTTP library.
 
 /// Looks up headers by lower-case name.
 pub trait Headers {
-    /// The first value of the header, if it exists and is text.
+    /// Returns the first value of the header, if it exists and is text.
     fn get(&self, name: &str) -> Option<&str>;
 }
 

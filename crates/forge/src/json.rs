@@ -1,5 +1,5 @@
-//! Lenient JSON for foreign payloads. A field that is null or has an unexpected type counts as missing, so a
-//! payload is never refused for a field that is not needed. The sizes of texts and lists are limited.
+//! Lenient JSON types for forge payloads. A field that is null or has an unexpected type counts as missing,
+//! so an unused field never causes a rejection. Strings and lists are truncated to fixed limits.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,19 +13,19 @@ use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, MapAccess, SeqAccess
 use crate::WebhookError;
 use crate::error::malformed;
 
-/// Limits a text, in bytes. This is the longest path on Linux, and longer than any ref.
+/// Longer strings are truncated. The limit fits the longest Linux path and any ref name.
 const MAX_TEXT_BYTES: usize = 4096;
-/// Limits the elements of a list. No forge lists more commits for a push.
+/// Longer lists are truncated. No forge lists more commits than this in a push.
 const MAX_LIST_ITEMS: usize = 4096;
 
-/// Reads a body. It must be a JSON object.
+/// Deserializes a webhook body. Fails unless the body is a JSON object.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, WebhookError> {
     let object: Object<T> = serde_json::from_slice(body).map_err(malformed)?;
     object.0.ok_or_else(|| malformed("expected a JSON object"))
 }
 
-/// Replaces each unpaired surrogate escape with U+FFFD. A text that was cut in the middle of a character must
-/// not cause the body to be refused.
+/// Replaces each unpaired surrogate escape with U+FFFD, so that a string that the forge truncated
+/// mid-character does not make the whole body invalid.
 pub(crate) fn repair_surrogates(json: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
     let mut json = json;
     let mut at = 0;
@@ -37,7 +37,7 @@ pub(crate) fn repair_surrogates(json: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
                 json.to_mut()[here..here + 6].copy_from_slice(b"\\ufffd");
                 here + 6
             }
-            // All other escapes are a single character, or digits that need no check.
+            // Any other escape: skip the backslash and the character after it.
             (None, _) => here + 2,
         };
     }
@@ -49,7 +49,7 @@ enum SurrogateHalf {
     Second,
 }
 
-/// The half of a surrogate pair that is escaped at this position, if any.
+/// Returns which half of a surrogate pair is escaped at offset `at`, or None if there is no such escape.
 fn surrogate(json: &[u8], at: usize) -> Option<SurrogateHalf> {
     let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
     match u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()? {
@@ -59,11 +59,11 @@ fn surrogate(json: &[u8], at: usize) -> Option<SurrogateHalf> {
     }
 }
 
-/// A text, cut at 4096 bytes. Empty when missing.
+/// A JSON string, truncated to 4096 bytes. Empty if the field is missing.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Text(String);
 
-/// An unsigned integer.
+/// An unsigned integer. None if the field is missing or holds anything else.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Number(pub Option<u64>);
 
@@ -73,15 +73,15 @@ pub(crate) struct Flag(pub Option<bool>);
 #[derive(Debug, Clone)]
 pub(crate) struct Object<T>(pub Option<T>);
 
-/// A list. `cut` is set when elements beyond the limit were dropped.
+/// A JSON array. `is_truncated` is set if elements beyond `MAX_LIST_ITEMS` were dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct List<T> {
     pub items: Vec<T>,
     pub is_truncated: bool,
 }
 
-/// A list of paths, without the empty ones. They share one text, because thousands of commits may each list
-/// thousands of them.
+/// A list of non-empty paths. They are concatenated in one string to save memory, because a push may list
+/// thousands of commits with thousands of paths each.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Paths {
     text: String,
@@ -128,7 +128,7 @@ impl<T> Default for Object<T> {
 }
 
 impl<T: Default> Object<T> {
-    /// The object, or an empty one when missing.
+    /// Returns the object, or its default value if the field was missing.
     pub(crate) fn or_empty(self) -> T {
         self.0.unwrap_or_default()
     }
@@ -140,7 +140,7 @@ impl<T> Default for List<T> {
     }
 }
 
-/// A value of any type. At most one field is set.
+/// A JSON value of any type. Only the field for the value's type is set.
 struct AnyValue<T, I> {
     text: Text,
     number: Number,
@@ -259,7 +259,7 @@ impl<'de> Deserialize<'de> for Paths {
         let mut paths = Self { is_truncated: list.is_truncated, ..Self::default() };
         for path in list.items.iter().filter(|path| !path.is_empty()) {
             paths.text.push_str(path);
-            // A list has at most 4096 texts of 4096 bytes.
+            // The cast cannot overflow: a list has at most 4096 strings of 4096 bytes.
             paths.ends.push(paths.text.len() as u32);
         }
         paths.text.shrink_to_fit();

@@ -1,8 +1,8 @@
-//! Receives webhooks: recognises the forge, checks the signature, and translates the event into Troupe's
-//! terms. Also builds the requests for commit statuses.
+//! Receives webhooks: recognises the forge, checks the signature, and converts the event to a
+//! forge-independent form. Also builds the requests for commit statuses.
 //!
-//! The crate is pure: its inputs are headers, bytes, a secret and the time. Everything specific to a forge is
-//! in the module of that forge.
+//! The crate does no I/O: its inputs are headers, bytes, a secret and the time. Each forge's specifics are in
+//! a module named after the forge.
 
 mod activity;
 pub mod app;

@@ -1,10 +1,8 @@
-//! Finds webhooks that a forge could not deliver: builds the requests for the list and for sending one again,
-//! and reads the answers.
+//! Finds webhooks that a forge failed to deliver. Builds the requests that list and resend deliveries, and
+//! parses the responses. Does no I/O.
 //!
-//! GitHub and GitLab (from 17.4) have an API for this; the other forges do not. No forge repeats a webhook by
-//! itself after an answer of 5xx.
-//!
-//! Pure.
+//! Only GitHub and GitLab (17.4 and later) have an API for this. No forge retries a webhook automatically
+//! after a 5xx response.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +14,11 @@ use crate::Forge;
 use crate::json::{List, Number, Object, Text};
 use crate::status::{Request, encode_path, encode_segment};
 
-/// The webhooks of a repository on its forge.
+/// Builds requests to a forge's webhook API for one repository.
 #[derive(Clone, Copy)]
 pub struct Hooks<'a> {
     pub forge: Forge,
-    /// The base URL of the API, as for commit statuses.
+    /// The base URL of the forge's API. Commit statuses use the same URL.
     pub api_url: &'a str,
     /// The repository's name on the forge.
     pub repository: &'a str,
@@ -29,13 +27,14 @@ pub struct Hooks<'a> {
 }
 
 impl Hooks<'_> {
-    /// Lists the webhooks of the repository. None for a forge without this API.
+    /// Builds the request that lists the repository's webhooks. None if the forge has no such API.
     #[must_use]
     pub fn list(&self) -> Option<Request> {
         self.hooks_url().map(|base| self.request("GET", format!("{base}?per_page=100")))
     }
 
-    /// Lists the latest delivery attempts of a webhook, or those on a [`next_page`].
+    /// Builds the request that lists a webhook's delivery attempts. `page` is None for the latest attempts,
+    /// or the result of [`next_page`] for older ones.
     #[must_use]
     pub fn attempts(&self, hook: u64, page: Option<&str>) -> Option<Request> {
         let last = match self.forge {
@@ -46,7 +45,7 @@ impl Hooks<'_> {
         self.hooks_url().map(|base| self.request("GET", format!("{base}/{hook}/{last}{page}")))
     }
 
-    /// Requests another delivery attempt.
+    /// Builds the request that makes the forge resend a delivery.
     #[must_use]
     pub fn resend(&self, hook: u64, attempt: u64) -> Option<Request> {
         let what = match self.forge {
@@ -75,7 +74,7 @@ impl Hooks<'_> {
     }
 }
 
-/// The objects of a list in a forge's answer. Empty if it is no list.
+/// Parses a JSON array of objects. Returns an empty vector for any other input.
 fn parse_object_list<T: DeserializeOwned>(json: &[u8]) -> Vec<T> {
     let list: List<Object<T>> = serde_json::from_slice(json).unwrap_or_default();
     list.items.into_iter().filter_map(|item| item.0).collect()
@@ -95,13 +94,13 @@ struct HookConfig {
     url: Text,
 }
 
-/// Finds the webhook that points to this repository on this cluster. If several match, the one whose URL
-/// begins with `public` is used.
+/// Returns the id of the webhook in `list` that posts to Troupe's endpoint for the repository `name`. If
+/// several webhooks match, picks the one under `public`, the cluster's base URL.
 #[must_use]
 pub fn find_own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
     let hooks: Vec<Hook> = parse_object_list(list);
     let path = format!("/v1/hooks/{name}");
-    // GitHub has the URL below `config`.
+    // GitHub sends the URL as `config.url`, and GitLab as `url`.
     let url = |hook: &Hook| {
         let url = hook.config.0.as_ref().map(|config| &config.url).filter(|url| !url.is_empty());
         let url = url.unwrap_or(&hook.url);
@@ -116,7 +115,7 @@ pub fn find_own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
     hook.id.0
 }
 
-/// The query parameter for the next page of a list, from the `Link` header of the current page.
+/// Extracts the next page's query parameter (`cursor=...` or `page=...`) from a `Link` header.
 #[must_use]
 pub fn next_page(link: &str) -> Option<String> {
     let next = link.split(',').find(|one| one.contains("rel=\"next\""))?;
@@ -132,17 +131,16 @@ pub struct MissedEvent {
     pub event: String,
     /// The id of the latest attempt.
     pub attempt: u64,
-    /// The number of attempts.
     pub tries: u32,
 }
 
-/// The delivery attempts that a forge lists. For each event, the ids and status codes of its attempts, newest
-/// first.
+/// The delivery attempts that a forge reported, grouped by event id. Each attempt is an (id, HTTP status)
+/// pair, and the newest comes first.
 #[derive(Debug, Default)]
 pub struct DeliveryHistory(BTreeMap<String, Vec<(u64, u16)>>);
 
 impl DeliveryHistory {
-    /// Reads a page of attempts.
+    /// Adds the attempts from one page of the forge's response.
     pub fn read(&mut self, page: &[u8]) {
         for attempt in parse_object_list::<DeliveryAttempt>(page) {
             let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
@@ -151,14 +149,14 @@ impl DeliveryHistory {
         }
     }
 
-    /// The ids of the oldest and the newest attempt.
+    /// Returns the ids of the oldest and the newest attempt.
     #[must_use]
     pub fn range(&self) -> Option<(u64, u64)> {
         let ids = || self.0.values().flatten().map(|(id, _)| *id);
         Some((ids().min()?, ids().max()?))
     }
 
-    /// The events that were never delivered, oldest first. Skips events that were rejected as invalid.
+    /// Returns the events whose delivery attempts all failed with a transient error, oldest first.
     #[must_use]
     pub fn missed(self) -> Vec<MissedEvent> {
         let of = |(event, tries): (String, Vec<(u64, u16)>)| {
@@ -190,13 +188,13 @@ struct RequestHeaders {
 }
 
 impl DeliveryAttempt {
-    /// The id that all attempts of an event share.
+    /// Returns the id that all attempts of an event share.
     fn event(self) -> Option<String> {
         let id = self.guid.or(self.request_headers.or_empty().idempotency_key);
         Some(id.into_string()).filter(|id| !id.is_empty())
     }
 
-    /// 0 when there was no answer.
+    /// Returns the HTTP status that the forge received, or 0 if it got no response.
     fn code(&self) -> u16 {
         let code = self.status_code.0.or_else(|| self.response_status.parse().ok());
         code.and_then(|code| u16::try_from(code).ok()).unwrap_or(0)

@@ -1,5 +1,5 @@
-//! Builds `github.event` for workflows: an object in the format of GitHub's payload, made of the known facts
-//! of an event from any forge.
+//! Builds the normalized payload: a `github.event` object in GitHub's format, made from the parsed event of
+//! any forge.
 //!
 //! The keys and their meaning are GitHub's
 //! (<https://docs.github.com/en/webhooks/webhook-events-and-payloads>), except for `changed_paths`. All texts
@@ -41,7 +41,7 @@ pub(crate) fn pull_request(received: &Webhook, request: &PullRequest) -> String 
     serialize_within_limit(pull_request_payload(received, request))
 }
 
-/// The payload of an event that is neither a push nor a pull request.
+/// Builds the payload of an event that is neither a push nor a pull request.
 pub(crate) fn activity(received: &Webhook, activity: &Activity) -> String {
     let mut payload = match &activity.target {
         BuildTarget::PullRequest(request) => pull_request_payload(received, request),
@@ -94,7 +94,7 @@ fn person_json(person: &Person) -> Value {
     json!({ "login": person.login_or_name(), "name": person.name })
 }
 
-/// A deleted repository is null, as on GitHub.
+/// Builds a pull request's `head` or `base` object. `repo` is null for a deleted repository, as on GitHub.
 fn side_json(side: &Side, fork: bool) -> Value {
     let repo = match side.repository.as_str() {
         "" => Value::Null,
@@ -116,8 +116,8 @@ fn repository_json(repository: &Repository) -> Value {
     })
 }
 
-/// Converts to text within the size limit. First drops the changed paths, then the repository, and at last
-/// everything.
+/// Serializes the payload. If it exceeds `MAX_PAYLOAD_BYTES`, drops `changed_paths` and then `repository`.
+/// Returns an empty string if it is still too large.
 fn serialize_within_limit(mut payload: Value) -> String {
     for dropped in ["changed_paths", "repository"] {
         let text = payload.to_string();

@@ -1,12 +1,12 @@
-//! Checks names of refs and commit ids from outside. Only names that git cannot mistake for anything else
-//! pass.
+//! Validates untrusted ref names and commit ids. Rejects names that git could read as an option or a revision
+//! expression.
 
 use crate::body::{excerpt, no_run};
 use crate::error::malformed;
 use crate::event::{Event, Push, RefChange, RefKind};
 use crate::{ParsedEvent, WebhookError};
 
-/// A commit id from outside.
+/// The result of validating a commit id from a payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CommitId {
     /// 40 or 64 lower-case hexadecimal digits.
@@ -25,7 +25,7 @@ impl CommitId {
         if text.bytes().all(|b| b == b'0') { Self::Zero } else { Self::Id(text.to_ascii_lowercase()) }
     }
 
-    /// The id, or an empty text.
+    /// Returns the id, or an empty string for `Zero` and `Unknown`.
     pub(crate) fn or_empty(&self) -> String {
         match self {
             Self::Id(id) => id.clone(),
@@ -34,7 +34,8 @@ impl CommitId {
     }
 }
 
-/// Converts the move of a ref to a push or a deletion. `after` is required, `before` is not.
+/// Parses a ref update. The inner result is `Ok` for a push, and `Err` for a deletion or for a ref that is
+/// neither a branch nor a tag. Fails if the ref or `after` is invalid; `before` is optional.
 pub(crate) fn parse_ref_update(
     git_ref: &str,
     before: &str,
@@ -56,7 +57,7 @@ pub(crate) fn parse_ref_update(
     }
 }
 
-/// Converts a created or deleted branch or tag. Forges send its short name.
+/// Parses the creation or deletion of a branch or tag. `name` is the short name, which is what forges send.
 pub(crate) fn parse_ref_change(
     kind: &str,
     name: &str,
@@ -65,14 +66,14 @@ pub(crate) fn parse_ref_change(
     let kind = match kind {
         "branch" => RefKind::Branch,
         "tag" => RefKind::Tag,
-        // GitHub announces a new repository this way.
+        // For example, GitHub sends the kind `repository` when a repository is created.
         other => return Ok(Err(no_run(format!("a {:?} is neither a branch nor a tag", excerpt(other))))),
     };
     let git_ref = full_ref(kind, name)?;
     Ok(Ok(RefChange { git_ref, commit: CommitId::parse(commit).or_empty() }))
 }
 
-/// The full name of a branch or tag.
+/// Builds and validates the full ref name of a branch or tag.
 pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, WebhookError> {
     let prefix = match kind {
         RefKind::Branch => "refs/heads/",
@@ -83,20 +84,21 @@ pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, WebhookError
     Ok(git_ref)
 }
 
-/// Refuses a branch name that git could mistake for anything else. An empty name is allowed, because a fork
-/// and its branch may be deleted.
+/// Rejects a branch name that is unsafe to pass to git. Accepts an empty name, because the fork and its
+/// branch may have been deleted.
 pub(crate) fn check_branch_name(name: &str) -> Result<(), WebhookError> {
     if name.is_empty() { Ok(()) } else { full_ref(RefKind::Branch, name).map(drop) }
 }
 
-/// A commit id, which may be cut to seven digits or more. Empty if invalid.
+/// Returns a full or abbreviated commit id (at least seven digits) in lower case, or an empty string if it is
+/// invalid.
 pub(crate) fn parse_short_commit(commit: &str) -> String {
     let usable = (7..=64).contains(&commit.len()) && commit.bytes().all(|b| b.is_ascii_hexdigit());
     if usable { commit.to_ascii_lowercase() } else { String::new() }
 }
 
-/// Refuses a name that git could mistake for anything but a ref. Returns a result for a valid ref that is
-/// neither a branch nor a tag.
+/// Rejects a ref name that is unsafe to pass to git. Returns None for a branch or tag, and a "no run" result
+/// for any other valid ref.
 fn check_ref(git_ref: &str) -> Result<Option<ParsedEvent>, WebhookError> {
     let bad = |why: &str| Err(malformed(format!("ref is {:?}, {why}", excerpt(git_ref))));
     if git_ref.len() > 255 {

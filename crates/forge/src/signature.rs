@@ -54,7 +54,7 @@ pub(crate) fn check(
             headers.get("x-gitlab-token").ok_or(unauthorized("X-Gitlab-Token is missing"))?,
             secret,
         ),
-        // Other forges send SHA-1 in this header.
+        // Bitbucket sends SHA-256 in `X-Hub-Signature`, although other forges use that header for SHA-1.
         Forge::Bitbucket | Forge::BitbucketDataCenter => {
             let provided =
                 headers.get("x-hub-signature").ok_or(unauthorized("X-Hub-Signature is missing"))?;
@@ -87,8 +87,8 @@ fn check_hex(provided: &str, body: &[u8], secret: &str) -> Result<(), WebhookErr
         .map_err(|_| unauthorized("it does not match the body"))
 }
 
-/// Compares a secret that is sent as plain text. Compares digests, so that the time reveals neither the
-/// length nor the beginning of the secret.
+/// Checks a token that is sent as plain text. Compares HMACs of both values, so that timing reveals neither
+/// the length nor a prefix of the secret.
 fn check_token(provided: &str, secret: &str) -> Result<(), WebhookError> {
     let provided = mac(secret.as_bytes(), &[provided.as_bytes()])?.finalize().into_bytes();
     mac(secret.as_bytes(), &[secret.as_bytes()])?
@@ -96,7 +96,8 @@ fn check_token(provided: &str, secret: &str) -> Result<(), WebhookError> {
         .map_err(|_| unauthorized("X-Gitlab-Token does not match the secret"))
 }
 
-/// Checks a new webhook secret. If it begins like a signing key of Standard Webhooks, it must be a valid one.
+/// Validates a webhook secret before it is stored. A secret with the Standard Webhooks prefix `whsec_` must
+/// continue with a key in base64.
 pub fn check_secret(secret: &str) -> Result<(), &'static str> {
     signing_key(secret).map(drop)
 }
@@ -111,20 +112,20 @@ fn signing_key(secret: &str) -> Result<Vec<u8>, &'static str> {
     }
 }
 
-/// The message id, if the signature covers it.
+/// Returns the `webhook-id` header if the signature covers it, which only Standard Webhooks signatures do.
 pub(crate) fn signed_id(forge: Forge, headers: &dyn Headers, secret: &str) -> Option<String> {
     let standard =
         forge == Forge::Generic || forge == Forge::GitLab && secret.starts_with(SIGNING_KEY_PREFIX);
     headers.get("webhook-id").filter(|_| standard).map(str::to_owned)
 }
 
-/// Standard Webhooks: one or more signatures `v1,<base64>` over `id.timestamp.body`, separated by spaces.
+/// Verifies a Standard Webhooks signature. The header has space-separated `v1,<base64>` signatures over
+/// `id.timestamp.body`, and one match is enough.
 fn check_standard(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<(), WebhookError> {
     let id = headers.get("webhook-id").ok_or(unauthorized("webhook-id is missing"))?;
     let timestamp = headers.get("webhook-timestamp").ok_or(unauthorized("webhook-timestamp is missing"))?;
     let provided = headers.get("webhook-signature").ok_or(unauthorized("webhook-signature is missing"))?;
-    // Some senders show the key without its prefix. A self-chosen secret may also look like base64, so try
-    // both keys.
+    // A secret without the `whsec_` prefix may be a base64 key or a plain password. Try both readings.
     let bare = STANDARD.decode(secret).ok().filter(|key| !key.is_empty());
     let keys = [Some(signing_key(secret).map_err(unauthorized)?), bare];
     let seconds: u64 = timestamp.parse().map_err(|_| unauthorized("webhook-timestamp is not a number"))?;

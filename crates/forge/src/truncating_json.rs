@@ -1,43 +1,45 @@
-//! Reads JSON and shortens its lists while it does, so that a large body never becomes a large tree.
+//! A JSON parser that truncates lists while parsing, so that a large body never takes much memory.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-/// Limits the memory of a tree, in bytes. Payloads of real forges reach their limit as JSON first.
+/// Limits the estimated memory of one parsed object. Real payloads hit `max_text_bytes` before this limit.
 const MAX_TREE_BYTES: usize = 16 << 20;
-/// Approximate memory use of a value without its text, and the extra cost of a non-empty object.
+/// Estimated memory of one JSON value, not counting string contents. A non-empty object also costs
+/// `OBJECT_OVERHEAD_BYTES`.
 const VALUE_OVERHEAD_BYTES: usize = 64;
 const OBJECT_OVERHEAD_BYTES: usize = 640;
-/// Limits the number of lists that are reported as shortened, and the characters of each name.
+/// At most this many shortened lists are reported. Their paths are truncated to `MAX_PATH_CHARS`.
 const MAX_REPORTED_LISTS: usize = 10;
 const MAX_PATH_CHARS: usize = 200;
 
-/// Why a text was not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadError {
-    /// It is too large even with its lists shortened.
+    /// The object exceeds a size limit even with its lists shortened.
     TooLarge,
-    /// It is not a JSON object.
+    /// The input is not a JSON object.
     Invalid,
 }
 
-/// Reads objects with at most a certain number of elements in each list.
+/// Parses JSON objects and keeps only the first `max_elements` elements of each list.
 pub(crate) struct TruncatingReader {
     max_elements: usize,
     max_text_bytes: usize,
-    /// The bytes of the current object so far: as a tree, and at least as JSON.
+    /// `tree` is the estimated memory of the object parsed so far, and `text` is a lower bound on its size as
+    /// JSON. Both are in bytes.
     tree: usize,
     text: usize,
-    /// Where the current value is, as in `commits[].added`.
+    /// The path of the value being parsed, such as `commits[].added`.
     path: String,
-    /// The longest of the shortened lists, with their original lengths. The longest comes first.
+    /// The paths and original lengths of the longest shortened lists, longest first.
     shortened: Vec<(String, usize)>,
 }
 
 impl TruncatingReader {
-    /// `max_text_bytes` limits the texts of each object together, in bytes.
+    /// Creates a reader. `max_text_bytes` limits the total size of the keys and strings in each parsed
+    /// object.
     pub(crate) fn new(max_elements: usize, max_text_bytes: usize) -> Self {
         Self { max_elements, max_text_bytes, tree: 0, text: 0, path: String::new(), shortened: Vec::new() }
     }
@@ -48,24 +50,24 @@ impl TruncatingReader {
         let mut json = serde_json::Deserializer::from_slice(json);
         match self.deserialize(&mut json).and_then(|value| json.end().map(|()| value)) {
             Ok(Value::Object(object)) => Ok(object),
-            Err(_) if self.is_full() => Err(ReadError::TooLarge),
+            Err(_) if self.is_over_limit() => Err(ReadError::TooLarge),
             _ => Err(ReadError::Invalid),
         }
     }
 
-    /// The lists that were shortened, as in `commits (4000)`.
+    /// Returns each shortened list as its path and original length, such as `commits (4000)`.
     pub(crate) fn shortened(&self) -> Vec<String> {
         self.shortened.iter().map(|(place, count)| format!("{place} ({count})")).collect()
     }
 
-    fn is_full(&self) -> bool {
+    fn is_over_limit(&self) -> bool {
         self.tree > MAX_TREE_BYTES || self.text > self.max_text_bytes
     }
 
     fn charge<E: Error>(&mut self, tree: usize, text: &str) -> Result<(), E> {
         self.tree += tree + text.len();
         self.text += text.len() + 1;
-        if self.is_full() { Err(E::custom("too large")) } else { Ok(()) }
+        if self.is_over_limit() { Err(E::custom("too large")) } else { Ok(()) }
     }
 
     fn scalar<E: Error>(&mut self, value: impl Into<Value>) -> Result<Value, E> {

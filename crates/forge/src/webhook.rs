@@ -11,7 +11,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {
     pub forge: Forge,
-    /// The forge's id of the delivery with a prefix (`github:<id>`). Empty when the forge sent none.
+    /// The forge's name and delivery id, such as `github:<id>`. Empty if the forge sent no id.
     pub key: String,
     /// The forge's name of the event, at most 100 characters.
     pub event_name: String,
@@ -19,18 +19,18 @@ pub struct Webhook {
     pub repository: Repository,
     /// The person who caused the event, according to the forge. Never taken from the author of a commit.
     pub sender: Person,
-    /// SHA-256 of the event name and the body, so the same body under a new delivery id is the same delivery.
-    /// If the signature covers the delivery id, only that id is hashed: then the sender decides which
-    /// deliveries are the same.
+    /// A SHA-256 hash for deduplication. It covers the event name and the body, so replaying a body under a
+    /// new delivery id starts no new run. If the delivery id is signed, the hash covers only that id, which
+    /// lets the sender decide what counts as a duplicate.
     pub digest: [u8; 32],
     /// The events in the webhook, in the order of the body. Usually one; several if a push moved several
     /// refs. Never empty.
     pub events: Vec<ParsedEvent>,
-    /// The body as JSON.
+    /// The JSON body, after any form decoding.
     pub json: Vec<u8>,
 }
 
-/// Checks and reads a webhook.
+/// Verifies and parses a webhook.
 ///
 /// The signature is checked over the raw bytes, in constant time, before anything is parsed. `now` is in
 /// seconds since 1970 and is used for signatures that carry a time.

@@ -19,16 +19,16 @@ use super::staging::{self, Commit};
 use super::{CloneUrl, Error, Mirrors, ResolvedRef, check_ref};
 use egress::Trust;
 
-/// Directory of all these mirrors, beside those of the repositories. It is not a repository's id.
+/// The directory for action mirrors, next to the repository mirrors. Its name is not a valid repository id.
 const ACTIONS: &str = "actions";
-/// What a server's default branch is called.
+/// The ref that points to a server's default branch.
 const HEAD: &str = "HEAD";
 /// The mode that git gives to symbolic links.
-const LINK: &str = "120000";
-/// How many symbolic links are followed from one file to the next.
+const SYMLINK_MODE: &str = "120000";
+/// Maximum length of a chain of symbolic links when reading a file.
 const MAX_LINKS: usize = 8;
-/// Error texts of git and forges for a missing repository. Forges answer the same for a private one, or ask for a
-/// password.
+/// Fragments of git's error output that mean the repository is missing. A private repository looks the same,
+/// or makes the server ask for a password.
 const NO_REPOSITORY_MESSAGES: [&str; 7] = [
     "Repository not found",
     "/' not found",
@@ -36,13 +36,14 @@ const NO_REPOSITORY_MESSAGES: [&str; 7] = [
     "does not appear to be a git repository",
     "could not read Username",
     "Authentication failed",
-    // It has moved. Git must not follow the server to another one.
+    // A redirect: the repository has moved, and git is not allowed to follow redirects.
     "returned error: 30",
 ];
 /// The git server's error text for a missing commit.
 const NO_COMMIT_MESSAGE: &str = "not our ref";
 
-/// A repository with actions, and whether its server was named by the configuration or by a workflow file.
+/// A repository that contains actions. `trust` says whether the URL came from the configuration or from a
+/// workflow file.
 #[derive(Debug, Clone)]
 pub struct ActionRepository {
     pub url: CloneUrl,
@@ -50,8 +51,8 @@ pub struct ActionRepository {
 }
 
 impl Mirrors {
-    /// The commit that a branch, tag or commit id names now. As on GitHub, a tag wins over a branch of the
-    /// same name. A full commit id that the mirror has needs no network.
+    /// Resolves a branch, tag or commit id to a commit and fetches it. As on GitHub, a tag wins over a branch
+    /// of the same name. A full commit id that is already in the mirror is not fetched again.
     ///
     /// # Errors
     /// [`Error::BadRef`], [`Error::NoSuchCommit`] if the repository or the ref is missing or may not be read,
@@ -66,12 +67,12 @@ impl Mirrors {
         Ok(fetched.map_err(|error| add_context(error, repository, git_ref))?.1)
     }
 
-    /// A mirror with the commit that a branch, tag or commit id names now, or that of the default branch for an
-    /// empty ref. As in `actions/checkout`, a branch wins over a tag. The ref of the result is its full name.
-    /// The mirror has other commits and other refs only `with_history`.
+    /// Fetches a branch, tag or commit of another repository, and returns the mirror's path with the full ref
+    /// and its commit. An empty `git_ref` means the default branch. As in `actions/checkout`, a branch wins
+    /// over a tag of the same name. The fetch is shallow unless `with_history` is set.
     ///
     /// # Errors
-    /// As [`Mirrors::resolve_action`].
+    /// Fails in the same cases as [`Mirrors::resolve_action`].
     pub async fn fetch_other_repository(
         &self,
         repository: &ActionRepository,
@@ -92,7 +93,7 @@ impl Mirrors {
         Ok((mirror, ResolvedRef { commit, ..point }))
     }
 
-    /// Fetches a tag as it was created, so that `git describe` finds it.
+    /// Fetches the tag itself, not only its commit, so that `git describe` finds it.
     async fn ensure_tag(
         &self,
         repository: &ActionRepository,
@@ -107,7 +108,8 @@ impl Mirrors {
         self.fetch_action(repository, mirror, &tag.git_ref, &tag.git_ref).await
     }
 
-    /// Has a mirror of its own, because the other one is shallow.
+    /// Fetches the full history, and returns the mirror's path and the commit. Uses a separate mirror,
+    /// because the regular action mirror is shallow.
     async fn ensure_history(
         &self,
         repository: &ActionRepository,
@@ -116,18 +118,19 @@ impl Mirrors {
         let mirror = self.action_mirror(repository).with_extension("history");
         let lock = self.lock(&mirror);
         let _guard = lock.lock().await;
-        self.open_action(&mirror).await?;
+        self.prepare_action_mirror(&mirror).await?;
         self.fetch(&mirror, &repository.url, &point.git_ref, &point.commit, repository.trust).await?;
         let commit = self.resolve(&mirror, &point.commit).await;
         Ok((mirror, commit.ok_or_else(|| missing(repository, &point.commit))?))
     }
 
-    /// A file at a commit that [`Mirrors::resolve_action`] has returned, on any node. Fetches the commit if
-    /// this mirror does not have it. None if there is no such file or it is larger than a workflow may be.
-    /// Follows symbolic links from file to file within the repository.
+    /// Reads a file at a commit that [`Mirrors::resolve_action`] returned, possibly on another node. Fetches
+    /// the commit if needed, and follows symbolic links to other files in the repository. Returns None if the
+    /// file is missing or exceeds the size limit for workflow files.
     ///
     /// # Errors
-    /// As [`Mirrors::resolve_action`]. [`Error::BadPath`] for a path that leaves the repository.
+    /// Fails in the same cases as [`Mirrors::resolve_action`], and with [`Error::BadPath`] if the path leaves
+    /// the repository.
     pub async fn read_action_file(
         &self,
         repository: &ActionRepository,
@@ -136,10 +139,10 @@ impl Mirrors {
     ) -> Result<Option<Vec<u8>>, Error> {
         let parts = components(path)?;
         let (mirror, commit) = self.ensure_stored_commit(repository, commit).await?;
-        self.read_linked(&mirror, &commit, parts).await
+        self.read_following_links(&mirror, &commit, parts).await
     }
 
-    pub(super) async fn read_linked(
+    pub(super) async fn read_following_links(
         &self,
         mirror: &Path,
         commit: &str,
@@ -150,7 +153,7 @@ impl Mirrors {
                 break;
             }
             match self.read_entry(mirror, commit, &parts.join("/")).await? {
-                Some((mode, target)) if mode == LINK => match link_target(parts, &target) {
+                Some((mode, target)) if mode == SYMLINK_MODE => match link_target(parts, &target) {
                     Some(next) => parts = next,
                     None => return Ok(None),
                 },
@@ -160,15 +163,15 @@ impl Mirrors {
         Ok(None)
     }
 
-    /// Writes all files of a commit to the directory `to`, and replaces what is there. The directory appears
-    /// when it is complete, and a job may then change it. `owner` is as in [`Checkout`](crate::Checkout).
-    /// Fetches the commit if needed.
+    /// Writes all files of a commit to the directory `to`, replacing its contents. Fetches the commit if
+    /// needed. `owner` is the user and group that get the files, as in [`Checkout`](crate::Checkout).
     ///
-    /// Git works beside `to` until then, so no container may see the parent directory yet. Symbolic links are
-    /// kept as they are, also those that lead out of the directory: only the job may follow them.
+    /// The tree is built next to `to` and then renamed, so the parent directory must not be mounted in a
+    /// container yet. Symbolic links are kept even if they point outside the tree, so only the job may follow
+    /// them.
     ///
     /// # Errors
-    /// As [`Mirrors::resolve_action`], or `to` cannot be written.
+    /// Fails in the same cases as [`Mirrors::resolve_action`], or if `to` cannot be written.
     pub async fn extract_action(
         &self,
         repository: &ActionRepository,
@@ -177,7 +180,7 @@ impl Mirrors {
         owner: Option<(u32, u32)>,
     ) -> Result<(), Error> {
         let (mirror, commit) = self.ensure_stored_commit(repository, commit).await?;
-        // No ref has a `~`, so this is not the directory of another version.
+        // Ref names cannot contain `~`, so the temporary name cannot clash with another version's directory.
         let mut name = to.file_name().map(OsString::from).unwrap_or_default();
         name.push("~");
         let (tree, to) = (to.with_file_name(name), to.to_owned());
@@ -210,11 +213,11 @@ impl Mirrors {
         .await
     }
 
-    /// As [`Mirrors::extract_action`], into `path` below a directory that a job already controls. Git works in
-    /// `staging`, which no container sees.
+    /// Extracts an action into `path` below `actions`, a directory that a running job can write to. The tree
+    /// is first built in `staging`, which no container can see.
     ///
     /// # Errors
-    /// As [`Mirrors::extract_action`].
+    /// Fails in the same cases as [`Mirrors::extract_action`].
     pub async fn add_action(
         &self,
         repository: &ActionRepository,
@@ -230,7 +233,7 @@ impl Mirrors {
     }
 
     /// Removes mirrors of actions that have not been used for a long time, except those being fetched.
-    pub(super) async fn forget_actions(&self) -> io::Result<()> {
+    pub(super) async fn remove_unused_actions(&self) -> io::Result<()> {
         let mut mirrors = match tokio::fs::read_dir(self.root.join(ACTIONS)).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             mirrors => mirrors?,
@@ -247,7 +250,8 @@ impl Mirrors {
         Ok(())
     }
 
-    /// Where the mirror of a repository is. What was fetched with credentials is kept apart.
+    /// Returns the path of a repository's action mirror. Fetches with and without credentials use separate
+    /// mirrors.
     fn action_mirror(&self, repository: &ActionRepository) -> PathBuf {
         let trust = match repository.trust {
             Trust::Registered => "registered",
@@ -261,12 +265,12 @@ impl Mirrors {
         self.root.join(ACTIONS).join(&hex::encode(name)[..40])
     }
 
-    /// Creates the repository's mirror if there is none, and marks it as used. The caller has the lock.
-    async fn open_action(&self, mirror: &Path) -> Result<(), Error> {
+    /// Creates the mirror if it does not exist, and marks it as used. The caller must hold the mirror's lock.
+    async fn prepare_action_mirror(&self, mirror: &Path) -> Result<(), Error> {
         let all = self.root.join(ACTIONS);
         blocking("make the directory of actions", move || {
             fs::create_dir_all(&all)?;
-            // The mirrors' names depend on passwords, so nobody else may list them.
+            // The mirrors may hold private repositories, so no other user may list or read them.
             fs::set_permissions(&all, Permissions::from_mode(0o700))
         })
         .await?;
@@ -274,8 +278,9 @@ impl Mirrors {
         mark_as_used(mirror)
     }
 
-    /// A mirror that was fetched with credentials may have what these ones may not read, so the server must be
-    /// asked.
+    /// Asks the server whether the URL's credentials may read the repository. The mirror's contents prove
+    /// nothing, because they may have been fetched with other credentials. Does nothing for a URL without
+    /// credentials.
     pub(super) async fn check_access(
         &self,
         repository: &ActionRepository,
@@ -290,7 +295,8 @@ impl Mirrors {
             .map_err(|error| add_context(error, repository, wanted))
     }
 
-    /// Asks the server for the commit of a ref, and for its full name. A short name is of the first of `kinds` that has it.
+    /// Asks the server for a ref's full name and commit. A short name is looked up under each of `kinds`
+    /// (`heads`, `tags`) in order.
     async fn query_ref(
         &self,
         repository: &ActionRepository,
@@ -301,16 +307,16 @@ impl Mirrors {
         {
             let lock = self.lock(&mirror);
             let _guard = lock.lock().await;
-            self.open_action(&mirror).await?;
+            self.prepare_action_mirror(&mirror).await?;
         }
-        // Without the options, servers list all refs, and forges have some for each pull request.
+        // Without `--tags --heads`, the server lists all refs, including those of every pull request.
         let (options, names): (&[&str], _) = match git_ref.starts_with("refs/") || git_ref == HEAD {
             true => (&["--symref"], vec![git_ref.to_owned()]),
             false => {
                 (&["--tags", "--heads"], kinds.iter().map(|kind| format!("refs/{kind}/{git_ref}")).collect())
             }
         };
-        // The server shows the commit of an annotated tag under the tag's name with `^{}`.
+        // The server lists an annotated tag's commit as `NAME^{}`, so look for that name first.
         let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
         let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
         let mut args = vec!["ls-remote"];
@@ -319,9 +325,9 @@ impl Mirrors {
         args.extend(names.iter().map(String::as_str));
         let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
         let output = String::from_utf8_lossy(&output);
-        // The server also lists longer names that end like this one.
+        // `ls-remote` matches patterns by suffix, so the output may include other refs.
         let refs: Vec<_> = output.lines().filter_map(|line| line.split_once('\t')).collect();
-        // `HEAD` is listed twice: with the branch that it stands for, and with its commit.
+        // `HEAD` is listed twice: once with the branch that it points to, and once with its commit.
         let branch = refs.iter().find_map(|(id, _)| id.strip_prefix("ref: "));
         let is_of = |name: &String, (id, found): &(&str, &str)| found == name && is_commit_id(id);
         let found = names.iter().find_map(|name| refs.iter().find(|one| is_of(name, one)));
@@ -331,7 +337,7 @@ impl Mirrors {
         Ok(ResolvedRef { git_ref, commit: (*id).to_owned() })
     }
 
-    /// Asks the server what a branch, tag or commit id names.
+    /// Resolves a branch or tag on the server. For a full commit id, only checks access to the repository.
     async fn look_up_action(
         &self,
         repository: &ActionRepository,
@@ -349,7 +355,8 @@ impl Mirrors {
         })
     }
 
-    /// Like [`Mirrors::ensure_action_commit`], for a commit that a caller has stored.
+    /// Validates a previously resolved commit id and checks access to the repository, then calls
+    /// [`Mirrors::ensure_action_commit`].
     async fn ensure_stored_commit(
         &self,
         repository: &ActionRepository,
@@ -364,8 +371,8 @@ impl Mirrors {
             .map_err(|error| add_context(error, repository, commit))
     }
 
-    /// Makes sure that the mirror has the commit. Returns the mirror and the commit. An annotated tag's own
-    /// id also leads to its commit.
+    /// Fetches a commit unless the mirror already has it. Returns the mirror's path and the commit id. If
+    /// `id` is an annotated tag's object id, returns the tagged commit.
     async fn ensure_action_commit(
         &self,
         repository: &ActionRepository,
@@ -374,18 +381,18 @@ impl Mirrors {
         let mirror = self.action_mirror(repository);
         let lock = self.lock(&mirror);
         let _guard = lock.lock().await;
-        self.open_action(&mirror).await?;
+        self.prepare_action_mirror(&mirror).await?;
         if let Some(commit) = self.resolve(&mirror, id).await {
             return Ok((mirror, commit));
         }
-        // The ref tells the server at the next fetch which files are already here.
+        // Keep a ref to the commit, so that later fetches can tell the server which objects are already here.
         self.fetch_action(repository, &mirror, id, &format!("refs/troupe/{id}")).await?;
         let commit = self.resolve(&mirror, id).await.ok_or_else(|| missing(repository, id))?;
         Ok((mirror, commit))
     }
 
-    /// Fetches one commit or tag into the ref `to`, without its history. If the server gives only branches and tags, fetches all of
-    /// them.
+    /// Fetches one commit or tag into the ref `to`, without history. If the server refuses that, falls back
+    /// to fetching all branches and tags.
     async fn fetch_action(
         &self,
         repository: &ActionRepository,
@@ -413,7 +420,7 @@ impl Mirrors {
             done => return done.map(drop),
         }
         let all = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
-        // Git refuses this option in a mirror that has all history.
+        // Git rejects `--unshallow` in a repository that is not shallow.
         let how: &[&str] =
             if mirror.join("shallow").exists() { &["--prune", "--unshallow"] } else { &["--prune"] };
         git.run(&fetch(how, &all)).await.map(drop)
@@ -425,7 +432,7 @@ async fn blocking(action: &str, work: impl FnOnce() -> io::Result<()> + Send + '
     done.map_err(|source| Error::Io { action: action.to_owned(), source })
 }
 
-/// The path that a symbolic link at `from` leads to. None if that is outside of the repository.
+/// Resolves the target of the symbolic link at `from`. Returns None if the target is outside the repository.
 fn link_target(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
     let mut parts = from;
     parts.pop();
@@ -448,7 +455,8 @@ fn missing(repository: &ActionRepository, wanted: &str) -> Error {
     Error::NoSuchCommit { wanted: wanted.to_owned(), url: repository.url.redacted() }
 }
 
-/// Adds the repository and ref to an error, and recognises a missing one, for which trying again is no use.
+/// Adds the repository and ref to an error. Maps a missing repository or commit to `NoSuchCommit`, because
+/// retrying cannot help.
 fn add_context(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
     let named = |action: String| format!("{action} for {git_ref} of {}", repository.url);
     match error {

@@ -9,20 +9,20 @@ use super::git::Git;
 use super::mirror::Mirrors;
 use super::{Error, check_ref};
 
-/// Maximum number of changed paths, in git's order of paths. Paths after that count as unchanged. (GitHub's
-/// limit is 300.)
+/// Maximum number of changed paths that filters see. Later paths, in git's sort order, count as unchanged.
+/// GitHub's limit is 300.
 pub const MAX_CHANGED_PATHS: usize = 3000;
-/// Maximum size of the list: 300 bytes a path.
+/// Limits the output of `git diff-tree`, allowing an average of 300 bytes per path.
 const MAX_BYTES: u64 = 300 * MAX_CHANGED_PATHS as u64;
-/// The id of a tree without files. Every git knows it, even if it was never written.
+/// The id of the empty tree. Git knows this object even if the repository does not store it.
 const EMPTY_TREE: &str = "4b825dc642cb6eb9a060e54bf8d69288fbee4904";
 const EMPTY_TREE_SHA256: &str = "6ef19b41225c5369f1c104d45d8d85efa9b057b53b14b4b9b939dd74decc5321";
 
 impl Mirrors {
-    /// Paths that a push changed: all that differ between the commits `before` and `after`, as in GitHub's
-    /// two-dot diff. If `before` is empty or zeros (a new ref) or missing (after a forced push), these are
-    /// the changes since the ref left the default branch. For a commit on the default branch, these are that
-    /// commit's own changes.
+    /// Returns the paths that differ between `before` and `after`, like GitHub's two-dot diff. `before` may
+    /// be empty or all zeros (a new ref), or missing from the mirror (a force push). In that case, compares
+    /// `after` with the point where it left the default branch, or with its parent if it is on the default
+    /// branch.
     ///
     /// # Errors
     /// [`Error::BadRef`], or git's failure. The mirror must have `after`: see [`Mirrors::ensure`].
@@ -42,11 +42,12 @@ impl Mirrors {
         self.diff_paths(&dir, &from, after).await
     }
 
-    /// Paths that a pull request changes: the changes of its head since it left the base, as in GitHub's
-    /// three-dot diff. Without a common ancestor, all paths that differ.
+    /// Returns the paths that a pull request's head has changed since it left the base, like GitHub's
+    /// three-dot diff. Without a common ancestor, returns all paths that differ.
     ///
-    /// A base that has merged the head no longer shows that. So `bases` may list earlier states of the base after
-    /// it, and the first that lacks the head counts. None if there is no such state.
+    /// The diff is empty once the head is merged into the base. `bases` therefore lists the current base and
+    /// then earlier base commits, and the first that does not contain the head is used. Returns None if there
+    /// is no such commit.
     ///
     /// # Errors
     /// [`Error::BadRef`], or git's failure. The mirror must have the head.
@@ -69,7 +70,7 @@ impl Mirrors {
         Ok(None)
     }
 
-    /// The commit or tree to compare with when the state before a push is unknown.
+    /// Returns the commit or tree to diff against when the ref's previous commit is unknown.
     async fn comparison_base(&self, dir: &Path, repo: RepoId, commit: &str) -> Result<String, Error> {
         let default = self.default_branch(repo).await?;
         if let Some(left) = self.merge_base(dir, &default, commit).await
@@ -82,7 +83,7 @@ impl Mirrors {
         Ok(parent.unwrap_or_else(|| empty.to_owned()))
     }
 
-    /// The common ancestor of two commits. None if they have none, or if one of them is missing.
+    /// Returns the common ancestor of two commits. None if they have none, or if one of them is missing.
     pub(super) async fn merge_base(&self, dir: &Path, one: &str, other: &str) -> Option<String> {
         let git = Git::new(dir, self.fetch_timeout);
         let found = git.run(&["merge-base", "--end-of-options", one, other]).await.ok()?;
@@ -94,7 +95,7 @@ impl Mirrors {
         // List a renamed file as one deleted and one added, because a filter may match either path.
         let args = ["diff-tree", "-r", "-z", "--name-only", "--no-renames", "--end-of-options", from, to];
         let listed = git.run_truncated(&args, MAX_BYTES).await?;
-        // A path that was cut off has no NUL at its end.
+        // Paths end in NUL. Drop anything after the last NUL: it is a path that the size limit cut off.
         let whole = listed.iter().rposition(|byte| *byte == 0).map_or(&[][..], |end| &listed[..end]);
         let paths = whole.split(|byte| *byte == 0).filter(|path| !path.is_empty());
         Ok(paths.take(MAX_CHANGED_PATHS).map(|path| String::from_utf8_lossy(path).into_owned()).collect())

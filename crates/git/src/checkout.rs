@@ -24,38 +24,42 @@ use super::{Error, overlay};
 pub struct Checkout {
     /// A mirror that has the commit.
     pub mirror: PathBuf,
-    /// The path of the mirror's objects in the container. None copies the objects of the commit and its
-    /// history instead, so that the job sees no others.
+    /// The path at which the container sees the mirror's objects. If None, the checkout gets its own copy of
+    /// the objects that it needs, so that the job can read no other commits.
     pub objects_seen_at: Option<String>,
     /// URL of `origin`, without credentials.
     pub origin: String,
-    /// Added to the configuration of the repository in the workspace.
+    /// Text to append to the checkout's `.git/config`.
     pub config: String,
-    /// A directory that no container sees, on the workspace's file system. Deleted and created again.
+    /// A scratch directory on the workspace's file system that no container can see. The checkout deletes and
+    /// recreates it.
     pub staging: PathBuf,
     pub workspace: PathBuf,
-    /// Relative to the workspace. Empty means the workspace itself. The existing content is replaced.
+    /// The destination, relative to the workspace. Empty means the workspace itself. Existing content is
+    /// replaced.
     pub path: String,
-    /// The commit of an earlier checkout there, which the mirror has. If set, only its files are replaced.
+    /// The commit that an earlier checkout left at `path`. It must be in the mirror. If set, only that
+    /// commit's files are replaced and untracked files are kept.
     pub over: Option<String>,
-    /// The full ref that was pushed; names the branch to create. May be empty.
+    /// The full ref to check out. For a branch, a local branch of that name is created. May be empty.
     pub git_ref: String,
     pub commit: String,
-    /// Number of commits of history. 0 means all history with all branches and tags.
+    /// How many commits of history to include. 0 means the full history with all branches and tags.
     pub depth: u32,
     /// Whether to include all tags. Otherwise only the pushed tag is included, if a tag was pushed.
     pub tags: bool,
-    /// Checks out only some files.
+    /// If set, only the matching files are checked out.
     pub sparse: Option<Sparse>,
     pub submodules: Option<Submodules>,
-    /// Large files (Git LFS) of the repository, but not of its submodules.
+    /// If set, Git LFS files are downloaded for the repository, but not for its submodules.
     pub large_files: Option<LargeFiles>,
-    /// User and group that own the files: those of the container's processes. None leaves them to this
-    /// process's user.
+    /// The user and group ids that should own the files, normally those of the container's processes. If
+    /// None, the node's own user owns them.
     pub owner: Option<(u32, u32)>,
-    /// Timeout for git.
+    /// Timeout for each git command.
     pub timeout: Duration,
-    /// Held while anything is written into the workspace, even after this future was dropped.
+    /// A token that is held until writes to the workspace have ended, so that the caller can wait for them
+    /// even after dropping the checkout's future.
     pub writing: Option<TaskTrackerToken>,
 }
 
@@ -81,7 +85,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         .map_err(io("make the staging directory"))?;
     let output = wanted.stage(&tree).await?;
     let earlier = match &wanted.over {
-        Some(commit) => Some(overlay::tracked(&wanted.mirror, commit, wanted.timeout).await?),
+        Some(commit) => Some(overlay::tracked_paths(&wanted.mirror, commit, wanted.timeout).await?),
         None => None,
     };
     let (workspace, staging, owner) = (wanted.workspace.clone(), wanted.staging.clone(), wanted.owner);
@@ -124,8 +128,8 @@ impl Checkout {
             output.push(lfs::fill(tree, &self.mirror, &self.commit, from, self.timeout).await?);
         }
         match &self.objects_seen_at {
-            Some(objects) => staging::share(tree, objects).await?,
-            None => staging::own(tree, self.timeout).await?,
+            Some(objects) => staging::borrow_objects(tree, objects).await?,
+            None => staging::copy_objects(tree, self.timeout).await?,
         }
         if !self.config.is_empty() {
             let config = tree.join(".git/config");
@@ -138,7 +142,7 @@ impl Checkout {
     }
 }
 
-/// Splits a relative path and refuses `..`.
+/// Splits a relative path into its components. Rejects absolute paths and `..`.
 pub(super) fn components(path: &str) -> Result<Vec<String>, Error> {
     let bad = || Error::BadPath { found: path.chars().take(80).collect() };
     if path.len() > 1024 || path.contains('\0') {
@@ -175,8 +179,9 @@ pub(super) fn change_owner(directory: &Path, (user, group): (u32, u32)) -> io::R
     })
 }
 
-/// Moves the content of `tree` to `workspace/parts`, replacing what is there, or only the `earlier` files. The
-/// directories on that path get the same owner, because git refuses to work in directories of another user.
+/// Moves the contents of `tree` to `workspace/parts`. Replaces everything there, or only the `earlier` files
+/// if they are given. Also gives the directories on that path to `owner`, because git refuses to work in
+/// another user's directory.
 pub(super) fn move_into_workspace(
     tree: &Path,
     workspace: &Path,

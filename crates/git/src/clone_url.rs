@@ -7,16 +7,17 @@ use base64::engine::general_purpose::STANDARD;
 use domain::names;
 use url::Url;
 
-/// A URL that git may fetch from, with its credentials. The scheme is `https`, `http`, `ssh` or `git`, and
-/// there is a host. `Display` and `Debug` leave out the credentials.
+/// A URL that git may fetch from, with its credentials. It has a host, and its scheme is `https`, `http`,
+/// `ssh` or `git`. `Display` and `Debug` leave out the credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CloneUrl {
-    /// Has no password.
+    /// The URL without its password, which is kept in `credentials`.
     url: Url,
     credentials: Credentials,
 }
 
-/// What a repository is fetched with. Has no `Debug`, so that it cannot be printed by mistake.
+/// The credentials for fetching a repository. Does not implement `Debug`, so that they cannot be logged by
+/// mistake.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Credentials {
     #[default]
@@ -28,8 +29,8 @@ pub enum Credentials {
 }
 
 impl Credentials {
-    /// Removes the password from a server's message, in case the server echoed it: as plain text or as sent
-    /// in the header.
+    /// Masks the password in a server's message, in case the server echoed it. Covers both the plain password
+    /// and its base64 form from the `Authorization` header.
     pub(super) fn redact(&self, words: &str) -> String {
         match self {
             Self::Basic(user, password) if !password.is_empty() => {
@@ -41,7 +42,7 @@ impl Credentials {
     }
 }
 
-/// The user name for a token without one. GitHub requires this name; GitLab, Gitea and Forgejo accept any.
+/// The default user name sent with a token. GitHub requires this name; GitLab, Gitea and Forgejo accept any.
 const TOKEN_USER: &str = "x-access-token";
 /// The user name that Bitbucket requires with a token.
 const BITBUCKET_TOKEN_USER: &str = "x-token-auth";
@@ -51,7 +52,7 @@ const BITBUCKET_TOKEN_USER: &str = "x-token-auth";
 pub enum InvalidCloneUrl {
     #[error("not a URL: {why} (expected https://, http://, ssh:// or git://)")]
     NotAUrl { why: String },
-    /// A scheme that git could be tricked with, or that reads local files.
+    /// The scheme is not allowed. Other schemes could make git run commands or read local files.
     #[error("the scheme {found:?} is not allowed; use https, http, ssh or git")]
     Scheme { found: String },
     /// A missing host, or a host or path that git could take for an option.
@@ -60,11 +61,11 @@ pub enum InvalidCloneUrl {
 }
 
 impl CloneUrl {
-    /// Parses a URL as a person wrote it. The short form `user@host:path` means `ssh://user@host/path`.
+    /// Parses a user-supplied URL. Also accepts `user@host:path` as short for `ssh://user@host/path`.
     ///
     /// # Errors
-    /// [`InvalidCloneUrl`] for every scheme but the four allowed, for `ext::` and other remote helpers, for a leading
-    /// `-` anywhere git could see one, and for control characters.
+    /// [`InvalidCloneUrl`] for every scheme but the four allowed, for `ext::` and other remote helpers, for
+    /// a leading `-` anywhere git could see one, and for control characters.
     pub fn parse(text: &str) -> Result<Self, InvalidCloneUrl> {
         if text.len() > 2048 {
             return Err(InvalidCloneUrl::Part { part: "length", why: "is over 2048 characters" });
@@ -80,7 +81,7 @@ impl CloneUrl {
         if text.starts_with('-') {
             return Err(InvalidCloneUrl::Part { part: "text", why: "begins with -" });
         }
-        let url = match short_ssh(text) {
+        let url = match expand_short_ssh(text) {
             Some(long) => Url::parse(&long),
             None => Url::parse(text),
         }
@@ -108,8 +109,8 @@ impl CloneUrl {
         Ok(parsed)
     }
 
-    /// The same URL, fetched with a token: `TOKEN`, or `USER:TOKEN` where the forge needs a certain user
-    /// name.
+    /// Sets a token as the credentials. `token` is `TOKEN`, or `USER:TOKEN` if the forge needs a specific
+    /// user name.
     ///
     /// # Errors
     /// The URL is not http or https.
@@ -127,7 +128,7 @@ impl CloneUrl {
         Ok(Self { credentials, ..self })
     }
 
-    /// The same URL, fetched with a private key.
+    /// Sets a private SSH key as the credentials.
     ///
     /// # Errors
     /// The URL is not ssh.
@@ -136,12 +137,12 @@ impl CloneUrl {
             let why = "is not ssh; a key can only be used with ssh";
             return Err(InvalidCloneUrl::Part { part: "scheme", why });
         }
-        // ssh refuses a key file whose last line has no line end.
+        // ssh rejects a key file that does not end with a newline.
         let credentials = Credentials::Key(format!("{}\n", key.trim().replace("\r\n", "\n")));
         Ok(Self { credentials, ..self })
     }
 
-    /// The credentials written into the URL, in the form that [`CloneUrl::with_token`] takes.
+    /// Returns the URL's HTTP credentials as `USER:PASSWORD`, the form that [`CloneUrl::with_token`] accepts.
     #[must_use]
     pub fn embedded_token(&self) -> Option<String> {
         match &self.credentials {
@@ -150,7 +151,7 @@ impl CloneUrl {
         }
     }
 
-    /// The URL without credentials, as on git's command line and in messages.
+    /// Returns the URL without credentials, which is safe for git's command line and for messages.
     #[must_use]
     pub fn redacted(&self) -> String {
         let mut url = self.url.clone();
@@ -180,7 +181,7 @@ impl CloneUrl {
         self.url.host_str().unwrap_or_default()
     }
 
-    /// The port in the URL, or the scheme's default.
+    /// Returns the port in the URL, or the scheme's default.
     pub(super) fn port(&self) -> u16 {
         let usual = match self.url.scheme() {
             "https" => 443,
@@ -193,7 +194,7 @@ impl CloneUrl {
 
     /// Resolves a relative URL (`./` or `../`) of a submodule as git does: each `../` removes the last part
     /// of the path. None if it leaves the server or is not a valid URL.
-    fn relative(&self, text: &str) -> Option<Self> {
+    fn join_relative(&self, text: &str) -> Option<Self> {
         let mut parts: Vec<&str> = self.url.path().split('/').filter(|part| !part.is_empty()).collect();
         let mut rest = text;
         loop {
@@ -211,24 +212,26 @@ impl CloneUrl {
         Self::parse(&format!("{server}/{}", parts.join("/"))).ok()
     }
 
-    /// The URL that a submodule of this repository is fetched from, if `text` is one that `.gitmodules` could have.
+    /// Resolves a URL from `.gitmodules` against this repository's URL. Returns None if the result is not a
+    /// valid clone URL.
     #[must_use]
     pub fn submodule(&self, text: &str) -> Option<Self> {
         Some(self.join(text).ok()?.with_scheme_of(self))
     }
 
-    /// Resolves a URL that may be relative to this one. The error is for people, and has no credentials.
+    /// Resolves a URL that may be relative to this one. The error message never contains credentials.
     pub(super) fn join(&self, text: &str) -> Result<Self, String> {
         if !text.starts_with("./") && !text.starts_with("../") {
             return Self::parse(text).map_err(|error| error.to_string());
         }
-        self.relative(text).ok_or_else(|| {
+        self.join_relative(text).ok_or_else(|| {
             let start: String = text.chars().take(80).collect();
             format!("{start:?} is not valid relative to {}", self.redacted())
         })
     }
 
-    /// Changes an SSH URL to HTTP if `other` is an HTTP URL of the same server.
+    /// Rewrites an SSH URL to use the scheme and port of `other`, if `other` is an HTTP(S) URL on the same
+    /// host.
     pub(super) fn with_scheme_of(self, other: &Self) -> Self {
         let same = self.url.scheme() == "ssh" && other.is_http() && self.host() == other.host();
         if !same || self.port() != 22 {
@@ -238,12 +241,10 @@ impl CloneUrl {
         Self::parse(&format!("{server}{}", self.url.path())).unwrap_or(self)
     }
 
-    /// The same URL with the credentials of `other`.
     pub(super) fn with_credentials_of(self, other: &Self) -> Self {
         Self { credentials: other.credentials.clone(), ..self }
     }
 
-    /// The same URL without credentials.
     pub(super) fn without_credentials(self) -> Self {
         Self { credentials: Credentials::Nobody, ..self }
     }
@@ -252,7 +253,7 @@ impl CloneUrl {
         matches!(&self.credentials, Credentials::Basic(_, password) if !password.is_empty())
     }
 
-    /// The repository's name on its server: its path in lower case, without `.git`.
+    /// Returns the repository's name on its server: the URL path in lower case, without `.git`.
     #[must_use]
     pub fn repository(&self) -> String {
         let path = self.url.path().trim_matches('/').to_lowercase();
@@ -262,7 +263,8 @@ impl CloneUrl {
     /// Whether one of these [patterns](names) matches [`CloneUrl::repository`].
     pub(super) fn matches_any(&self, patterns: &[String]) -> bool {
         let name = self.repository();
-        // Some servers resolve such a path to a parent directory, so a prefix match would be unsafe.
+        // A server may decode `%`, `\` or `;` into a step to a parent directory, so names with these
+        // characters must not match by prefix.
         let is_plain = !name.contains(['%', '\\', ';']);
         patterns.iter().any(|one| one == names::ANY || *one == name || is_plain && names::matches(one, &name))
     }
@@ -274,17 +276,17 @@ impl CloneUrl {
     }
 }
 
-/// The user and password in an `http(s)` URL, percent-decoded.
+/// Extracts and percent-decodes the user and password of an HTTP(S) URL.
 fn basic_credentials(url: &Url) -> Credentials {
     let is_http = matches!(url.scheme(), "https" | "http");
     if !is_http || url.username().is_empty() && url.password().is_none() {
         return Credentials::Nobody;
     }
-    Credentials::Basic(decoded(url.username()), decoded(url.password().unwrap_or_default()))
+    Credentials::Basic(percent_decode(url.username()), percent_decode(url.password().unwrap_or_default()))
 }
 
-/// Expands `user@host:path`, which git treats as ssh.
-fn short_ssh(text: &str) -> Option<String> {
+/// Expands git's short SSH form `user@host:path` to an `ssh://` URL. Returns None for any other text.
+fn expand_short_ssh(text: &str) -> Option<String> {
     if text.contains("://") {
         return None;
     }
@@ -292,7 +294,7 @@ fn short_ssh(text: &str) -> Option<String> {
     (address.contains('@') && !address.contains('/')).then(|| format!("ssh://{address}/{path}"))
 }
 
-fn decoded(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut at = 0;

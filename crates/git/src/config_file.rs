@@ -1,5 +1,5 @@
-//! Reads a file in git's configuration format from a commit: `.gitmodules` or `.lfsconfig`. None of it
-//! configures our own git.
+//! Reads `.gitmodules` or `.lfsconfig` from a commit. The settings are returned as data and never applied to
+//! the node's git.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::Error;
 use super::git::Git;
 
-/// Maximum size of such a file.
+/// Maximum size of `.gitmodules` or `.lfsconfig`.
 const MAX_BYTES: u64 = 1024 * 1024;
 
-/// Returns keys as git writes them with their values, in order; nothing if the file is missing. The inner
-/// error says what is wrong with the file.
+/// Returns the file's (key, value) pairs in order, as `git config --list` prints them. A missing file gives
+/// an empty list. The inner error describes an invalid file.
 pub(super) async fn read_config_file(
     mirror: &Path,
     commit: &str,

@@ -1,4 +1,4 @@
-//! Fetches the branches and tags of a repository into a mirror. The caller has the mirror's lock.
+//! Fetches a repository's branches and tags into a mirror. The caller must hold the mirror's lock.
 
 use std::path::Path;
 use std::sync::PoisonError;
@@ -11,7 +11,8 @@ use super::remote::Remote;
 use super::{CloneUrl, Error, Mirrors, check_ref, is_commit_id};
 
 impl Mirrors {
-    /// Also fetches this ref and this commit if they are on no branch or tag. Either may be empty.
+    /// Fetches all branches and tags. Then fetches `git_ref` and `commit` separately if that did not cover
+    /// them. Either may be empty.
     pub(super) async fn fetch(
         &self,
         dir: &Path,
@@ -37,9 +38,9 @@ impl Mirrors {
             all[1],
         ];
         git.run(&args).await?;
-        self.follow_head(dir, &git, &url).await?;
+        self.update_default_branch(dir, &git, &url).await?;
         self.fetched.lock().unwrap_or_else(PoisonError::into_inner).insert(dir.to_owned(), begun);
-        // For example the head of a pull request, which is on no branch here.
+        // Refs outside `refs/heads/` and `refs/tags/`, such as a pull request's head, need their own fetch.
         let elsewhere = ["refs/heads/", "refs/tags/"].iter().all(|known| !git_ref.starts_with(known));
         if git_ref.starts_with("refs/") && elsewhere {
             self.fetch_refspec(dir, from, trust, &format!("+{git_ref}:{git_ref}")).await?;
@@ -51,7 +52,8 @@ impl Mirrors {
         Ok(())
     }
 
-    /// Fetches a commit or ref outside of branches and tags. The server need not have it.
+    /// Fetches a single refspec. A failed fetch is only logged, because the server may not have the ref or
+    /// commit.
     pub(super) async fn fetch_refspec(
         &self,
         dir: &Path,
@@ -75,8 +77,9 @@ impl Mirrors {
         Ok(())
     }
 
-    /// Points the mirror's `HEAD` to the server's default branch. Keeps it if the server does not name one.
-    async fn follow_head(&self, dir: &Path, git: &Git<'_>, url: &str) -> Result<(), Error> {
+    /// Points the mirror's `HEAD` to the server's default branch. Leaves `HEAD` unchanged if the server
+    /// reports no default branch.
+    async fn update_default_branch(&self, dir: &Path, git: &Git<'_>, url: &str) -> Result<(), Error> {
         let output = git.run(&["ls-remote", "--symref", "--end-of-options", url, "HEAD"]).await?;
         let output = String::from_utf8_lossy(&output);
         let head = output.lines().find_map(|line| line.strip_prefix("ref: ")?.strip_suffix("\tHEAD"));

@@ -1,6 +1,6 @@
-//! Runs git hardened: with our configuration only, without hooks or prompts, with a list of allowed
-//! protocols, a deadline and a limit on output. It runs in its own process group, which is killed as a whole,
-//! and no command line has credentials.
+//! Runs git in a restricted setup: no system or user configuration, no hooks or prompts, only allowed
+//! protocols, a timeout and an output limit. Git gets its own process group, so that its children are killed
+//! with it. Credentials never appear on a command line.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -15,12 +15,12 @@ use super::remote::Remote;
 
 /// Limit for git's standard output. Commits and workflow files are smaller.
 const MAX_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
-/// How much of the end of git's error output is kept.
+/// Only this many bytes from the end of git's stderr are kept.
 const KEPT_ERROR_BYTES: usize = 16 * 1024;
-/// A fetch is given up when the server sends less than a byte a second for this many seconds.
+/// A fetch is aborted when the server sends less than one byte per second for this long.
 const STALL_SECONDS: u32 = 120;
 
-/// Faults in objects that do not prevent a fetch. From `git help fsck`, section "FSCK MESSAGES".
+/// Harmless fsck errors that must not fail a fetch. See `git help fsck`, section "FSCK MESSAGES".
 const IGNORED_FSCK_ERRORS: [&str; 16] = [
     "badDate",
     "badDateOverflow",
@@ -48,7 +48,7 @@ pub enum Error {
     #[error("git {action} failed: {stderr}")]
     Failed {
         action: String,
-        /// The end of its error output, without credentials.
+        /// The end of git's stderr, with credentials masked.
         stderr: String,
     },
     /// The server's address is not allowed.
@@ -75,22 +75,22 @@ pub enum Error {
         /// The repository's URL, without credentials.
         url: String,
     },
-    /// A submodule that is refused or cannot be fetched.
+    /// A submodule is invalid or cannot be fetched.
     #[error("submodule {place}: {why}")]
     Submodule {
-        /// Its path.
+        /// The submodule's path.
         place: String,
         why: String,
     },
-    /// Large files that cannot be fetched.
+    /// Git LFS files cannot be fetched.
     #[error("large files (Git LFS): {why}")]
     LargeFiles { why: String },
-    /// More workflow files than the limit.
+    /// A commit's workflow files exceed the limit on their number or total size.
     #[error("{path}: {why}")]
     TooLarge {
         /// The workflow directory.
         path: String,
-        /// Has the number found and the limit.
+        /// A message with the actual amount and the limit.
         why: String,
     },
 }
@@ -114,15 +114,16 @@ impl<'a> Git<'a> {
 
     /// Runs `git ARGS` and returns its standard output.
     pub(super) async fn run<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<Vec<u8>, Error> {
-        Ok(self.run_to(args, &[0]).await?.1)
+        Ok(self.run_accepting(args, &[0]).await?.1)
     }
 
-    /// Runs a command whose exit code 1 means "no". Returns whether it says yes, and its standard output.
-    pub(super) async fn answer<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<(bool, Vec<u8>), Error> {
-        self.run_to(args, &[0, 1]).await
+    /// Runs a git command that uses exit code 1 to mean "no". Returns whether it exited with 0, and its
+    /// standard output.
+    pub(super) async fn run_predicate<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<(bool, Vec<u8>), Error> {
+        self.run_accepting(args, &[0, 1]).await
     }
 
-    async fn run_to<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
+    async fn run_accepting<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
         let action = subcommand(args);
         let ended = tokio::time::timeout(self.deadline, run_to_end(&mut self.command(args), &action)).await;
         let (status, stdout, stderr) = ended
@@ -133,8 +134,8 @@ impl<'a> Git<'a> {
         Err(Error::Failed { action, stderr: self.redacted_stderr(&stderr) })
     }
 
-    /// Runs `git ARGS` and returns at most the first `max_bytes` bytes of its output. git is killed when it has
-    /// written that much.
+    /// Runs `git ARGS` and returns at most the first `max_bytes` bytes of its output. Kills git once that
+    /// limit is reached.
     pub(super) async fn run_truncated<S: AsRef<OsStr>>(
         &self,
         args: &[S],
@@ -177,8 +178,8 @@ impl<'a> Git<'a> {
             ("credential.helper", String::new()),
             ("gc.auto", "0".to_owned()),
             ("maintenance.auto", "false".to_owned()),
-            // A redirect could lead to a server that was not checked, or to another repository under this
-            // one's name.
+            // A redirect could lead to an unchecked server, or put another repository's commits into this
+            // mirror.
             ("http.followRedirects", "false".to_owned()),
             ("http.lowSpeedLimit", "1".to_owned()),
             ("http.lowSpeedTime", STALL_SECONDS.to_string()),
@@ -188,8 +189,8 @@ impl<'a> Git<'a> {
             ("safe.directory", "*".to_owned()),
             ("init.defaultBranch", "main".to_owned()),
         ];
-        // Old history has such dates, names and file modes, and git accepts them everywhere except in a fetch
-        // with fsck.
+        // Old commits often have malformed dates, names or file modes. Git accepts them everywhere except in
+        // a fetch with fsck.
         let harmless = IGNORED_FSCK_ERRORS.iter().map(|id| (format!("fetch.fsck.{id}"), "ignore".to_owned()));
         let (more_config, more_env) =
             self.remote.map(|remote| (remote.config.clone(), remote.env.clone())).unwrap_or_default();
@@ -225,7 +226,7 @@ impl<'a> Git<'a> {
         env
     }
 
-    /// The last 2,000 characters of git's error output, without the password in case the server echoed it.
+    /// Returns the last 2,000 characters of git's stderr. Masks the password, in case the server echoed it.
     fn redacted_stderr(&self, stderr: &[u8]) -> String {
         let mut text = String::from_utf8_lossy(stderr).trim().to_owned();
         if let Some(remote) = self.remote {
@@ -240,13 +241,12 @@ fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
     args.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// git and the processes that it started, such as the one that talks to the server. Dropping this kills them
-/// all.
+/// A git process and its children, such as transport helpers. Dropping this value kills them all.
 struct ProcessGroup(Child);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // `id()` is None once git has been waited for: its process id may belong to another process by now.
+        // `id()` is None once git has been reaped. Its process id may have been reused, so kill nothing.
         let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
         if let Err(error) = kill_process_group(group, Signal::KILL) {
             tracing::warn!(%error, "cannot kill git");
@@ -254,7 +254,7 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Runs the command to its end. Returns its exit status, its output, and the end of its error output.
+/// Runs the command to completion. Returns its exit status, its stdout, and the end of its stderr.
 async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
     let mut group = ProcessGroup(command.spawn().map_err(io)?);
@@ -265,8 +265,8 @@ async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, 
     Ok((group.0.wait().await.map_err(io)?, stdout, stderr))
 }
 
-/// Runs the command until it has written `max_bytes` bytes or ends. Returns the exit status if it ended, and the
-/// start of its output.
+/// Runs the command until it exits or has written `max_bytes` to stdout. Returns its exit status (None if the
+/// limit was reached), its stdout, and the end of its stderr.
 async fn run_until_limit(
     command: &mut Command,
     action: &str,

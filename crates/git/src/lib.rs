@@ -1,7 +1,8 @@
-//! Sources: each node has one mirror per repository and makes workspaces from it.
+//! Fetches and checks out source code. Each node keeps one mirror per repository and builds workspaces from
+//! it.
 //!
-//! Git runs hardened (see `git`), and only in directories that the job cannot write: mirrors and staging
-//! directories.
+//! Git runs in a restricted setup (see the `git` module), and only in mirrors and staging directories, which
+//! jobs cannot write to.
 
 use std::io;
 use std::path::Path;
@@ -37,8 +38,8 @@ pub use mirror::{
 pub use staging::Sparse;
 pub use submodule_checkout::Submodules;
 
-/// Checks a ref, branch, tag or commit given by a person: 1 to 255 characters, no leading `-`, no `..`, no
-/// `@{`, and none of the characters that git forbids.
+/// Validates a user-supplied ref, branch, tag or commit id. It must have 1 to 255 bytes, no leading `-`, no
+/// `..` or `@{`, and no characters that git forbids.
 pub fn check_ref(git_ref: &str) -> Result<(), Error> {
     let forbidden = |c: char| c.is_control() || " ~^:?*[\\".contains(c);
     let bad_part = |part: &str| part.is_empty() || part.starts_with('.') || part.ends_with(".lock");
@@ -53,12 +54,12 @@ pub fn check_ref(git_ref: &str) -> Result<(), Error> {
     if ok { Ok(()) } else { Err(Error::BadRef { found: git_ref.chars().take(80).collect() }) }
 }
 
-/// The start of a path from a commit, escaped for messages, because nobody has checked it.
+/// Truncates and escapes an untrusted path for use in a message.
 fn quote_path(path: &str) -> String {
     path.chars().take(80).flat_map(char::escape_debug).collect()
 }
 
-/// Removes the files of a directory that have not been changed for this long. Keeps its subdirectories.
+/// Removes the files in `directory` that have not been modified within `max_age`. Ignores subdirectories.
 fn remove_old_files(directory: &Path, max_age: Duration) -> io::Result<()> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -68,7 +69,7 @@ fn remove_old_files(directory: &Path, max_age: Duration) -> io::Result<()> {
     for entry in entries {
         let entry = entry?;
         let found = match entry.metadata() {
-            // Deleted in the meantime.
+            // The file was deleted after the directory was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             metadata => metadata?,
         };

@@ -1,6 +1,7 @@
 //! Merges a pull request into its base, in the mirror. No branch changes, and nothing is pushed.
 //!
-//! The result has the text of its commit. With that and the parents, every other node makes the very same commit.
+//! The result includes the raw commit object, so any node that has both parents can recreate the merge commit
+//! with the same id.
 
 use std::path::Path;
 use std::time::Instant;
@@ -12,27 +13,27 @@ use super::git::Git;
 use super::mirror::is_commit_id;
 use super::{Error, Mirrors, Source, check_ref, quote_path};
 
-/// Conflicting paths that are named.
+/// Maximum number of paths listed in a merge conflict message.
 const MAX_LISTED_CONFLICTS: usize = 10;
-/// For the commit that a forge has made. The cluster stores it with the run.
+/// A forge's merge commit is used only up to this size, because the cluster stores it with the run.
 const MAX_OBJECT_BYTES: usize = 8 * 1024;
 const AUTHOR: &str = "Troupe <troupe@troupe.invalid>";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MergeResult {
     Clean(Merge),
-    /// The head is the last commit of the base.
+    /// The head is already the tip of the base branch, so there is nothing to merge.
     Same,
-    /// Why the two cannot be merged, for people.
+    /// The merge is not possible. Holds the reason, as a message for the user.
     Conflict(String),
 }
 
 impl Mirrors {
-    /// Merges `head`, which the mirror has, into the branch that `base` names now. If the forge has merged this head
-    /// under `git_ref`, its commit is used.
+    /// Merges `head`, which must be in the mirror, into the current tip of the `base` branch. Reuses the
+    /// forge's merge commit at `git_ref` if it merges the same two commits.
     ///
     /// # Errors
-    /// As [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure`].
     pub async fn merge(
         &self,
         base: &Source,
@@ -61,17 +62,18 @@ impl Mirrors {
         Ok(MergeResult::Clean(Merge { git_ref: git_ref.to_owned(), commit, object }))
     }
 
-    /// Makes sure that the mirror has a merge. `head` is the head of its pull request.
+    /// Makes sure that the mirror has the merge commit, recreating it from its parents if needed. `head` is
+    /// the pull request's head.
     ///
     /// # Errors
-    /// As [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure`].
     pub async fn ensure_merge(&self, head: &Source, merge: &Merge) -> Result<(), Error> {
         let dir = self.dir(head.repo);
         let at = |commit: &str| Source { commit: commit.to_owned(), ..head.clone() };
         if self.resolve(&dir, &merge.commit).await.is_some() {
             return Ok(());
         }
-        let [base, other] = headers(&merge.object, "parent")[..] else {
+        let [base, other] = header_ids(&merge.object, "parent")[..] else {
             return self.ensure(&at(&merge.commit)).await.map(drop);
         };
         self.ensure(&at(base)).await?;
@@ -79,11 +81,12 @@ impl Mirrors {
         if self
             .merged_tree(&dir, base, other)
             .await?
-            .is_ok_and(|tree| headers(&merge.object, "tree") == [&tree])
+            .is_ok_and(|tree| header_ids(&merge.object, "tree") == [&tree])
         {
             return self.write_commit(&dir, &merge.object).await.map(drop);
         }
-        // Another version of git has merged them differently. If that was the forge's, it still has the commit.
+        // This node's git gives another result than the git that made the merge. If the forge made it, the
+        // commit can still be fetched from there.
         match self.ensure(&at(&merge.commit)).await {
             Err(Error::NoSuchCommit { .. }) => Err(Error::Failed {
                 action: "merge-tree".to_owned(),
@@ -96,7 +99,8 @@ impl Mirrors {
         }
     }
 
-    /// A forge merges some time after its webhook, so its commit may be about an older head or base.
+    /// Returns the forge's merge commit at `git_ref` if its parents are `tip` and `head`. Forges update that
+    /// ref some time after the webhook, so it may be stale.
     async fn forge_merge(
         &self,
         base: &Source,
@@ -112,17 +116,18 @@ impl Mirrors {
         let object = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", &commit]).await?;
         let object = String::from_utf8(object)
             .ok()
-            .filter(|object| object.len() <= MAX_OBJECT_BYTES && headers(object, "parent") == [tip, head]);
+            .filter(|object| object.len() <= MAX_OBJECT_BYTES && header_ids(object, "parent") == [tip, head]);
         Ok(object.map(|object| Merge { git_ref: git_ref.to_owned(), commit, object }))
     }
 
-    /// The tree of a merge, or why there is none.
+    /// Merges two commits and returns the resulting tree's id. The inner error says why they cannot be
+    /// merged.
     async fn merged_tree(&self, dir: &Path, base: &str, head: &str) -> Result<Result<String, String>, Error> {
         if self.merge_base(dir, base, head).await.is_none() {
             return Ok(Err("they have no commit in common".to_owned()));
         }
         let args = ["merge-tree", "--write-tree", "--name-only", "--no-messages", "-z", base, head];
-        let (is_clean, output) = match Git::new(dir, self.fetch_timeout).answer(&args).await {
+        let (is_clean, output) = match Git::new(dir, self.fetch_timeout).run_predicate(&args).await {
             Err(Error::Failed { stderr, .. }) if stderr.contains("usage: git merge-tree") => {
                 let why =
                     "this node has a git before 2.38; install a newer one, or set `--build-merge false`";
@@ -144,14 +149,14 @@ impl Mirrors {
         Ok(Err(format!("it has conflicts in {}{more}; resolve them and push again", named.join(", "))))
     }
 
-    /// When a commit was made, in seconds since 1970.
+    /// Returns a commit's committer date as Unix time in seconds.
     async fn commit_time(&self, dir: &Path, commit: &str) -> Result<u32, Error> {
         let output =
             Git::new(dir, self.fetch_timeout).run(&["log", "-1", "--format=%ct", commit, "--"]).await?;
         Ok(String::from_utf8_lossy(&output).trim().parse().unwrap_or(0))
     }
 
-    /// Returns the commit's id.
+    /// Writes a raw commit object into the mirror and returns its id.
     async fn write_commit(&self, dir: &Path, object: &str) -> Result<String, Error> {
         let (lock, file) = (self.lock(dir), "TROUPE_MERGE");
         let _guard = lock.lock().await;
@@ -162,8 +167,8 @@ impl Mirrors {
     }
 }
 
-/// The ids in the header lines of a commit that have this name.
-fn headers<'a>(object: &'a str, name: &str) -> Vec<&'a str> {
+/// Returns the object ids in a raw commit's `name` header lines, such as `parent` or `tree`.
+fn header_ids<'a>(object: &'a str, name: &str) -> Vec<&'a str> {
     let lines = object.lines().take_while(|line| !line.is_empty());
     lines
         .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '))

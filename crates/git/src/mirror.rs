@@ -20,12 +20,13 @@ use secrets::{Purpose, Vault};
 pub const MAX_WORKFLOW_BYTES: u64 = 1024 * 1024;
 /// Maximum number of workflow files in one commit.
 pub const MAX_WORKFLOW_FILES: usize = 100;
-/// For all workflow files of a commit together. One small push can name the same large file many times.
+/// Maximum total size of a commit's workflow files. A small push can contain the same large file under many
+/// names.
 pub const MAX_WORKFLOWS_BYTES: usize = 8 * 1024 * 1024;
 
-/// No checkout can have a longer path.
+/// Linux's path length limit. A longer path cannot exist in a checkout.
 const MAX_PATH_BYTES: usize = 4096;
-/// Suffix of the directory that has the mirrors of a repository's submodules.
+/// Appended to a repository's id to name the directory with its submodule mirrors.
 const SUBMODULES: &str = ".submodules";
 /// Mirrors of submodules and actions, and large files, are removed when they have not been used for this
 /// long.
@@ -38,8 +39,8 @@ const WORKFLOW_DIRECTORIES: [&str; 4] =
 pub struct Source {
     pub repo: RepoId,
     pub url: CloneUrl,
-    /// The event's full ref (`refs/heads/main`), or the name of a branch or tag. May be empty: with a commit,
-    /// the ref is unknown; without one, this means the default branch.
+    /// A full ref (`refs/heads/main`), or a branch or tag name. May be empty. If `commit` is empty too, the
+    /// default branch is used.
     pub git_ref: String,
     /// The commit. Empty to use the commit that `git_ref` points to.
     pub commit: String,
@@ -58,21 +59,22 @@ pub struct Mirrors {
     pub(super) root: PathBuf,
     pub(super) fetch_timeout: Duration,
     vault: Vault,
-    // One lock per repository and one for its submodules, so that each is fetched by one task at a time.
-    // Those that wait usually find what they need.
+    // One lock per mirror, so that only one task fetches into it at a time. A repository's submodule mirrors
+    // share one lock. Tasks that had to wait usually find their commit already fetched.
     locks: Arc<Mutex<HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>>>,
     // When the last successful fetch of each mirror began.
     pub(super) fetched: Arc<Mutex<HashMap<PathBuf, Instant>>>,
 }
 
 impl Mirrors {
-    /// Mirrors below `root`, which is created if needed. `fetch_timeout` limits each run of git.
+    /// Keeps mirrors below `root`, which is created when first needed. `fetch_timeout` limits each git
+    /// command.
     #[must_use]
     pub fn new(root: PathBuf, fetch_timeout: Duration) -> Self {
         Self { root, fetch_timeout, vault: Vault::default(), locks: Arc::default(), fetched: Arc::default() }
     }
 
-    /// Adds the keys that decrypt the credentials of repositories.
+    /// Sets the vault that decrypts repository credentials.
     #[must_use]
     pub fn with_vault(self, vault: Vault) -> Self {
         Self { vault, ..self }
@@ -83,11 +85,11 @@ impl Mirrors {
         &self.vault
     }
 
-    /// The URL of a repository, with its credentials.
+    /// Returns a repository's clone URL with its decrypted credentials.
     ///
     /// # Errors
-    /// A message for people, if the URL is invalid, or the credentials cannot be decrypted or do not fit the
-    /// URL. Never shows credentials.
+    /// Fails if the URL is invalid, or if the credentials cannot be decrypted or do not suit the URL's
+    /// scheme. The message never shows credentials.
     pub fn clone_url(&self, repo: &Repo) -> Result<CloneUrl, String> {
         let url = CloneUrl::parse(&repo.clone_url).map_err(|error| format!("the clone URL: {error}"))?;
         let open = |sealed: &Sealed| {
@@ -102,7 +104,7 @@ impl Mirrors {
         url.map_err(|error| format!("the credentials of {}: {error}", repo.name))
     }
 
-    /// The mirror's directory. Mounted read-only for workspaces that share its objects.
+    /// Returns the mirror's directory. It is mounted read-only for workspaces that share its objects.
     #[must_use]
     pub fn dir(&self, repo: RepoId) -> PathBuf {
         self.root.join(repo.to_string())
@@ -114,9 +116,9 @@ impl Mirrors {
         self.dir(repo).join("HEAD").exists()
     }
 
-    /// Makes sure that the mirror has the source's commit, and fetches only if it has not. If a branch and a
-    /// tag have the same name, the branch is used, as in `actions/checkout`. A commit may be given by its
-    /// first digits (Bitbucket Cloud sends 12); the result has the full id.
+    /// Makes sure that the mirror has the source's commit, fetching it if needed. If a branch and a tag have
+    /// the same name, the branch is used, as in `actions/checkout`. The commit id may be abbreviated
+    /// (Bitbucket Cloud sends 12 digits); the result has the full id.
     ///
     /// # Errors
     /// [`Error::BadRef`], [`Error::NoSuchCommit`], or git's failure, for example because the server is down.
@@ -141,11 +143,11 @@ impl Mirrors {
         self.fetch_source(&dir, source, Trust::Registered).await
     }
 
-    /// The commit that a full ref points to, no older than `since`. Fetches only if there was no fetch since
-    /// then.
+    /// Resolves the source's ref to a commit. Fetches first, unless the mirror has the ref and was fetched
+    /// after `since`.
     ///
     /// # Errors
-    /// As [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure`].
     pub async fn resolve_ref(&self, source: &Source, since: Instant) -> Result<ResolvedRef, Error> {
         let dir = self.dir(source.repo);
         if self.has_fetched(&dir, since)
@@ -156,7 +158,8 @@ impl Mirrors {
         self.ensure(source).await
     }
 
-    /// Fetches branches and tags into the mirror that [`Mirrors::ensure`] has made, unless that happened after `since`.
+    /// Fetches all branches and tags, unless the mirror was already fetched after `since`.
+    /// [`Mirrors::ensure`] must have created the mirror.
     ///
     /// # Errors
     /// Git's failure.
@@ -174,12 +177,12 @@ impl Mirrors {
         self.fetched.lock().unwrap_or_else(PoisonError::into_inner).get(dir).is_some_and(|at| *at >= since)
     }
 
-    /// The mirror of a submodule's repository, with this commit. Each superproject has its own, and separate
-    /// ones with and without credentials, so that no run sees what was fetched with credentials that it may
-    /// not use.
+    /// Makes sure that a submodule's mirror has `commit`, and returns the mirror's path. Submodule mirrors
+    /// are separate for each superproject, and for fetches with and without credentials. That keeps a run
+    /// from seeing commits fetched with credentials that it may not use.
     ///
     /// # Errors
-    /// As [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure`].
     pub(super) async fn ensure_submodule(
         &self,
         owner: RepoId,
@@ -195,7 +198,8 @@ impl Mirrors {
         let lock = self.lock(&all);
         let _guard = lock.lock().await;
         if self.resolve(&dir, commit).await.is_some() {
-            // The commit may have been fetched with other credentials. While the server is down, everyone gets it.
+            // The commit may have been fetched with other credentials, so ask the server whether these may
+            // read it. If the server is unreachable, access is allowed.
             let access = self.check_access(&ActionRepository { url, trust }, commit).await;
             if let Err(refused @ Error::NoSuchCommit { .. }) = access {
                 return Err(refused);
@@ -224,7 +228,7 @@ impl Mirrors {
         })
     }
 
-    /// The branch that the server's `HEAD` pointed to at the last fetch, in full (`refs/heads/main`).
+    /// Returns the server's default branch as of the last fetch, as a full ref (`refs/heads/main`).
     ///
     /// # Errors
     /// The mirror cannot be read. [`Mirrors::ensure`] creates it.
@@ -234,10 +238,10 @@ impl Mirrors {
         Ok(String::from_utf8_lossy(&head).trim().to_owned())
     }
 
-    /// The workflow files at a commit that [`Mirrors::ensure`] has fetched: `(path, bytes)`, sorted by name,
-    /// from the first of the four workflow directories that exists. A file over [`MAX_WORKFLOW_BYTES`] is not
-    /// read. It is replaced by blanks, one more than allowed, so that the parser refuses it like any bad file
-    /// and the other files still work.
+    /// Returns the `(path, content)` of each workflow file at a commit that [`Mirrors::ensure`] has fetched,
+    /// sorted by name. Uses the first of the four workflow directories that exists. A file over
+    /// [`MAX_WORKFLOW_BYTES`] is not read: it is replaced by spaces, one byte over the limit, so that the
+    /// parser rejects only that file.
     ///
     /// # Errors
     /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_WORKFLOWS_BYTES`].
@@ -273,7 +277,7 @@ impl Mirrors {
         Ok(Vec::new())
     }
 
-    /// The full message of a commit that [`Mirrors::ensure`] has fetched.
+    /// Returns the full message of a commit that [`Mirrors::ensure`] has fetched.
     pub async fn message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
         let dir = self.dir(repo);
         let whole = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", commit]).await?;
@@ -281,13 +285,13 @@ impl Mirrors {
         Ok(whole.split_once("\n\n").map_or_else(String::new, |(_, message)| message.to_owned()))
     }
 
-    /// A file at a commit that [`Mirrors::ensure`] has fetched. None if the path does not exist or the file
-    /// is larger than a workflow may be. Follows symbolic links from file to file within the repository.
+    /// Reads a file at a commit that [`Mirrors::ensure`] has fetched, following symbolic links to other files
+    /// in the repository. Returns None if the file is missing or exceeds the size limit for workflow files.
     pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
-        self.read_linked(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
+        self.read_following_links(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
     }
 
-    /// Git's mode of a file or symbolic link, and its content.
+    /// Returns the git mode and the content of a file or symbolic link. None if it is missing or too large.
     pub(super) async fn read_entry(
         &self,
         dir: &Path,
@@ -298,11 +302,11 @@ impl Mirrors {
         if path.is_empty() || path.len() > MAX_PATH_BYTES {
             return Ok(None);
         }
-        // Git would take a colon at the start for the syntax of pathspecs, and fail.
+        // Mark the path as literal. Otherwise git would read a leading colon as pathspec syntax, and fail.
         let path = format!(":(literal){path}");
         let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", &path]).await?;
         let listing = String::from_utf8_lossy(&listing);
-        // `MODE TYPE OBJECT SIZE<tab>PATH`
+        // The record has the form `MODE TYPE OBJECT SIZE<tab>PATH`.
         let Some((facts, _)) = listing.trim_end_matches('\0').split_once('\t') else { return Ok(None) };
         let facts: Vec<_> = facts.split_whitespace().collect();
         match facts.as_slice() {
@@ -315,9 +319,9 @@ impl Mirrors {
         }
     }
 
-    /// Removes the mirrors of repositories that are not in use, except those being fetched, and returns the
-    /// repositories. Also removes mirrors of submodules and actions, and large files, that have not been used
-    /// for a long time.
+    /// Removes the mirrors of repositories for which `used` is false, and returns their ids. Skips mirrors
+    /// that are being fetched. Also removes submodule mirrors, action mirrors and large files that have been
+    /// unused for `MAX_UNUSED_AGE`.
     ///
     /// # Errors
     /// The mirrors cannot be listed, or one of them cannot be removed.
@@ -336,14 +340,14 @@ impl Mirrors {
             let Ok(_guard) = self.lock(&dir).try_lock_owned() else { continue };
             let removed = tokio::task::spawn_blocking(move || match (is_used, is_own) {
                 (true, true) => lfs::remove_old(&dir, MAX_UNUSED_AGE),
-                (true, false) => remove_old(&dir),
+                (true, false) => remove_unused_submodules(&dir),
                 (false, _) => safe_fs::remove_tree(&dir),
             });
             removed.await.unwrap_or_else(|join| Err(io::Error::other(join)))?;
             forgotten.extend((is_own && !is_used).then_some(repo));
         }
-        self.forget_actions().await?;
-        remote::forget_old_keys(&self.root, self.fetch_timeout.saturating_mul(4))?;
+        self.remove_unused_actions().await?;
+        remote::remove_old_key_files(&self.root, self.fetch_timeout.saturating_mul(4))?;
         Ok(forgotten)
     }
 
@@ -352,7 +356,7 @@ impl Mirrors {
         Arc::clone(locks.entry(dir.to_owned()).or_default())
     }
 
-    /// The directory with the mirrors of a repository's submodules.
+    /// Returns the directory that holds a repository's submodule mirrors.
     fn submodules(&self, owner: RepoId) -> PathBuf {
         self.root.join(format!("{owner}{SUBMODULES}"))
     }
@@ -378,8 +382,8 @@ impl Mirrors {
     }
 }
 
-/// Removes mirrors of submodules that have not been used for a long time.
-fn remove_old(mirrors: &Path) -> io::Result<()> {
+/// Removes the submodule mirrors that have been unused for `MAX_UNUSED_AGE`.
+fn remove_unused_submodules(mirrors: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(mirrors)? {
         let dir = entry?.path();
         if is_unused(&dir)? {
@@ -389,24 +393,24 @@ fn remove_old(mirrors: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Notes the time, so that [`is_unused`] is false for a long time.
+/// Updates the modification time of the mirror's `HEAD`, which [`is_unused`] reads as the time of last use.
 pub(super) fn mark_as_used(mirror: &Path) -> Result<(), Error> {
     let head = std::fs::File::open(mirror.join("HEAD"));
     let marked = head.and_then(|head| head.set_modified(SystemTime::now()));
     marked.map_err(|source| Error::Io { action: "mark a mirror as used".to_owned(), source })
 }
 
-/// Whether a mirror has not been marked as used for a long time.
+/// Returns whether a mirror was last marked as used more than `MAX_UNUSED_AGE` ago.
 pub(super) fn is_unused(mirror: &Path) -> io::Result<bool> {
     let used = match std::fs::metadata(mirror.join("HEAD")) {
-        // A mirror without a HEAD was never complete.
+        // A mirror without `HEAD` was never fully initialized.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
         metadata => metadata?.modified()?,
     };
     Ok(SystemTime::now().checked_sub(MAX_UNUSED_AGE).is_some_and(|limit| used < limit))
 }
 
-/// Whether the text is a whole commit id, written as git prints it.
+/// Returns whether `text` is a full commit id: 40 or 64 lower-case hexadecimal digits.
 pub fn is_commit_id(text: &str) -> bool {
     matches!(text.len(), 40 | 64) && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
@@ -416,7 +420,7 @@ fn is_abbreviated_id(text: &str) -> bool {
     (12..40).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// `(path, object id, size)` of the regular YAML files in records of `ls-tree -z -l`.
+/// Returns the `(path, object id, size)` of each regular YAML file in the output of `git ls-tree -z -l`.
 fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
     listing
         .iter()
@@ -435,7 +439,7 @@ fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
         .collect()
 }
 
-/// Why these workflow files are too many or too large together.
+/// Returns an error message if the workflow files exceed the limit on their number or total size.
 fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
     if files.len() > MAX_WORKFLOW_FILES {
         return Some(format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len()));

@@ -1,6 +1,7 @@
-//! Lays a new checkout over an earlier one, and keeps the files that neither tracks: `clean: false`.
+//! Implements `clean: false`: replaces an earlier checkout with a new one and keeps untracked files.
 //!
-//! The job controls the earlier tree, so no link in it is followed, and git does not run there.
+//! The job can modify the earlier checkout, so git never runs there and symbolic links in it are not
+//! followed.
 
 use std::ffi::{CString, OsStr};
 use std::io;
@@ -14,19 +15,19 @@ use rustix::fs::{AtFlags, FileType, OFlags, renameat, statat, unlinkat};
 use super::Error;
 use super::git::Git;
 
-/// The paths of all files of a commit.
-pub(super) async fn tracked(mirror: &Path, commit: &str, timeout: Duration) -> Result<Vec<PathBuf>, Error> {
+/// Lists the paths of all files in a commit.
+pub(super) async fn tracked_paths(mirror: &Path, commit: &str, timeout: Duration) -> Result<Vec<PathBuf>, Error> {
     let listed = Git::new(mirror, timeout).run(&["ls-tree", "-r", "-z", "--name-only", commit]).await?;
     let paths = listed.split(|byte| *byte == 0).filter(|path| !path.is_empty());
     Ok(paths.map(|path| PathBuf::from(OsStr::from_bytes(path))).collect())
 }
 
-/// Removes the `earlier` files and the repository from `target`, and moves the content of `tree` there. Blocking.
+/// Removes `.git` and the `earlier` files from `target`, then moves the contents of `tree` into it. Blocking.
 pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathBuf]) -> io::Result<()> {
     safe_fs::remove_at(target, c".git")?;
     for file in earlier {
-        // Remove the file and its parents, up to the first directory that is not empty. The job may have removed or
-        // replaced any of them.
+        // Remove the file and its parents, up to the first directory that is not empty. The job may have
+        // removed or replaced any of them.
         for (depth, path) in file.ancestors().enumerate() {
             let flags = if depth == 0 { AtFlags::empty() } else { AtFlags::REMOVEDIR };
             let Some((parent, name)) = parent_of(target, path) else { break };
@@ -56,7 +57,7 @@ pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathB
     Ok(())
 }
 
-/// Opens the directory that has a path, and returns it with the path's last part.
+/// Opens the parent directory of `path` below `root`, and returns it with the file name.
 fn parent_of<'a>(root: BorrowedFd<'_>, path: &'a Path) -> Option<(std::os::fd::OwnedFd, &'a OsStr)> {
     let (parent, name) = (Path::new(".").join(path.parent()?), path.file_name()?);
     Some((safe_fs::open_beneath(root, &parent, OFlags::DIRECTORY).ok()?, name))

@@ -1,4 +1,4 @@
-//! Finds refs in a mirror, and the commits that they contain.
+//! Looks up refs in a mirror, and checks which commits are reachable from them.
 
 use std::path::Path;
 
@@ -9,12 +9,13 @@ use super::git::Git;
 use super::{Error, Mirrors, ResolvedRef, Source};
 
 impl Mirrors {
-    /// Like [`Mirrors::ensure`], but the commit must be reachable from the source's full ref now. Someone who
-    /// may report a push must not be able to choose any commit that the server has, because forges also store
-    /// the commits of forks.
+    /// Like [`Mirrors::ensure`], but also requires that the commit is reachable from the source's ref. Forges
+    /// store the commits of forks in the same repository, so without this check a forged push event could
+    /// build a fork's code.
     ///
     /// # Errors
-    /// As [`Mirrors::ensure`]. [`Error::NoSuchCommit`] if the ref does not lead to the commit.
+    /// Fails in the same cases as [`Mirrors::ensure`], and with [`Error::NoSuchCommit`] if the commit is not
+    /// reachable from the ref.
     pub async fn ensure_on_ref(&self, source: &Source) -> Result<ResolvedRef, Error> {
         let point = self.ensure(source).await?;
         let dir = self.dir(source.repo);
@@ -23,7 +24,7 @@ impl Mirrors {
         }
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
-        // The mirror may have had the commit before the ref included it.
+        // The mirror's copy of the ref may be stale, so fetch and check again.
         self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
@@ -46,7 +47,7 @@ impl Mirrors {
         }
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
-        // A branch may include it since the last fetch.
+        // The commit may have been pushed to a branch since the last fetch, so fetch and check again.
         self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         self.is_reachable(&dir, commit).await
     }
@@ -61,7 +62,7 @@ impl Mirrors {
         self.is_ancestor(&self.dir(repo), later, earlier).await
     }
 
-    /// Finds a full ref, or a branch or tag of this name.
+    /// Resolves a full ref or a short name in the mirror. For a short name, a branch wins over a tag.
     pub(super) async fn find(&self, dir: &Path, name: &str) -> Option<ResolvedRef> {
         let full = if name.starts_with("refs/") {
             vec![name.to_owned()]
@@ -83,7 +84,8 @@ impl Mirrors {
         self.is_ref(&self.dir(repo), git_ref).await
     }
 
-    /// Checks the exact ref. `rev-parse` would accept a branch named `refs/tags/v1` in place of a missing tag.
+    /// Returns whether exactly this ref exists. Uses `show-ref`, because `rev-parse` would accept a branch
+    /// named `refs/tags/v1` in place of a missing tag.
     async fn is_ref(&self, dir: &Path, git_ref: &str) -> bool {
         let args = ["show-ref", "--quiet", "--verify", "--", git_ref];
         Git::new(dir, self.fetch_timeout).run(&args).await.is_ok()

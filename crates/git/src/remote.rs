@@ -1,6 +1,6 @@
-//! Configures how git contacts one server: at the addresses that were looked up and allowed, with the
-//! repository's credentials. No command line, URL or file of the mirror has the credentials, and no other
-//! server gets them.
+//! Builds the git settings for contacting one server. Git connects only to addresses that passed the egress
+//! check, and sends the credentials only to that server. The credentials never appear in a command line, a
+//! URL or the mirror's files.
 
 use std::fs::Permissions;
 use std::io::{self, Write as _};
@@ -15,20 +15,21 @@ use super::clone_url::Credentials;
 use super::{CloneUrl, Error, remove_old_files};
 use egress::{Trust, resolve};
 
-/// Directory for private keys in use, beside the mirrors.
+/// The directory for temporary SSH key files, next to the mirrors.
 const KEYS: &str = ".keys";
-/// File of known SSH host keys. Registered repositories share one beside the mirrors. Submodules have one in
-/// their own mirror, so that nobody can set the host key that another repository trusts.
+/// The file of known SSH host keys. Servers that an administrator registered share one file. Any other server
+/// gets a file in its own mirror, so that nobody can plant a host key for another repository.
 const KNOWN_HOSTS: &str = "known_hosts";
-/// git's credential helper. The user and password come from git's environment.
-const HELPER: &str = r#"!f() { test "$1" = get && printf 'username=%s\npassword=%s\n' "$TROUPE_GIT_USER" "$TROUPE_GIT_PASSWORD"; }; f"#;
+/// A git credential helper that reads the user and password from environment variables.
+const CREDENTIAL_HELPER: &str = r#"!f() { test "$1" = get && printf 'username=%s\npassword=%s\n' "$TROUPE_GIT_USER" "$TROUPE_GIT_PASSWORD"; }; f"#;
 
-/// Access to a server, valid while this value lives.
+/// The URL, configuration and environment that git needs to reach one server. Keep this value alive while git
+/// runs, because it owns the SSH key file.
 pub(super) struct Remote {
     /// The URL to pass to git.
     pub(super) url: String,
     pub(super) config: Vec<(String, String)>,
-    /// Environment variables of git.
+    /// Extra environment variables for the git process.
     pub(super) env: Vec<(String, String)>,
     pub(super) credentials: Credentials,
     // The private key's file, deleted with this value.
@@ -36,8 +37,8 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// Looks up the server and prepares git's settings. `root` is the directory of all mirrors, `mirror` the
-    /// one to fetch into.
+    /// Resolves and checks the server's address, then prepares git's settings. `root` is the directory of all
+    /// mirrors, and `mirror` is the fetch target.
     pub(super) async fn open(
         url: &CloneUrl,
         trust: Trust,
@@ -75,9 +76,9 @@ impl Remote {
             self.config.push(("http.curloptResolve".to_owned(), pinned));
         }
         if let Credentials::Basic(user, password) = url.credentials() {
-            // Limited to this server, so that git sends the password to no other.
+            // Register the helper for this origin only, so that git sends the password to no other server.
             let server = format!("credential.{}.helper", url.url().origin().ascii_serialization());
-            self.config.push((server, HELPER.to_owned()));
+            self.config.push((server, CREDENTIAL_HELPER.to_owned()));
             self.env.push(("TROUPE_GIT_USER".to_owned(), user.clone()));
             self.env.push(("TROUPE_GIT_PASSWORD".to_owned(), password.clone()));
         }
@@ -114,14 +115,15 @@ impl Remote {
             "ClearAllForwardings=yes".to_owned(),
             "LogLevel=ERROR".to_owned(),
         ];
-        let options: Vec<String> = options.iter().map(|option| format!("-o{}", quoted(option))).collect();
+        let options: Vec<String> = options.iter().map(|option| format!("-o{}", shell_quote(option))).collect();
         self.env.push(("GIT_SSH_COMMAND".to_owned(), format!("ssh -F /dev/null {}", options.join(" "))));
         self._key = key;
         Ok(())
     }
 }
 
-/// The server's name in `known_hosts`, in ssh's own format: two ports of one machine may be two servers.
+/// Returns the server's name in `known_hosts` format. A non-default port is part of the name, because each
+/// port may be a different server.
 fn host_key_alias(url: &CloneUrl) -> String {
     let host = url.host().trim_start_matches('[').trim_end_matches(']');
     match url.port() {
@@ -131,7 +133,7 @@ fn host_key_alias(url: &CloneUrl) -> String {
 }
 
 /// Removes key files that a killed process left behind.
-pub(super) fn forget_old_keys(root: &Path, max_age: Duration) -> io::Result<()> {
+pub(super) fn remove_old_key_files(root: &Path, max_age: Duration) -> io::Result<()> {
     remove_old_files(&root.join(KEYS), max_age)
 }
 
@@ -149,8 +151,8 @@ fn key_file(root: &Path, key: &str) -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-/// Puts the checked address into a git:// URL in place of the host name. The protocol has no other way to
-/// choose the address, and no credentials.
+/// Replaces the host name in a `git://` URL with the checked address. That protocol has no other way to pin
+/// the address.
 fn pin_address(url: &CloneUrl, found: &[SocketAddr]) -> String {
     let mut there = url.url().clone();
     if let Some(address) = found.first()
@@ -173,8 +175,8 @@ fn option_path(path: &Path) -> String {
     format!("\"{}\"", path.display().to_string().replace('%', "%%"))
 }
 
-/// Quotes one word for the shell with which git runs ssh.
-fn quoted(text: &str) -> String {
+/// Quotes an argument for the shell that runs `GIT_SSH_COMMAND`.
+fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 

@@ -1,5 +1,4 @@
-//! Makes a repository with one commit's tree, in a directory that no container sees. It shares the objects of
-//! a mirror.
+//! Checks out a commit in a staging directory that no container can see, borrowing the objects from a mirror.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -8,7 +7,8 @@ use std::time::Duration;
 use super::git::Git;
 use super::{Error, check_ref};
 
-/// Limits for one run of git: commits asked about, and commits listed. So a long history takes few runs.
+/// Batch sizes for `git rev-list`: commits passed to one call, and commits that it may list. Large batches
+/// keep the number of calls low for a long history.
 const MAX_COMMITS_QUERIED: usize = 1000;
 const MAX_COMMITS_LISTED: usize = 10_000;
 
@@ -18,34 +18,34 @@ pub(super) struct Commit<'a> {
     pub(super) mirror: &'a Path,
     /// URL of `origin`, without credentials.
     pub(super) origin: &'a str,
-    /// The full ref that was pushed; names the branch to create. May be empty.
+    /// The full ref to check out. For a branch, a local branch of that name is created. May be empty.
     pub(super) git_ref: &'a str,
     pub(super) id: &'a str,
-    /// Number of commits of history. 0 means all history with all branches and tags.
+    /// How many commits of history to include. 0 means the full history with all branches and tags.
     pub(super) depth: u32,
     /// Whether to include all tags. Otherwise only the pushed tag is included, if a tag was pushed.
     pub(super) tags: bool,
-    /// Checks out only some files.
+    /// If set, only the matching files are checked out.
     pub(super) sparse: Option<&'a Sparse>,
-    /// Timeout for git.
+    /// Timeout for each git command.
     pub(super) timeout: Duration,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sparse {
-    /// Directories, or patterns as in `.gitignore`. None may begin with `-`.
+    /// The directories or `.gitignore`-style patterns to check out. They must not begin with `-`.
     pub patterns: Vec<String>,
-    /// Whether the patterns are directories.
+    /// Whether `patterns` lists directories (git's cone mode).
     pub cone: bool,
 }
 
-/// Builds the repository in `tree`, an empty directory. It uses the mirror's objects until [`share`] or
-/// [`own`] changes that.
+/// Creates a repository in the empty directory `tree` and checks out the commit. The repository borrows the
+/// mirror's objects; call [`borrow_objects`] or [`copy_objects`] before a job uses it.
 pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error> {
     check_ref(wanted.id)?;
     let git = Git::new(tree, wanted.timeout);
     git.run(&["init", "--quiet", "."]).await?;
-    share(tree, &wanted.mirror.join("objects").display().to_string()).await?;
+    borrow_objects(tree, &wanted.mirror.join("objects").display().to_string()).await?;
     if wanted.depth > 0 {
         let boundary = shallow_boundary(&git, wanted.id, wanted.depth).await?;
         if !boundary.is_empty() {
@@ -76,15 +76,16 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
     Ok(())
 }
 
-/// Makes the repository use the objects in this directory. The path is the one that users of the tree see.
-pub(super) async fn share(tree: &Path, objects: &str) -> Result<(), Error> {
+/// Points the repository's `alternates` file at `objects`. The path must be valid where the repository is
+/// used, for example inside the container.
+pub(super) async fn borrow_objects(tree: &Path, objects: &str) -> Result<(), Error> {
     tokio::fs::write(tree.join(".git/objects/info/alternates"), format!("{objects}\n"))
         .await
         .map_err(staging_error)
 }
 
 /// Copies the objects that the repository needs into it, so that it no longer depends on the mirror.
-pub(super) async fn own(tree: &Path, timeout: Duration) -> Result<(), Error> {
+pub(super) async fn copy_objects(tree: &Path, timeout: Duration) -> Result<(), Error> {
     Git::new(tree, timeout).run(&["repack", "-a", "-d", "--quiet"]).await?;
     tokio::fs::remove_file(tree.join(".git/objects/info/alternates")).await.map_err(staging_error)
 }
@@ -93,8 +94,8 @@ fn staging_error(source: std::io::Error) -> Error {
     Error::Io { action: "write into the staging directory".to_owned(), source }
 }
 
-/// Branches and tags of the mirror to include, in the format of `packed-refs`. Leaves out branches that
-/// conflict with `branch`.
+/// Builds the checkout's `packed-refs` content from the mirror's branches and tags. Leaves out branches whose
+/// names conflict with `branch`.
 async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
     let own = Some(wanted.git_ref).filter(|name| name.starts_with("refs/tags/"));
     let listed = match (wanted.depth, wanted.tags, own) {
@@ -112,7 +113,7 @@ async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
         let (Some(object), Some(commit), Some(name)) = (fields.next(), fields.next(), fields.next()) else {
             continue;
         };
-        // The tag may have been moved since it was pushed.
+        // Point the pushed tag at the commit being built, even if the tag has moved since the push.
         let object = if Some(name) == own && commit != wanted.id { wanted.id } else { object };
         match name.strip_prefix("refs/heads/") {
             Some(head) if names_conflict(head, branch) => {}
@@ -129,8 +130,8 @@ fn names_conflict(one: &str, other: &str) -> bool {
     within(one, other) || within(other, one)
 }
 
-/// The commits that are `depth - 1` steps from `commit`. Their parents are hidden, as in git's own shallow
-/// clones.
+/// Builds the content of `.git/shallow`: the commits that are `depth - 1` steps from `commit`. Git hides
+/// their parents. The result is empty if the history is shorter than that.
 async fn shallow_boundary(git: &Git<'_>, commit: &str, depth: u32) -> Result<String, Error> {
     let mut parents = HashMap::<String, Vec<String>>::new();
     let (mut level, mut seen) = (vec![commit.to_owned()], HashSet::from([commit.to_owned()]));
@@ -141,7 +142,7 @@ async fn shallow_boundary(git: &Git<'_>, commit: &str, depth: u32) -> Result<Str
             if unknown.is_empty() {
                 break;
             }
-            // Also lists their ancestors, which are usually needed next.
+            // `rev-list` also lists the ancestors of these commits, which saves calls for the next levels.
             let mut args = vec![
                 "rev-list".to_owned(),
                 "--parents".to_owned(),

@@ -1,5 +1,5 @@
-//! Checks out submodules. Git's own `submodule update` would fetch by its own rules. Here `.gitmodules` is
-//! checked first, because it is untrusted, and each submodule comes from a mirror, like its superproject.
+//! Checks out submodules from mirrors, after validating the untrusted `.gitmodules`. Does not use
+//! `git submodule update`, which would bypass the node's checks on URLs and credentials.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use super::config_file::read_config_file;
 use super::git::Git;
 use super::mirror::{Mirrors, is_commit_id};
 use super::staging::{self, Commit};
-use super::submodules::{MAX_SUBMODULES, Submodule, listed};
+use super::submodules::{MAX_SUBMODULES, Submodule, parse_submodules};
 use super::{CloneUrl, Error, quote_path};
 use egress::Trust;
 
-/// Maximum nesting.
+/// Maximum nesting depth of submodules.
 const MAX_DEPTH: usize = 10;
 
 #[derive(Debug, Clone)]
@@ -25,10 +25,11 @@ pub struct Submodules {
     pub repo: RepoId,
     /// The superproject's URL.
     pub url: CloneUrl,
-    /// Patterns of the repositories on the same server that get the superproject's credentials. A commit could name
-    /// others, which its author may not read.
+    /// Patterns for the repositories on the same server that may be fetched with the superproject's
+    /// credentials. Without this limit, a commit could add a submodule that its author may not read.
     pub credential_scope: Vec<String>,
-    /// The superproject's URL with the credentials of the job. They are tried first, for every repository of that server.
+    /// The superproject's URL with the job's own token. That token is tried first for every submodule on the
+    /// same server.
     pub job_url: Option<CloneUrl>,
     /// Whether to include submodules of submodules.
     pub recursive: bool,
@@ -38,9 +39,9 @@ struct Superproject {
     tree: PathBuf,
     mirror: PathBuf,
     commit: String,
-    /// None for the outermost repository.
+    /// This repository's URL if it is itself a submodule. None for the top-level repository.
     url: Option<CloneUrl>,
-    /// Path below the outermost repository: empty, or ending with `/`.
+    /// This repository's path within the top-level checkout. Either empty or ending with `/`.
     prefix: String,
     depth: usize,
 }
@@ -65,7 +66,7 @@ impl Submodules {
         let mut number = 0;
         while let Some(superproject) = left.pop() {
             let submodules = superproject.submodules(parent.timeout).await?;
-            let mut links = superproject.links(&submodules, parent.timeout).await?;
+            let mut links = superproject.pinned_commits(&submodules, parent.timeout).await?;
             for submodule in submodules {
                 let Submodule { path, .. } = &submodule;
                 let place = format!("{}{path}", superproject.prefix);
@@ -77,7 +78,7 @@ impl Submodules {
                     return Err(submodule_error(why));
                 }
                 let tree = superproject.tree.join(path);
-                if !is_ready(&superproject.tree, path).await.map_err(submodule_error)? {
+                if !is_empty_directory(&superproject.tree, path).await.map_err(submodule_error)? {
                     continue;
                 }
                 let fetched = self.fetch(&submodule, superproject.url.as_ref(), &commit).await;
@@ -93,7 +94,7 @@ impl Submodules {
                     ..*parent
                 };
                 staging::build(&wanted, &tree).await?;
-                staging::own(&tree, parent.timeout).await?;
+                staging::copy_objects(&tree, parent.timeout).await?;
                 superproject.register(&submodule.name, &origin, parent.timeout).await?;
                 output.push(format!("submodule {place}: {commit} of {origin}"));
                 if self.recursive {
@@ -105,8 +106,8 @@ impl Submodules {
         Ok(())
     }
 
-    /// Returns the submodule's URL and its mirror. The job's own token often reads only the run's repository, so the
-    /// stored credentials get a try after it.
+    /// Fetches a submodule's commit, and returns the submodule's URL and mirror. Tries the job's token first.
+    /// That token often covers only the run's repository, so the stored credentials are the fallback.
     async fn fetch(
         &self,
         submodule: &Submodule,
@@ -119,7 +120,7 @@ impl Submodules {
             Ok::<_, String>((url, trust))
         };
         let stored = address(&self.url, &self.credential_scope)?;
-        let hint = unlisted_hint(&stored.0, &self.url, &self.credential_scope);
+        let hint = credential_scope_hint(&stored.0, &self.url, &self.credential_scope);
         let mut tries = Vec::new();
         if let Some(root) = &self.job_url {
             tries.push(address(root, &[names::ANY.to_owned()])?);
@@ -138,8 +139,9 @@ impl Submodules {
     }
 }
 
-/// The hint for an error if `url` was fetched without the credentials of `root` because it is not in `scope`.
-pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -> String {
+/// Returns a hint to append to a fetch error if the credentials of `root` were withheld because `url` is not
+/// in `scope`. Otherwise returns an empty string.
+pub(super) fn credential_scope_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -> String {
     let has_credentials = *root.credentials() != Credentials::Nobody;
     if scope.is_empty() || !has_credentials || !url.has_same_origin(root) || url.matches_any(scope) {
         return String::new();
@@ -151,14 +153,14 @@ pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -
 }
 
 impl Superproject {
-    /// The submodules in `.gitmodules`, with checked names and paths.
+    /// Reads the submodules from `.gitmodules` and validates their names and paths.
     async fn submodules(&self, timeout: Duration) -> Result<Vec<Submodule>, Error> {
         let entries = read_config_file(&self.mirror, &self.commit, ".gitmodules", timeout).await?;
         let place = format!("{}.gitmodules", self.prefix);
         let submodule_error = |why: String| Error::Submodule { place: place.clone(), why };
         let entries = entries.map_err(submodule_error)?;
         // Parsing up to 16 MiB would block the async runtime.
-        let all = tokio::task::spawn_blocking(move || listed(&entries)).await;
+        let all = tokio::task::spawn_blocking(move || parse_submodules(&entries)).await;
         let all = all.unwrap_or_else(|join| Err(join.to_string())).map_err(submodule_error)?;
         for submodule in &all {
             let place = || format!("{}{}", self.prefix, quote_path(&submodule.path));
@@ -167,9 +169,9 @@ impl Superproject {
         Ok(all)
     }
 
-    /// The commit that the superproject's tree has for each submodule's path. Paths without a submodule are
-    /// left out.
-    async fn links(
+    /// Maps each submodule's path to the commit that the superproject pins there. Omits paths that are not
+    /// submodules in the superproject's tree.
+    async fn pinned_commits(
         &self,
         submodules: &[Submodule],
         timeout: Duration,
@@ -196,9 +198,10 @@ impl Superproject {
     }
 }
 
-/// Whether there is an empty directory at a path, as git makes it for a submodule, and no symbolic link on
-/// the way. False if nothing is there, because a sparse checkout left it out.
-async fn is_ready(tree: &Path, path: &str) -> Result<bool, String> {
+/// Returns true if `path` is an empty directory, as git creates for a submodule, and false if a sparse
+/// checkout left it out. Fails if the directory is not empty or the path goes through a file or symbolic
+/// link.
+async fn is_empty_directory(tree: &Path, path: &str) -> Result<bool, String> {
     let mut at = tree.to_owned();
     for part in Path::new(path).components() {
         at.push(part);
@@ -230,10 +233,10 @@ mod tests {
         std::fs::create_dir_all(at("lib/full/x"))?;
         std::os::unix::fs::symlink("lib", at("link"))?;
         std::fs::write(at("file"), "")?;
-        assert_eq!(is_ready(dir.path(), "lib/empty").await, Ok(true));
-        assert_eq!(is_ready(dir.path(), "lib/absent").await, Ok(false));
+        assert_eq!(is_empty_directory(dir.path(), "lib/empty").await, Ok(true));
+        assert_eq!(is_empty_directory(dir.path(), "lib/absent").await, Ok(false));
         for bad in ["link", "link/empty", "file", "file/x", "lib/full"] {
-            assert!(is_ready(dir.path(), bad).await.is_err(), "{bad}");
+            assert!(is_empty_directory(dir.path(), bad).await.is_err(), "{bad}");
         }
         Ok(())
     }

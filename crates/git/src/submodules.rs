@@ -1,6 +1,4 @@
-//! Reads and checks the submodules that a commit names. `.gitmodules` is untrusted.
-//!
-//! Pure.
+//! Parses and validates the submodules in an untrusted `.gitmodules` file. Does no I/O.
 
 use std::collections::HashMap;
 use std::path::{Component, Path};
@@ -21,8 +19,8 @@ pub(super) struct Submodule {
 /// Returns the submodules in a `.gitmodules`, in order. Other settings, such as `update`, are ignored.
 ///
 /// # Errors
-/// A message for people, if there are more than [`MAX_SUBMODULES`].
-pub(super) fn listed(entries: &[(String, String)]) -> Result<Vec<Submodule>, String> {
+/// Fails if there are more than [`MAX_SUBMODULES`].
+pub(super) fn parse_submodules(entries: &[(String, String)]) -> Result<Vec<Submodule>, String> {
     let mut all: Vec<Submodule> = Vec::new();
     let mut places: HashMap<&str, usize> = HashMap::new();
     for (key, value) in entries {
@@ -49,10 +47,10 @@ pub(super) fn listed(entries: &[(String, String)]) -> Result<Vec<Submodule>, Str
 }
 
 impl Submodule {
-    /// Checks the name and the path.
+    /// Rejects a name or path that could escape the checkout, write into `.git`, or be read as a git option.
     ///
     /// # Errors
-    /// A message for people.
+    /// Returns a message for the user that names the invalid value.
     pub(super) fn check(&self) -> Result<(), String> {
         let Self { name, path, .. } = self;
         let short = |text: &str| text.chars().take(80).collect::<String>();
@@ -77,12 +75,12 @@ impl Submodule {
         Err(format!("invalid path {:?}: {why}", short(path)))
     }
 
-    /// The URL to fetch from. `./` and `../` are relative to the superproject's URL. If `root` uses HTTP, an
-    /// SSH URL on the same server becomes an HTTP URL, as in `actions/checkout`. The credentials of `root`
-    /// are used only on its own server, and only for the repositories in `scope`.
+    /// Returns the URL to fetch the submodule from. `./` and `../` are relative to the superproject's URL. If
+    /// `root` uses HTTP, an SSH URL on the same server becomes an HTTP URL, as in `actions/checkout`. The
+    /// credentials of `root` are attached only for repositories on its server that match `scope`.
     ///
     /// # Errors
-    /// A message for people, without credentials.
+    /// Fails if the URL is invalid or contains a password. The message never shows credentials.
     pub(super) fn address(
         &self,
         superproject: &CloneUrl,
@@ -120,7 +118,7 @@ mod tests {
             ("submodule.odd", ""),
         ];
         let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        assert_eq!(listed(&entries), Ok(vec![one("a.b", "lib/a", "../a")]));
+        assert_eq!(parse_submodules(&entries), Ok(vec![one("a.b", "lib/a", "../a")]));
     }
 
     #[test]
@@ -129,8 +127,8 @@ mod tests {
             let path = |n: usize| (format!("submodule.{n}.path"), format!("lib/{n}"));
             (0..number).map(path).collect()
         };
-        assert!(listed(&entries(MAX_SUBMODULES)).is_ok_and(|all| all.len() == MAX_SUBMODULES));
-        assert!(listed(&entries(58_000)).is_err_and(|why| why.contains("more than 500 submodules")));
+        assert!(parse_submodules(&entries(MAX_SUBMODULES)).is_ok_and(|all| all.len() == MAX_SUBMODULES));
+        assert!(parse_submodules(&entries(58_000)).is_err_and(|why| why.contains("more than 500 submodules")));
     }
 
     /// Row 23 of docs/internals/bad-input.md: CVE-2018-11235 (names), CVE-2018-17456 (a leading `-`), CVE-2024-32002 (`.git` on the way).

@@ -10,30 +10,32 @@ use serde_json::json;
 use storage::caches::CacheAccess;
 use subtle::ConstantTimeEq;
 
-/// The log holds back output that ends like the start of a secret. With this prefix, every encoding of the
-/// secret starts with a capital letter, with which output rarely ends.
+/// The secret's prefix. Log masking delays any output that ends with what could be the start of a secret.
+/// With this prefix, every encoding of the secret starts with a capital letter, and output rarely ends in
+/// one.
 const PREFIX: &str = "TRP_";
-/// Permissions for a scope in the token.
+/// Permission bits for the cache scope in the token's `ac` claim.
 const READ: u8 = 1;
 const WRITE: u8 = 2;
 
-/// Stays the same for the whole attempt, also after a restart of its node.
+/// The address and secret that a job uses to reach its services. They stay the same for the whole attempt,
+/// even across a node restart.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Access {
-    /// Where the job connects to.
+    /// The address that programs in the job connect to.
     pub address: SocketAddr,
-    /// Part of the token and of all URLs that need no token. Logs must mask it.
+    /// Authenticates the job's requests, as part of either the token or the URL. Logs must mask it.
     pub secret: String,
 }
 
 impl Access {
-    /// Creates a new secret.
+    /// Generates a random secret for the services at `address`.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         Self { address, secret: format!("{PREFIX}{}", hex::encode(rand::random::<[u8; 20]>())) }
     }
 
-    /// The environment variables through which programs find the services.
+    /// Returns the environment variables through which programs find the services.
     #[must_use]
     pub fn variables(&self, attempt: AttemptId, caches: &CacheAccess) -> Vec<(String, String)> {
         let url = format!("http://{}/", self.address);
@@ -47,14 +49,15 @@ impl Access {
         variables.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
-    /// A JWT, because clients read their ids from it. The server knows its job and trusts no claim, so the
-    /// secret takes the place of the signature.
+    /// Builds `ACTIONS_RUNTIME_TOKEN`. It has the form of a JWT, because clients read the run and job ids
+    /// from it. The server serves only one job and ignores the claims, so the secret stands in for the
+    /// signature.
     fn token(&self, attempt: AttemptId, caches: &CacheAccess) -> String {
         let header = json!({ "typ": "JWT", "alg": "HS256" });
         let permission = READ * u8::from(caches.mode().restores()) + WRITE * u8::from(caches.mode().saves());
         let claims = json!({
             "scp": format!("Actions.Results:{}:{}", attempt.job.run, attempt.job),
-            // BuildKit's client refuses a token without these three.
+            // BuildKit's client rejects a token without `ac`, `nbf` and `exp`.
             "ac": json!([{ "Scope": caches.own_scope(), "Permission": permission }]).to_string(),
             "nbf": 0,
             "exp": u32::MAX,

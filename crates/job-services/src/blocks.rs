@@ -1,4 +1,5 @@
-//! Receives content as Azure receives a block blob: whole, or as blocks and then their list.
+//! Implements Azure's block blob upload protocol. A client sends either the whole content at once, or several
+//! blocks followed by a block list.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,16 +17,16 @@ use crate::request::Request;
 use crate::response::{self, Response};
 use crate::uploads::{PARTS, Purpose, Upload};
 
-/// The part with the complete content.
+/// The name of the upload part that holds the complete content.
 const COMPLETE_PART: &str = "whole";
 const BLOCK_LIST: Limit = Limit { max: PARTS.max * 128, description: "bytes in a block list" };
 
-/// The client chooses the ids, so they are not used as file names.
+/// Returns a block's file name. Hashes the id, because a client-chosen id is not safe as a file name.
 fn block_name(id: &str) -> String {
     hex::encode(&Sha256::digest(id)[..16])
 }
 
-/// Azure's Put Blob, Put Block and Put Block List.
+/// Handles Azure's Put Blob, Put Block and Put Block List requests.
 pub(crate) async fn put(
     job: &Arc<Job>,
     upload: Arc<Upload>,
@@ -34,12 +35,12 @@ pub(crate) async fn put(
 ) -> Result<Response, Error> {
     match request.query("comp").as_deref() {
         None => {
-            let (file, size) = request.file(job, limit).await?;
+            let (file, size) = request.save_body(job, limit).await?;
             Arc::clone(&upload).add(COMPLETE_PART.to_owned(), file, size, limit).await?;
         }
         Some("block") => {
-            let name = block_name(&request.required("blockid")?);
-            let (file, size) = request.file(job, limit).await?;
+            let name = block_name(&request.required_query("blockid")?);
+            let (file, size) = request.save_body(job, limit).await?;
             Arc::clone(&upload).add(name, file, size, limit).await?;
         }
         Some("blocklist") => {
@@ -55,7 +56,7 @@ pub(crate) async fn put(
     Ok(response::with_header(response::empty(StatusCode::CREATED), name, &upload.id.to_string()))
 }
 
-/// The ids in a block list. They are base64, which XML need not escape.
+/// Extracts the block ids from an XML block list. The ids are base64, so they need no XML unescaping.
 fn block_ids(list: &str) -> impl Iterator<Item = &str> {
     let elements = list.split('<').filter_map(|element| element.split_once('>'));
     elements
@@ -63,10 +64,10 @@ fn block_ids(list: &str) -> impl Iterator<Item = &str> {
         .map(|(_, id)| id.trim())
 }
 
-/// Replaces the blocks by the whole content. Blocking.
+/// Concatenates the blocks named in `list` into one file, and deletes the blocks. Blocking.
 fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Error> {
     let (blocks, mut size) = (upload.parts()?, 0);
-    // The client repeats the request if it missed the response.
+    // The blocks are already joined: the client missed the response and is retrying.
     if blocks.contains_key(COMPLETE_PART) {
         return Ok(());
     }
@@ -83,7 +84,7 @@ fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Erro
     Ok(blocks.keys().try_for_each(|block| fs::remove_file(upload.path(block)))?)
 }
 
-/// Opens the content if it is what the client says it sent. Blocking.
+/// Opens the uploaded content and checks it against the size and hash that the client reported. Blocking.
 pub(crate) fn open_verified(upload: &Upload, size: Option<u64>, hash: Option<&str>) -> Result<File, Error> {
     let what = if matches!(upload.purpose, Purpose::Cache { .. }) { "cache" } else { "artifact" };
     let file = File::open(upload.path(COMPLETE_PART)).map_err(|error| match error.kind() {

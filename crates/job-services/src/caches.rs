@@ -1,4 +1,4 @@
-//! The cache service of `@actions/cache`, here in version 1. The client packs and unpacks the archives.
+//! Version 1 of the cache service that `@actions/cache` calls. The client packs and unpacks the archives.
 
 pub(crate) mod v2;
 
@@ -33,7 +33,8 @@ struct Commit {
     size: u64,
 }
 
-/// Hashed, so that a client cannot name the version of an archive or segment that the node itself reads.
+/// Hashes a client's cache version with a fixed prefix. This keeps clients from choosing a version that the
+/// node uses for its own archives and segments.
 fn hash_version(version: &str) -> [u8; 32] {
     Sha256::new().chain_update("toolkit cache\0").chain_update(version).finalize().into()
 }
@@ -65,7 +66,8 @@ fn download_url(job: &Job, entry: &CacheEntry) -> String {
     job.access.signed_url(&format!("caches/{}", hex::encode(entry.digest)))
 }
 
-/// The best cache for a key and its alternatives, one on each line. Records its use.
+/// Finds the best cache for the primary key `first` and the newline-separated restore keys in `others`. Marks
+/// the cache as used.
 async fn find_best_match(
     job: &Job,
     first: &str,
@@ -81,16 +83,17 @@ async fn find_best_match(
 }
 
 pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error> {
-    let (keys, version) = (request.required("keys")?, request.required("version")?);
+    let (keys, version) = (request.required_query("keys")?, request.required_query("version")?);
     let (first, others) = keys.split_once(',').unwrap_or((&keys, ""));
     let found = find_best_match(job, first, &others.replace(',', "\n"), &version).await?;
     let Some(entry) = found else { return Ok(response::empty(StatusCode::NO_CONTENT)) };
     Ok(response::json(&describe(job, &entry)))
 }
 
-/// The client explains a miss with this list when debug output is on.
+/// Lists the caches whose key starts with the `key` parameter. With debug output on, the client prints this
+/// list after a miss.
 pub(crate) fn list(job: &Job, request: &Request) -> Result<Response, Error> {
-    let key = request.required("key")?;
+    let key = request.required_query("key")?;
     let found = job.caches(|entry| entry.key.starts_with(&key));
     let found: Vec<_> = found.iter().map(|entry| describe(job, entry)).collect();
     Ok(response::json(&json!({ "totalCount": found.len(), "artifactCaches": found })))
@@ -113,14 +116,15 @@ pub(crate) async fn reserve(job: &Job, uploads: &Uploads, request: &mut Request)
     }
     let begin = async {
         limit(job).check(size)?;
-        // The chunks and the blob are on the disk at the same time.
-        job.check_room(size.saturating_mul(2)).await?;
+        // Require twice the size, because the chunks and the joined blob are on disk at the same time.
+        job.check_disk_space(size.saturating_mul(2)).await?;
         uploads.begin(Purpose::Cache { key, version }).await
     };
     Ok(match begin.await {
         Ok(id) => response::json(&json!({ "cacheId": id })),
         Err(error) => {
-            // With any other status, the client hides the reason or blames another job.
+            // Always respond with 400. For any other status, the client hides the message or reports that
+            // another job is creating the cache.
             let mut response = error.response();
             *response.status_mut() = StatusCode::BAD_REQUEST;
             response
@@ -140,7 +144,7 @@ pub(crate) async fn add_chunk(
     limit(job).check(end)?;
     let length = end - start;
     let (file, size) =
-        request.file(job, Limit { max: length, description: "bytes that Content-Range names" }).await?;
+        request.save_body(job, Limit { max: length, description: "bytes that Content-Range names" }).await?;
     if size != length {
         return Err(Error::Invalid(format!("Content-Range names {length} bytes, but the body has {size}")));
     }
@@ -148,13 +152,13 @@ pub(crate) async fn add_chunk(
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
-/// The start and the exclusive end.
+/// Parses a `Content-Range` header into its start offset and exclusive end offset.
 fn content_range(header: &str) -> Option<(u64, u64)> {
     let (first, last) = header.strip_prefix("bytes ")?.split_once('/')?.0.split_once('-')?;
     Some((first.parse().ok()?, last.parse::<u64>().ok()?.checked_add(1)?)).filter(|(start, end)| start < end)
 }
 
-/// These names sort by offset.
+/// Returns a chunk's file name. The offset is zero-padded, so that the names sort by offset.
 fn chunk_name(offset: u64) -> String {
     format!("{offset:020}")
 }

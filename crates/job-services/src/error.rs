@@ -1,4 +1,4 @@
-//! Why a request fails, and the response that says so.
+//! The errors of the job services, and their HTTP responses.
 
 use std::io::{self, ErrorKind};
 
@@ -16,7 +16,7 @@ pub(crate) enum Error {
         "cannot authenticate the request: use this job's ACTIONS_RUNTIME_TOKEN or TROUPE_BUILD_CACHE_URL"
     )]
     Unauthenticated,
-    /// The toolkit recognizes the words before the colon.
+    /// GitHub's actions toolkit matches on the prefix `cache write denied`, so keep that wording.
     #[error("cache write denied: {0}")]
     ReadOnly(#[from] caches::SaveDenied),
     #[error("cannot serve this method and path; docs/reference/caches.md lists the services")]
@@ -46,7 +46,7 @@ pub(crate) enum Error {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limit {
     pub(crate) max: u64,
-    /// The unit, what is limited, and the setting.
+    /// The text that follows `max` in the error message, such as `bytes in one cache (caches.cache_mib)`.
     pub(crate) description: &'static str,
 }
 
@@ -57,7 +57,7 @@ impl Limit {
 }
 
 impl Error {
-    /// The status, and Twirp's name for it.
+    /// Returns the HTTP status and the Twirp error code.
     fn status(&self) -> (StatusCode, &'static str) {
         use IndexError::Refused;
         match self {
@@ -70,7 +70,7 @@ impl Error {
             Self::Exists(_) | Self::Index(Refused(Refusal::NameTaken { .. })) => {
                 (StatusCode::CONFLICT, "already_exists")
             }
-            // Not Twirp's 429, which clients retry for minutes.
+            // Use 413 instead of Twirp's usual 429, because clients retry a 429 for minutes.
             Self::OverLimit(_) => (StatusCode::PAYLOAD_TOO_LARGE, "resource_exhausted"),
             Self::Io(source) | Self::Artifact(artifacts::Error::Io { source, .. }) => match source.kind() {
                 ErrorKind::QuotaExceeded => (StatusCode::PAYLOAD_TOO_LARGE, "resource_exhausted"),
@@ -84,12 +84,13 @@ impl Error {
         }
     }
 
-    /// Whether the client will try again.
+    /// Returns whether the error maps to 503, which clients retry.
     pub(crate) fn is_temporary(&self) -> bool {
         self.status().0 == StatusCode::SERVICE_UNAVAILABLE
     }
 
-    /// Twirp's clients show `msg`, the others `message`.
+    /// Builds the JSON error response. The text appears twice: Twirp clients read `msg`, and other clients
+    /// read `message`.
     pub(crate) fn response(&self) -> Response {
         let ((status, code), text) = (self.status(), self.to_string());
         let mut response = response::json(&json!({ "code": code, "msg": text, "message": text }));

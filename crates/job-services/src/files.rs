@@ -1,4 +1,4 @@
-//! Reads files without moving their position, so that several threads can share one.
+//! Reads files at explicit offsets, so that several threads can share one file handle.
 
 use std::fs::File;
 use std::io;
@@ -23,7 +23,7 @@ fn read(file: &File, range: Range<u64>) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// The first `size` bytes of a file. Blocking.
+/// Reads the first `size` bytes of a file, one block at a time. Blocking.
 pub(crate) fn pieces(file: &File, size: u64) -> impl Iterator<Item = io::Result<Bytes>> {
     blocks(0..size).map(|block| read(file, block))
 }
@@ -36,7 +36,7 @@ pub(crate) fn stream(file: Arc<File>, range: Range<u64>) -> ByteStream {
     futures::stream::iter(blocks(range)).then(read).boxed()
 }
 
-/// Blocking.
+/// Computes a file's SHA-256 digest. Blocking.
 pub(crate) fn file_digest(file: &File) -> io::Result<domain::Digest> {
     let mut digest = Sha256::new();
     for piece in pieces(file, file.metadata()?.len()) {

@@ -23,20 +23,20 @@ pub struct Job {
     pub caches: CacheAccess,
     pub access: Access,
     pub limits: Limits,
-    /// For the server's files. It must exist, on the disk of the blobs and out of the job's reach. The caller
-    /// removes it after the attempt.
+    /// The directory for the server's temporary files. It must exist, be on the same disk as the blobs, and
+    /// be inaccessible to the job. The caller removes it after the attempt.
     pub directory: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// For one artifact.
+    /// The limits on a single artifact's size and file count.
     pub artifact: storage::artifacts::Limits,
-    /// Stored bytes of all artifacts of the repository.
+    /// Maximum stored size of all the repository's artifacts, in bytes. None means no limit.
     pub artifacts_quota: Option<u64>,
-    /// Bytes of one cache.
+    /// Maximum size of a single cache.
     pub cache_bytes: u64,
-    /// Bytes of all caches of the repository.
+    /// Maximum total size of the repository's caches, in bytes.
     pub caches_quota: u64,
 }
 
@@ -49,7 +49,7 @@ impl Job {
         self.storage.parts().blobs.clone()
     }
 
-    pub(crate) async fn check_room(&self, size: u64) -> Result<(), Error> {
+    pub(crate) async fn check_disk_space(&self, size: u64) -> Result<(), Error> {
         let blobs = self.blobs();
         Ok(blocking(move || blobs.check_free_space(size)).await?)
     }
@@ -62,12 +62,13 @@ impl Job {
         Ok(self.caches.check_save()?)
     }
 
-    /// The caches that the job can read and that match: those of the nearest scope first, and there the newest.
+    /// Returns the caches that the job may restore and that satisfy `matches`. They are sorted by scope,
+    /// starting with the job's own, and then newest first.
     pub(crate) fn caches(&self, matches: impl Fn(&CacheEntry) -> bool) -> Vec<CacheEntry> {
         self.caches.restorable(&self.state()).into_iter().filter(|entry| matches(entry)).cloned().collect()
     }
 
-    /// Adds a blob of this node as a cache in the job's own scope.
+    /// Registers a blob stored on this node as a cache in the job's own scope.
     pub(crate) async fn add_cache(&self, key: String, version: [u8; 32], blob: Blob) -> Result<(), Error> {
         let entry = self.caches.entry(key, version, blob, self.storage.parts().node);
         Ok(self.storage.add_cache(self.caches.repo(), entry, self.limits.caches_quota).await?)

@@ -1,5 +1,5 @@
-//! The services that programs in a job use over HTTP: the cache and artifact services of GitHub's toolkit, and
-//! a build cache (docs/reference/caches.md). Each attempt has its own server on a Unix socket.
+//! The services that programs in a job use over HTTP: the cache and artifact services of GitHub's toolkit,
+//! and a build cache (docs/reference/caches.md). Each attempt has its own server on a Unix socket.
 
 mod access;
 mod artifacts;

@@ -1,4 +1,4 @@
-//! Reads requests within limits.
+//! Reads the headers, query parameters and body of an HTTP request, and enforces body size limits.
 
 use std::io::{self, Write};
 
@@ -16,12 +16,13 @@ use crate::Job;
 use crate::error::{Error, Limit};
 
 const JSON: Limit = Limit { max: 64 * 1024, description: "bytes of JSON in a request" };
-/// Bytes that are collected for one write to the disk.
+/// An upload is buffered until it has this many bytes to write to disk.
 const WRITE_BYTES: usize = 128 * 1024;
-/// How much of an unwanted body is read. Twice the toolkit's chunk.
+/// At most this much of an unused request body is drained. It is twice the upload chunk size of GitHub's
+/// actions toolkit.
 const DISCARD_BYTES: u64 = 64 << 20;
 
-/// Protobuf's JSON writes these as strings or as numbers.
+/// A 64-bit integer, which Protobuf's JSON encoding may write as a string or as a number.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Int64(pub(crate) u64);
@@ -47,16 +48,16 @@ impl Request {
         pairs.find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
     }
 
-    pub(crate) fn required(&self, name: &str) -> Result<String, Error> {
+    pub(crate) fn required_query(&self, name: &str) -> Result<String, Error> {
         self.query(name).ok_or_else(|| Error::Invalid(format!("the query parameter `{name}` is missing")))
     }
 
-    /// The bytes that are still to come. 0 if the client did not say.
-    fn announced(&self) -> u64 {
+    /// Returns how many body bytes remain according to `Content-Length`, or 0 if the length is unknown.
+    fn remaining_bytes(&self) -> u64 {
         self.0.body().size_hint().lower()
     }
 
-    async fn piece(&mut self) -> Result<Option<Bytes>, Error> {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         let frame = self.0.body_mut().frame().await.transpose();
         let frame = frame.map_err(|error| Error::Invalid(error.to_string()))?;
         Ok(frame.and_then(|frame| frame.into_data().ok()))
@@ -64,7 +65,7 @@ impl Request {
 
     pub(crate) async fn bytes(&mut self, limit: Limit) -> Result<Vec<u8>, Error> {
         let mut all = Vec::new();
-        while let Some(piece) = self.piece().await? {
+        while let Some(piece) = self.next_chunk().await? {
             limit.check((all.len() + piece.len()) as u64)?;
             all.extend_from_slice(&piece);
         }
@@ -75,16 +76,16 @@ impl Request {
         serde_json::from_slice(&self.bytes(JSON).await?).map_err(|error| Error::Invalid(error.to_string()))
     }
 
-    /// Writes the body to a temporary file. Also returns its size.
-    pub(crate) async fn file(&mut self, job: &Job, limit: Limit) -> Result<(NamedTempFile, u64), Error> {
-        let (announced, directory, blobs) = (self.announced(), job.directory.clone(), job.blobs());
+    /// Writes the body to a temporary file, and returns the file and its size.
+    pub(crate) async fn save_body(&mut self, job: &Job, limit: Limit) -> Result<(NamedTempFile, u64), Error> {
+        let (announced, directory, blobs) = (self.remaining_bytes(), job.directory.clone(), job.blobs());
         limit.check(announced)?;
         let mut file = blocking(move || {
             blobs.check_free_space(announced).and_then(|()| NamedTempFile::new_in(directory))
         })
         .await?;
         let (mut size, mut pending) = (0, Vec::new());
-        while let Some(piece) = self.piece().await? {
+        while let Some(piece) = self.next_chunk().await? {
             size += piece.len() as u64;
             limit.check(size)?;
             pending.extend_from_slice(&piece);
@@ -95,12 +96,13 @@ impl Request {
         Ok((append(job, file, pending).await?, size))
     }
 
-    /// Reads the rest of the body. A client that is still sending would see a reset instead of the response.
+    /// Drains the rest of the body. Otherwise a client that is still sending would get a connection reset
+    /// instead of the response.
     pub(crate) async fn discard(mut self) {
         let (waits, mut size) = (self.header(EXPECT).is_some(), 0_u64);
         while !waits
-            && size.saturating_add(self.announced()) <= DISCARD_BYTES
-            && let Ok(Some(piece)) = self.piece().await
+            && size.saturating_add(self.remaining_bytes()) <= DISCARD_BYTES
+            && let Ok(Some(piece)) = self.next_chunk().await
         {
             size += piece.len() as u64;
         }

@@ -1,4 +1,4 @@
-//! Builds responses.
+//! Helpers for the job services' HTTP responses, including JSON bodies and range downloads.
 
 use std::io;
 use std::ops::Range;
@@ -38,13 +38,14 @@ pub(crate) fn stream(content_type: &str, bytes: ByteStream) -> Response {
     with_header(Response::new(body), CONTENT_TYPE, content_type)
 }
 
-/// The value must be printable ASCII.
+/// Adds a header. A value with control characters is silently dropped.
 pub(crate) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
     response.headers_mut().extend(HeaderValue::from_str(value).map(|value| (name, value)));
     response
 }
 
-/// Answers a `GET` or `HEAD` for `size` bytes, or for the range of them that the request names.
+/// Responds to a `GET` or `HEAD` request for content of `size` bytes, honouring a range header. `read`
+/// supplies the bytes.
 pub(crate) async fn download<F>(
     request: &Request,
     size: u64,
@@ -56,9 +57,9 @@ where
     if request.0.method() == Method::HEAD {
         return Ok(with_header(empty(StatusCode::OK), CONTENT_LENGTH, &size.to_string()));
     }
-    // Azure's clients have a header of their own.
+    // Azure clients send the range in `x-ms-range`.
     let header = request.header(HeaderName::from_static("x-ms-range")).or_else(|| request.header(RANGE));
-    let part = header.and_then(|header| range(header, size));
+    let part = header.and_then(|header| parse_range(header, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         return Ok(with_header(
             empty(StatusCode::RANGE_NOT_SATISFIABLE),
@@ -75,8 +76,9 @@ where
     Ok(with_header(response, CONTENT_LENGTH, &(end - start).to_string()))
 }
 
-/// None for anything but one range of bytes. HTTP lets a server ignore such a header.
-fn range(header: &str, size: u64) -> Option<Range<u64>> {
+/// Parses a `Range` header. Returns None unless it is a single byte range; HTTP lets a server ignore other
+/// forms.
+fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
     Some(match header.strip_prefix("bytes=")?.split_once('-')? {
         ("", length) => size.saturating_sub(length.parse().ok()?)..size,
         (first, "") => first.parse().ok()?..size,

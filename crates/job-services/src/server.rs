@@ -23,16 +23,15 @@ use crate::response::Response;
 use crate::uploads::{Purpose, Uploads};
 use crate::{Job, artifacts, blocks, caches};
 
-/// Further connections wait until one ends.
+/// At this limit, new connections are not accepted until another one closes.
 const MAX_CONNECTIONS: usize = 256;
-/// Limits the buffers of one connection, and with them the head of a request.
+/// Limits each connection's buffers, and therefore also the size of a request's headers.
 const BUFFER_BYTES: usize = 128 * 1024;
 /// A connection without a request is closed after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Serves until it is finished or dropped.
+/// The HTTP server for one job's services. It runs until `finish` is called or it is dropped.
 pub struct Server {
     services: Arc<Services>,
     tasks: JoinSet<()>,
@@ -45,9 +44,9 @@ struct Services {
 }
 
 impl Server {
-    /// Listens on a socket that every user may connect to. Takes over the socket and the unfinished uploads of
-    /// an earlier server. The job must not be able to write to the socket's directory. Blocking, and needs a
-    /// Tokio runtime.
+    /// Starts listening on `socket`, which any user may connect to. Takes over the socket path and unfinished
+    /// uploads of an earlier server. The job must not be able to write to the socket's directory. Blocking,
+    /// and needs a Tokio runtime.
     pub fn start(job: Job, socket: &Path) -> io::Result<Self> {
         let (listener, job) = (listen(socket)?, Arc::new(job));
         let (uploads, build) = (Uploads::open(&job.directory)?, Arc::new(BuildCache::new(Arc::clone(&job))));
@@ -67,7 +66,7 @@ impl Server {
 
 fn listen(socket: &Path) -> io::Result<UnixListener> {
     let (directory, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-    // The path in a socket's address has at most 107 bytes.
+    // Bind through `/proc/self/fd` to keep the path short: a socket path is limited to 107 bytes.
     let directory = File::open(directory)?;
     let new =
         PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name).with_extension("new");
@@ -87,7 +86,7 @@ async fn accept(listener: UnixListener, services: Arc<Services>) {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => drop(connections.spawn(serve(stream, Arc::clone(&services)))),
-                // For example too many open files, which may be temporary.
+                // The error may be temporary, such as too many open files.
                 Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             },
         }
@@ -104,7 +103,8 @@ async fn serve(stream: UnixStream, services: Arc<Services>) {
         }
     });
     let mut http = http1::Builder::new();
-    // With `half_close`, a large upload is still stored when its client times out. The retry finds it done.
+    // `half_close` lets the server finish storing a large upload after the client has timed out. The client's
+    // retry then finds the upload complete.
     http.half_close(true)
         .max_buf_size(BUFFER_BYTES)
         .timer(TokioTimer::new())
@@ -119,7 +119,7 @@ impl Services {
         let Self { job, uploads, build } = self;
         let (method, uri) = (request.0.method().clone(), request.0.uri().clone());
         let path: Vec<_> = uri.path().split('/').filter(|part| !part.is_empty()).collect();
-        if !secret(request, &path).is_some_and(|secret| job.access.accepts_secret(&secret)) {
+        if !extract_secret(request, &path).is_some_and(|secret| job.access.accepts_secret(&secret)) {
             return Err(Error::Unauthenticated);
         }
         match (method.as_str(), &path[..]) {
@@ -141,7 +141,7 @@ impl Services {
                 Some(protobuf::CONTENT_TYPE) => protobuf::call(job, build, call, request).await,
                 _ => caches::v2::call(job, uploads, call, request).await,
             },
-            // Azure's client needs three parts: account, container and blob.
+            // The path has three segments because Azure's client expects account, container and blob.
             ("PUT", ["signed", "uploads", id]) => {
                 let upload = uploads.get(id)?;
                 let limit = match upload.purpose {
@@ -156,7 +156,7 @@ impl Services {
     }
 }
 
-fn secret(request: &Request, path: &[&str]) -> Option<String> {
+fn extract_secret(request: &Request, path: &[&str]) -> Option<String> {
     match path {
         ["build", secret, ..] => Some((*secret).to_owned()),
         ["signed", ..] => request.query("sig"),

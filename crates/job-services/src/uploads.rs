@@ -1,5 +1,5 @@
-//! Unfinished uploads. Each is a directory with one file for each part, so parts can arrive in any order, more
-//! than once, and on both sides of a restart of the node.
+//! Tracks unfinished uploads. Each upload is a directory with one file per part, so parts can arrive out of
+//! order or more than once, and they survive a node restart.
 //!
 //! Nothing is synced, because a crash of the machine also ends the job.
 
@@ -21,9 +21,10 @@ use crate::lock;
 
 const UPLOADS: Limit = Limit { max: 64, description: "unfinished uploads in one job" };
 pub(crate) const PARTS: Limit = Limit { max: 50_000, description: "parts in one upload" };
-/// Built-in actions number their uploads below this range, and JavaScript rounds numbers above it.
+/// The range of upload ids. Built-in actions use lower ids, and JavaScript cannot represent higher ones
+/// exactly.
 const IDS: Range<u64> = 1 << 32..1 << 53;
-/// Stored uploads whose ids are remembered for clients that missed the response.
+/// How many completed upload ids are remembered, so that a client that missed the response can retry.
 const MAX_REMEMBERED_IDS: usize = 1000;
 const PURPOSE: &str = "purpose.json";
 
@@ -65,7 +66,7 @@ impl Uploads {
         Ok(Self { root, open: Mutex::new(open), stored: Mutex::default() })
     }
 
-    /// Returns the id of the new upload.
+    /// Creates an empty upload and returns its id.
     pub(crate) async fn begin(&self, purpose: Purpose) -> Result<u64, Error> {
         let id = rand::random_range(IDS);
         let upload = Arc::new(Upload::new(id, purpose, self.root.join(id.to_string())));
@@ -103,8 +104,9 @@ impl Uploads {
         }
     }
 
-    /// Stores an upload, and removes it unless a retry may succeed. If another request is storing it, only waits
-    /// for that one, so the caller must look up the result.
+    /// Runs `store` for an upload, then removes the upload unless the error is temporary. If a concurrent
+    /// request finishes the upload first, returns `Ok` without running `store`. The caller must therefore
+    /// check that the result exists.
     pub(crate) async fn complete(
         &self,
         upload: &Upload,
@@ -129,7 +131,8 @@ impl Upload {
         Self { id, purpose, directory, usage: Mutex::default(), exclusive: Semaphore::new(1) }
     }
 
-    /// None if the node stopped while it created or removed the upload. Blocking.
+    /// Loads an upload from its directory. Returns None if the directory is incomplete, because the node
+    /// stopped while creating or removing it. Blocking.
     fn read(directory: PathBuf) -> Option<Self> {
         let purpose = serde_json::from_slice(&fs::read(directory.join(PURPOSE)).ok()?).ok()?;
         let upload = Self::new(directory.file_name()?.to_str()?.parse().ok()?, purpose, directory);
@@ -142,12 +145,12 @@ impl Upload {
         self.directory.join(part)
     }
 
-    /// Waits until no other request works on the whole upload. None if it was removed meanwhile.
+    /// Takes the upload's lock for joining or storing its parts. Returns None if the upload has been removed.
     pub(crate) async fn exclusive(&self) -> Option<SemaphorePermit<'_>> {
         self.exclusive.acquire().await.ok()
     }
 
-    /// Adds or replaces a part. The limit is for all parts together.
+    /// Adds or replaces a part. `limit` applies to the total size of all parts.
     pub(crate) async fn add(
         self: Arc<Self>,
         part: String,
@@ -169,7 +172,7 @@ impl Upload {
         blocking(|| Ok(add())).await?
     }
 
-    /// The sizes of the parts by name. Blocking.
+    /// Returns the name and size of each part. Blocking.
     pub(crate) fn parts(&self) -> io::Result<BTreeMap<String, u64>> {
         let mut parts = BTreeMap::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -180,7 +183,7 @@ impl Upload {
         Ok(parts)
     }
 
-    /// Blocking.
+    /// Copies one part's content to `to`. Blocking.
     pub(crate) fn copy(&self, part: &str, to: &mut impl Write) -> io::Result<()> {
         io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, File::open(self.path(part))?), to)
             .map(drop)

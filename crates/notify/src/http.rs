@@ -9,26 +9,26 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 
-/// Resolves names with the same checks as for every other server that this node calls.
+/// A DNS resolver that rejects the addresses that the `egress` crate forbids.
 #[derive(Debug)]
 struct EgressResolver;
 
 impl Resolve for EgressResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
-            // reqwest adds the port.
+            // Port 0 is a placeholder that reqwest replaces with the URL's port.
             let found = resolve(name.as_str(), 0, Trust::Registered).await?;
             Ok(Box::new(found.into_iter()) as Addrs)
         })
     }
 }
 
-/// `timeout` is the time limit for each request. Call [`check_ip_literal`] before each one.
+/// Builds a client whose requests time out after `timeout`. Call [`check_ip_literal`] before each request.
 ///
 /// # Errors
 /// The certificates of this machine cannot be read.
 pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
-    // An error means that a provider is already installed.
+    // This fails only if a TLS crypto provider is already installed, which is fine.
     drop(rustls::crypto::ring::default_provider().install_default());
     Client::builder()
         .timeout(timeout)
@@ -39,7 +39,8 @@ pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
         .build()
 }
 
-/// Checks an IP address in a URL. The client does not resolve it, and so does not check it.
+/// Applies the egress check to a URL whose host is an IP address. Such URLs bypass the client's resolver,
+/// which does the check for host names.
 pub async fn check_ip_literal(url: &str) -> Result<(), Refused> {
     let host = Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
     match host.filter(|host| host.starts_with('[') || host.parse::<std::net::IpAddr>().is_ok()) {
@@ -48,7 +49,7 @@ pub async fn check_ip_literal(url: &str) -> Result<(), Refused> {
     }
 }
 
-/// The start of the body. What arrived before an error is good enough.
+/// Reads at most `max_bytes` of a response body. On a read error, returns the bytes received so far.
 pub async fn read_body_prefix(mut answer: Response, max_bytes: usize) -> Vec<u8> {
     let mut body = Vec::new();
     while let Ok(Some(chunk)) = answer.chunk().await {
@@ -61,7 +62,8 @@ pub async fn read_body_prefix(mut answer: Response, max_bytes: usize) -> Vec<u8>
     body
 }
 
-/// The innermost cause, without the URL. The messages around it only say that a request failed.
+/// Returns the message of the innermost error. The outer errors only say that the request failed, and may
+/// contain the URL.
 #[must_use]
 pub fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;

@@ -15,7 +15,7 @@ pub use mail::{MailSettings, Mailer};
 use message::Message;
 pub use webhook::new_secret;
 
-/// Why settings or a target are refused. The message never shows a secret.
+/// Why mail settings or a notification target are invalid. The message never shows a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid {field}: {why}")]
@@ -28,28 +28,28 @@ fn invalid(field: &'static str, why: impl Into<String>) -> Error {
     Error::Invalid { field, why: why.into() }
 }
 
-/// Why a message was not accepted.
+/// Why a notification could not be delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Failure {
-    /// One line, without secrets.
+    /// A one-line description that contains no secrets.
     pub why: String,
     /// The minimum delay before a retry. None if the failure is permanent.
     pub retry_after: Option<Duration>,
 }
 
 impl Failure {
-    /// A failure that is worth a retry.
+    /// Creates a failure that may be retried without a minimum delay.
     pub fn temporary(why: impl std::fmt::Display) -> Self {
         let why = common::text::one_line(&why.to_string()).chars().take(500).collect();
         Self { why, retry_after: Some(Duration::ZERO) }
     }
 }
 
-/// The mail addresses that already have a message, so that a retry skips them.
+/// The mail addresses that a notification has already been sent to. A retry skips them.
 pub type DeliveredAddresses = BTreeSet<String>;
 
-/// What a node needs to tell other servers about runs.
+/// The settings that a node needs to report runs to other servers.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// The URL at which people reach the cluster, without a `/` at the end.
@@ -74,14 +74,14 @@ impl Default for Settings {
 const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.from on all nodes";
 
 impl Settings {
-    /// Replaces this node's public URL by the cluster's, if that has one.
+    /// Returns a copy that uses the cluster-wide public URL as `base_url`, if one is set.
     #[must_use]
     pub fn with_cluster_settings(&self, state: &domain::ClusterState) -> Self {
         let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
         Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
     }
 
-    /// Checks the URL and secret of a webhook, and seals them for the rule with this name.
+    /// Validates a webhook's URL and secret, and encrypts both for the notification rule named `rule`.
     pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<NotificationTarget, Error> {
         let (url, secret) = (webhook::parse_url(url)?, secret.trim());
         webhook::parse_signing_key(secret)?;
@@ -95,7 +95,8 @@ impl Settings {
         })
     }
 
-    /// Checks mail addresses, with or without names, and keeps each bare address once.
+    /// Builds a mail target from a list of addresses, dropping display names and duplicates. Fails if an
+    /// address is invalid or the node has no mail server.
     pub fn mail_target(&self, addresses: &[String]) -> Result<NotificationTarget, Error> {
         let bare = addresses.iter().map(|text| Ok(mail::parse_mailbox("mail", text)?.email.to_string()));
         let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
@@ -105,7 +106,8 @@ impl Settings {
             .ok_or_else(|| invalid("mail", NO_MAILER))
     }
 
-    /// Tries once to send the message about a run.
+    /// Sends the notification about a run, without retrying. Adds the mail addresses that got it to
+    /// `reached`.
     pub async fn send(
         &self,
         id: &NotificationId,
@@ -116,7 +118,7 @@ impl Settings {
         self.deliver(&Message::for_run(id, notification, &self.base_url), target, reached).await
     }
 
-    /// Tries once to send a test message.
+    /// Sends a test notification, without retrying.
     pub async fn send_test(&self, rule: &str, target: &NotificationTarget) -> Result<(), Failure> {
         let message = Message::test(rule, chrono::Utc::now(), rand::random(), &self.base_url);
         self.deliver(&message, target, &mut DeliveredAddresses::new()).await

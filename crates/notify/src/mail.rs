@@ -36,7 +36,7 @@ enum Security {
     None,
 }
 
-/// Checked [`MailSettings`].
+/// Sends mail using validated [`MailSettings`].
 #[derive(Debug, Clone)]
 pub struct Mailer {
     host: String,
@@ -97,7 +97,8 @@ impl Mailer {
         self.host == "localhost" || self.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
     }
 
-    /// Reads the file each time, so that a new password needs no restart.
+    /// Returns the SMTP login, if one is configured. Reads the password file on every call, so that a
+    /// password change needs no restart.
     fn credentials(&self) -> Result<Option<Credentials>, Error> {
         let path = &self.password_file;
         match (self.user.is_empty(), path.as_os_str().is_empty()) {
@@ -114,14 +115,14 @@ impl Mailer {
         }
     }
 
-    /// Blocking.
+    /// Builds the SMTP transport. Blocking, because it reads the password file.
     fn transport(&self) -> Result<Transport, Failure> {
         let builder = match self.security {
             Security::Tls => Transport::relay(&self.host),
             Security::StartTls => Transport::starttls_relay(&self.host),
             Security::None => Ok(Transport::builder_dangerous(&self.host)),
         };
-        // The default names 127.0.0.1, which strict servers refuse.
+        // Use the sender's domain in `EHLO`. The default is 127.0.0.1, which strict servers reject.
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
         let builder = builder.map_err(Failure::temporary)?.port(self.port).hello_name(hello);
         Ok(match self.credentials().map_err(Failure::temporary)? {
@@ -163,13 +164,14 @@ impl Mailer {
         if refusals.is_empty() {
             return Ok(());
         }
-        // If the server refuses everybody, the cause may be a setting that somebody can correct.
+        // Retry even permanent refusals if no address was reached: the cause may be a setting that can be
+        // fixed.
         let retry_after = (!are_permanent || reached.is_empty()).then_some(Duration::ZERO);
         Err(Failure { retry_after, ..failed(refusals.join("; ")) })
     }
 
     fn build_mail(&self, message: &Message, to: &str) -> Result<lettre::Message, Failure> {
-        // Keeps out-of-office replies away.
+        // This header suppresses out-of-office replies.
         let automatic =
             HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         lettre::Message::builder()
@@ -189,7 +191,7 @@ impl Mailer {
     }
 }
 
-/// Whether other addresses may succeed after this error. They cannot if the connection or the login failed.
+/// Returns whether the error affects only this recipient. A connection or login error affects all of them.
 fn is_recipient_error(error: &lettre::transport::smtp::Error, address: &str) -> bool {
     match error.status() {
         Some(code) => matches!(code.category, Category::MailSystem | Category::Syntax),

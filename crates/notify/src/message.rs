@@ -1,4 +1,4 @@
-//! What a message says, for people and for programs. Pure.
+//! Builds the content of a notification, as readable text and as a JSON payload.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use common::text::one_line;
@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 pub(crate) struct Message {
-    /// Stable across retries and nodes.
+    /// The message id. It stays the same across retries and nodes, so that receivers can drop duplicates.
     pub(crate) id: String,
     pub(crate) rule: String,
     pub(crate) at: DateTime<Utc>,
-    /// One line.
+    /// A one-line summary, used as the mail subject and as the first line of the text.
     pub(crate) subject: String,
     kind: &'static str,
     lines: Vec<String>,
@@ -65,7 +65,8 @@ impl Message {
             "error": run.error,
             "failed_jobs": jobs,
         });
-        // The id is signed with dots around it, and a rule's name may contain dots.
+        // Hash the id, because a rule name may contain dots and the webhook signature uses dots as
+        // separators.
         let digest = Sha256::digest(format!("{} {} {}", id.run, id.index, id.rule));
         Self {
             id: format!("msg_{}", hex::encode(&digest[..16])),
@@ -95,7 +96,7 @@ impl Message {
         format!("{}\n\n{}", self.subject, self.lines.join("\n"))
     }
 
-    /// The body of a webhook.
+    /// Builds the JSON body for a webhook.
     pub(crate) fn payload(&self) -> String {
         let (timestamp, text) =
             (self.at.to_rfc3339_opts(SecondsFormat::Millis, true), escape_for_chat(&self.text()));
@@ -103,7 +104,8 @@ impl Message {
     }
 }
 
-/// Keeps a commit's title from mentioning everybody in a chat, or from disguising a link. U+200B is invisible.
+/// Escapes text for chat services, so that a commit title cannot mention everyone or disguise a link. Inserts
+/// a zero-width space (U+200B) to break up `@name` and Markdown links.
 fn escape_for_chat(text: &str) -> String {
     let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     escaped.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")

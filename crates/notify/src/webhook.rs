@@ -13,13 +13,13 @@ use crate::{Error, Failure, http, invalid};
 
 const SECRET_PREFIX: &str = "whsec_";
 const MAX_URL_BYTES: usize = 2048;
-/// Enough for the receiver's error message.
+/// How much of an error response is read. It only needs to cover the receiver's error message.
 const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// URL segments of at least this length may be tokens, and are redacted.
 const MIN_TOKEN_BYTES: usize = 8;
 
-/// A random secret for signing webhooks.
+/// Generates a random secret for signing webhooks.
 #[must_use]
 pub fn new_secret() -> String {
     format!("{SECRET_PREFIX}{}", STANDARD.encode(rand::random::<[u8; 32]>()))
@@ -56,7 +56,7 @@ pub(crate) async fn send(
     let unsent = |error: reqwest::Error| {
         Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
     };
-    // This reads the machine's certificates.
+    // Building the client blocks, because it reads the system's TLS certificates.
     let client = tokio::task::spawn_blocking(move || http::client(timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
     let (body, timestamp) = (message.payload(), chrono::Utc::now().timestamp().to_string());
@@ -85,7 +85,7 @@ async fn failure_from_response(answer: Response, url: &str, secret: &str) -> Fai
             String::from_utf8_lossy(&http::read_body_prefix(answer, MAX_RESPONSE_BYTES).await).into_owned()
         }
     };
-    // Error pages often repeat the path.
+    // Mask the secret and anything in the URL that may be a token, because error pages often echo the path.
     let parts = url.split(['/', '?', '&', '=', ':', '@']).filter(|part| part.len() >= MIN_TOKEN_BYTES);
     for hidden in parts.chain([secret.trim_start_matches(SECRET_PREFIX)]) {
         body_text = body_text.replace(hidden, "***");

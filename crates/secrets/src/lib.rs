@@ -1,7 +1,7 @@
-//! Encrypts ("seals") secrets before they are proposed, so that nobody can read them in the log, in snapshots
-//! or in backups. They are opened only where they are used.
+//! Encrypts ("seals") secrets before they enter the Raft log, so that the log, snapshots and backups never
+//! hold them in plain text. A secret is decrypted ("opened") only where it is used.
 //!
-//! The keys are in a file that all nodes have, and never in the state.
+//! The keys are in a file on every node, and never in the replicated state.
 
 mod reload;
 mod signing;
@@ -21,40 +21,41 @@ use tokio::sync::watch;
 pub use signing::{SigningKey, SigningKeyError};
 
 const KEY_BYTES: usize = 32;
-/// Format of a sealed secret, encrypted with AES-256-GCM and the first key of the file: version (1 byte), key
-/// id (4 bytes), nonce (12 bytes), ciphertext, tag (16 bytes).
+/// The format version of sealed secrets. The layout is: version (1 byte), key id (4 bytes), nonce (12 bytes),
+/// AES-256-GCM ciphertext, tag (16 bytes).
 const VERSION: u8 = 1;
 const ID_BYTES: usize = 4;
 const NONCE_BYTES: usize = 12;
 const HEADER_BYTES: usize = 1 + ID_BYTES + NONCE_BYTES;
 
-/// What a secret is used for. It cannot be opened for any other purpose.
+/// What a secret is used for. A secret sealed for one purpose cannot be opened for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose<'a> {
-    /// Verifying webhooks.
+    /// The secret that verifies a repository's incoming webhooks.
     Webhooks,
     Fetching,
-    /// Sending commit statuses to the forge.
+    /// The token that sends commit statuses to the forge.
     Statuses,
-    /// A secret for jobs, by its name.
+    /// A secret for jobs. Holds the secret's name.
     Jobs(&'a str),
-    /// A secret for the jobs of an environment, by the environment's name in lower case and the secret's
+    /// A secret for the jobs of one environment. Holds the environment's name in lower case and the secret's
     /// name.
     Environment(&'a str, &'a str),
-    /// The URL of a notification rule's webhook, by the rule's name.
+    /// A notification rule's webhook URL. Holds the rule's name.
     RuleUrl(&'a str),
-    /// The secret that signs a notification rule's webhooks, by the rule's name.
+    /// The secret that signs a notification rule's webhooks. Holds the rule's name.
     RuleSecret(&'a str),
 }
 
-/// Takes the place of the repository for the secrets of notification rules. No repository can have this name.
+/// Used in place of a repository name when sealing a notification rule's secrets. No repository can have this
+/// name.
 pub const NOTIFICATION_RULES_SCOPE: &str = "notification rules";
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
     #[error("failed to read the key file {}: {source} (see secrets.key_file)", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    /// The message must not show the line, which may be a mistyped key.
+    /// A line is not a valid key. The message must not quote the line, which may be a mistyped key.
     #[error(
         "invalid key in line {line} of the key file {}: expected 32 bytes in base64 or hexadecimal \
          (openssl rand -base64 32)",
@@ -62,7 +63,7 @@ pub enum KeyFileError {
     )]
     NotAKey {
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     #[error("the key file {} holds {found} keys; expected 1 to {MAX_KEYS}", path.display())]
@@ -88,20 +89,21 @@ pub enum OpenError {
     Damaged,
 }
 
-/// The keys of this node. Empty by default. Cheap to clone. All clones share the keys, even after a reload.
+/// This node's keys for sealing and opening secrets. Empty by default. Clones are cheap and share the keys,
+/// even after a reload.
 #[derive(Clone, Default)]
 pub struct Vault {
     keys: Arc<watch::Sender<Keys>>,
 }
 
-/// The first key seals. All keys open.
+/// New secrets are sealed with the first key. The other keys are used only to open secrets.
 type Keys = Arc<[Key]>;
 
 /// Notifies when the keys of a vault are replaced.
 pub struct KeyWatcher(watch::Receiver<Keys>);
 
 impl KeyWatcher {
-    /// Waits for the next change. Waits for ever if the vault is gone.
+    /// Waits until the keys are replaced. Never returns if the vault has been dropped.
     pub async fn changed(&mut self) {
         if self.0.changed().await.is_err() {
             std::future::pending().await
@@ -114,7 +116,7 @@ struct Key {
     key: LessSafeKey,
 }
 
-// Written by hand, so that keys are never shown.
+// Not derived, so that the keys never appear in debug output.
 impl std::fmt::Debug for Vault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Vault({} keys)", self.keys().len())
@@ -126,12 +128,12 @@ impl Vault {
     /// start with `#` are ignored.
     ///
     /// # Errors
-    /// [`KeyFileError`].
+    /// Returns [`KeyFileError`] if the file is unreadable, has an invalid line, or has no keys or too many.
     pub fn read(path: &Path) -> Result<Self, KeyFileError> {
         Ok(Self { keys: Arc::new(watch::Sender::new(read_key_file(path)?)) })
     }
 
-    /// Notifies when the keys are replaced.
+    /// Returns a watcher that wakes when the keys are replaced.
     #[must_use]
     pub fn changes(&self) -> KeyWatcher {
         KeyWatcher(self.keys.subscribe())
@@ -141,18 +143,17 @@ impl Vault {
         Arc::clone(&self.keys.borrow())
     }
 
-    /// The ids of the keys. The first key is the one that seals.
+    /// Returns the key ids. The first is the key that seals new secrets.
     #[must_use]
     pub fn ids(&self) -> Arc<[KeyId]> {
         key_ids(&self.keys())
     }
 
-    /// Seals a text for one purpose of one repository. The repository is identified by its name, which is
-    /// unique while it is registered. Its id is not safe for this: two repositories registered at the same
-    /// time may get the same id.
+    /// Encrypts `text` for one purpose in one repository. The secret is bound to the repository's name and
+    /// not its id, because two repositories that are registered concurrently may get the same id.
     ///
     /// # Errors
-    /// [`NoKey`].
+    /// Returns [`NoKey`] if the vault has no keys.
     pub fn seal(&self, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Vec<u8>, NoKey> {
         let keys = self.keys();
         let key = keys.first().ok_or(NoKey)?;
@@ -167,10 +168,11 @@ impl Vault {
         Ok([&[VERSION][..], &key.id.0, &nonce, &bytes, tag.as_ref()].concat())
     }
 
-    /// Opens what was sealed for this purpose of this repository.
+    /// Decrypts a secret that was sealed with the same `repo` and `purpose`.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns [`OpenError`] if the key is unknown, or if the secret is damaged or was sealed for something
+    /// else.
     pub fn open(&self, repo: &str, purpose: Purpose<'_>, sealed: &[u8]) -> Result<String, OpenError> {
         let id = sealing_key_id(sealed).ok_or(OpenError::Damaged)?;
         let (head, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or(OpenError::Damaged)?;
@@ -185,7 +187,7 @@ impl Vault {
     }
 }
 
-/// The id of the key that sealed these bytes. None if they are not a sealed secret.
+/// Returns the id of the key that sealed these bytes. None if they are not a sealed secret.
 #[must_use]
 pub fn sealing_key_id(sealed: &[u8]) -> Option<KeyId> {
     let (version, rest) = sealed.split_first()?;
@@ -220,8 +222,8 @@ fn parse_key(text: &str) -> Option<Key> {
     Some(Key { id, key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).ok()?) })
 }
 
-/// Associated data: it is not encrypted, but must be the same when the secret is opened. Names contain no
-/// NUL, so no two purposes give the same data.
+/// Builds the AES-GCM associated data that binds a secret to its repository and purpose. The encoding is
+/// unambiguous, because names cannot contain the NUL separator.
 fn associated_data(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
     let (kind, name) = match purpose {
         Purpose::Webhooks => ("webhooks", String::new()),

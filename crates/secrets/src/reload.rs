@@ -1,5 +1,5 @@
-//! Reloads key files while the node runs. A file is used once it has changed, is no longer being written, and
-//! is valid.
+//! Reloads the key file while the node runs. Changed keys take effect once the file is valid and has stopped
+//! changing.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::{Keys, Vault, key_ids, read_key_file};
 /// The ids of the keys in a file, or why the file cannot be used.
 type KeyFileState = Result<Arc<[KeyId]>, String>;
 
-/// Results of earlier reads of a file.
+/// What earlier reads of the key file returned, for detecting a change that has settled.
 struct ReloadHistory {
     /// The last content that was applied or rejected.
     last_applied: KeyFileState,
@@ -23,9 +23,9 @@ struct ReloadHistory {
 }
 
 impl Vault {
-    /// Reads the file at the interval `every` until `stop`. New content is used when two reads in a row
-    /// return the same, because the file may be only partly written. A notification of `now`
-    /// uses it at once. An invalid file is reported in the log, and the old keys stay in use.
+    /// Polls the key file at the interval `every` until `stop` is cancelled. A change takes effect once two
+    /// consecutive reads agree, because the file may be half written. Notifying `now` reloads the file
+    /// immediately. An invalid file is logged, and the old keys stay in use.
     pub async fn watch(&self, path: &Path, every: Duration, now: &Notify, stop: &CancellationToken) {
         let mut tick = tokio::time::interval(every);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

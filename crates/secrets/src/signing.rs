@@ -1,4 +1,4 @@
-//! Signs with a private RSA key, as a GitHub App must.
+//! Creates RSA signatures, which a GitHub App needs to authenticate.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub enum SigningKeyError {
     Invalid { path: PathBuf, why: String },
 }
 
-/// Cheap to clone.
+/// A private RSA key. Clones share the key and are cheap.
 #[derive(Clone)]
 pub struct SigningKey(Arc<RsaKeyPair>);
 
@@ -29,10 +29,10 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// Reads `BEGIN RSA PRIVATE KEY`, as GitHub writes it, and `BEGIN PRIVATE KEY`. Blocking.
+    /// Reads an unencrypted PEM key in PKCS #1 format, as GitHub issues it, or in PKCS #8 format. Blocking.
     ///
     /// # Errors
-    /// [`SigningKeyError`].
+    /// Returns [`SigningKeyError`] if the file is unreadable or holds no such key.
     pub fn read(path: &Path) -> Result<Self, SigningKeyError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| SigningKeyError::Unreadable { path: path.to_owned(), source })?;
@@ -53,7 +53,8 @@ impl SigningKey {
         key.map(|key| Self(Arc::new(key))).map_err(|error| error.to_string())
     }
 
-    /// A signature with PKCS #1 v1.5 and SHA-256. None if this machine has no random numbers.
+    /// Signs `text` with PKCS #1 v1.5 and SHA-256. Returns None if the system's random number generator
+    /// fails.
     #[must_use]
     pub fn sign(&self, text: &str) -> Option<Vec<u8>> {
         let mut signature = vec![0; self.0.public().modulus_len()];

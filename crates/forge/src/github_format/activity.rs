@@ -1,7 +1,8 @@
-//! Reads the events in GitHub's format that are about neither refs nor pull requests. Gitea, Forgejo and Gogs
-//! send some of them, too.
+//! Parses GitHub-format events other than ref changes and pull requests. Gitea, Forgejo and Gogs send some of
+//! these events too.
 //!
-//! The payload itself is kept, so this reads only what decides whether runs follow and what they build.
+//! Workflows get the original payload, so this module reads only the fields that decide whether to start runs
+//! and which revision they build.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::json::{self, Flag, Object, Text};
 use crate::refs::{self, CommitId};
 use crate::{ParsedEvent, WebhookError};
 
-/// The events, and the field of the payload that each is about.
+/// The supported events, each with the payload field that holds its main object.
 const EVENTS: [(EventKind, &str); 23] = [
     (EventKind::Issues, "issue"),
     (EventKind::IssueComment, "comment"),
@@ -46,7 +47,7 @@ const EVENTS: [(EventKind, &str); 23] = [
 /// The name prefix of Troupe's own commit statuses.
 const OWN_STATUS_PREFIX: &str = "troupe / ";
 
-/// The fields of all objects that an event may be about.
+/// The main object of an event, such as an issue or a release. Has the fields of all event types.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Subject {
@@ -80,7 +81,7 @@ struct TopLevelFields {
 
 type Body = BTreeMap<String, Object<Subject>>;
 
-/// Reads an event by GitHub's name.
+/// Parses an event. `event` is its name on GitHub, such as `release`.
 pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     let Some((kind, field)) = EVENTS.iter().find(|(kind, _)| kind.as_str() == event) else {
         return Ok(unsupported_event(event));
@@ -108,7 +109,7 @@ pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Webho
     }
 }
 
-/// GitHub's name of an action. Gitea, Forgejo and Gogs have others for some.
+/// Translates the action names of Gitea, Forgejo and Gogs to GitHub's.
 fn normalize_action(kind: EventKind, name: &str) -> &str {
     match (kind, name) {
         (EventKind::Issues, "label_updated") => "labeled",
@@ -118,7 +119,8 @@ fn normalize_action(kind: EventKind, name: &str) -> &str {
     }
 }
 
-/// Why an event starts no workflow. Follows GitHub's rules, and keeps runs from triggering each other endlessly.
+/// Returns the reason why an event must not start workflows, if there is one. Follows GitHub's rules, and
+/// prevents runs from triggering each other in a loop.
 fn reason_to_ignore(
     kind: EventKind,
     action: &str,
@@ -145,7 +147,7 @@ fn reason_to_ignore(
     }
 }
 
-/// Makes a release build its tag.
+/// Sets a release's tag as the activity's build target. A release without a tag starts no run.
 pub(crate) fn target_release_tag(activity: Activity, tag: &str) -> Result<ParsedEvent, WebhookError> {
     if tag.is_empty() {
         return Ok(no_run("the release has no tag"));
@@ -159,7 +161,7 @@ fn target_merge_group(activity: Activity, group: &Subject) -> Result<ParsedEvent
         Ok(push) => push,
         Err(other) => return Ok(other),
     };
-    // Filters need the target branch, even if the payload is too large to be kept.
+    // Branch filters need `base_ref`, so copy it in case the full payload is too large to keep.
     let details = json!({ "merge_group": { "head_ref": push.git_ref, "head_sha": push.commit, "base_ref": &*group.base_ref } });
     Ok(activity
         .with_details(details)
@@ -171,7 +173,7 @@ fn target_deployment(activity: Activity, deployment: &Subject) -> ParsedEvent {
     let CommitId::Id(commit) = CommitId::parse(&deployment.sha) else {
         return no_run("the deployment has no commit");
     };
-    // A deployment of a commit has the commit, or its beginning, as its ref.
+    // When a bare commit is deployed, `ref` holds the commit id or a prefix of it, not a ref name.
     let name = &deployment.git_ref;
     let is_commit = name.len() >= 7 && commit.starts_with(&**name);
     let is_name = !is_commit && !name.starts_with("refs/") && refs::check_branch_name(name).is_ok();

@@ -1,9 +1,10 @@
-//! Reads GitLab's events that are neither pushes nor merge requests, and adds GitHub's keys.
+//! Parses GitLab events other than pushes and merge requests, and adds the fields that GitHub would send.
 //!
 //! Pitfalls:
-//! - Comments, issues and wiki pages have their action in `object_attributes`, releases and milestones beside it.
-//! - The `update` of an issue can be anything, as that of a merge request.
-//! - Comments have had an action only since version 16.11.
+//! - Comments, issues and wiki pages have `action` in `object_attributes`. Releases and milestones have it at
+//!   the top level.
+//! - Every kind of change to an issue has the action `update`.
+//! - Comments have an action only since version 16.11.
 
 use domain::EventKind;
 use serde::Deserialize;
@@ -90,7 +91,8 @@ impl Attributes {
     }
 }
 
-/// Reads an event. `request` reads the merge request that a comment is on.
+/// Parses an event of type `kind`. For a comment on a merge request, calls `request` to parse the merge
+/// request.
 pub(super) fn parse_event(
     kind: &str,
     json: &[u8],
@@ -152,7 +154,8 @@ fn parse_issue(body: &Body, about: &Attributes) -> ParsedEvent {
     }
 }
 
-/// GitHub's name of an update, or `updated` if GitHub has none, as for a new due date.
+/// Returns GitHub's action name for an issue update. Returns `updated` if GitHub has no equivalent, as for a
+/// changed due date.
 fn classify_update(changes: &Object<Changes>) -> &'static str {
     let Some(changes) = &changes.0 else { return "updated" };
     if let Some(labels) = &changes.labels.0 {

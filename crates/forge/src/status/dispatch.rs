@@ -4,7 +4,7 @@ use super::{Request, RequestError, Status, invalid_field};
 use crate::refs::CommitId;
 use crate::{Forge, bitbucket, bitbucket_server, gitea, github, gitlab};
 
-/// Builds the request for a status.
+/// Validates a commit status and builds the HTTP request that sets it on the forge.
 pub fn request(status: &Status<'_>) -> Result<Request, RequestError> {
     if CommitId::parse(status.commit).or_empty().is_empty() {
         return Err(invalid_field("commit", "40 or 64 hexadecimal digits"));

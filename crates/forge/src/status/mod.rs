@@ -1,6 +1,6 @@
-//! Commit statuses: builds the HTTP request that a forge documents for a status, and interprets the answer.
+//! Builds the HTTP requests that set commit statuses, and interprets the responses.
 //!
-//! Pure. The format of each forge is in the module of that forge.
+//! Does no I/O. Each forge's request format is in the module named after the forge.
 
 mod dispatch;
 mod response;
@@ -15,7 +15,7 @@ use crate::Forge;
 pub use dispatch::request;
 pub use response::{RetryDecision, classify_response};
 
-/// The state of the build of a commit. Not every forge distinguishes all of them.
+/// The build state to report for a commit. Some forges map several states to the same value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
     Pending,
@@ -35,17 +35,17 @@ pub struct Status<'a> {
     /// (Gitea, Forgejo), `https://HOST/api/v4` (GitLab), `https://api.bitbucket.org/2.0`,
     /// `https://HOST/rest/api/latest` (Data Center).
     pub api_url: &'a str,
-    /// The repository's name on the forge ([`crate::Repository::shorten_unique`]).
+    /// The repository's name on the forge, such as `owner/name`.
     pub repository: &'a str,
-    /// 40 or 64 hexadecimal digits.
+    /// The full commit id: 40 or 64 hexadecimal digits.
     pub commit: &'a str,
     pub state: State,
     /// The name of the status. A new status replaces an earlier one with the same name on the same commit. A
     /// name that is too long for the forge is cut and made unique.
     pub context: &'a str,
-    /// One line for people, cut to the limit of the forge.
+    /// A one-line summary for people. It is truncated to the forge's limit.
     pub description: &'a str,
-    /// The page with details, with http or https.
+    /// The http or https URL that the forge links the status to.
     pub target_url: &'a str,
     /// A token with the right to set statuses.
     pub token: &'a str,
@@ -56,13 +56,13 @@ pub struct Request {
     /// GET, POST or DELETE.
     pub method: &'static str,
     pub url: String,
-    /// These contain the token.
+    /// The headers include the access token, so do not log their values.
     pub headers: Vec<(&'static str, String)>,
-    /// JSON.
+    /// A JSON document, or empty.
     pub body: String,
 }
 
-// Debug output must not contain the token in the headers.
+// Prints only the header names, because the values include the access token.
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.headers.iter().map(|(name, _)| name).collect();
@@ -71,7 +71,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// Why no request can be built.
+/// Why a commit status request cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     #[error("{} has no commit statuses", .forge.as_str())]
@@ -105,20 +105,21 @@ pub(crate) fn post(
     }
 }
 
-/// The characters that may stay unencoded in a path.
+/// The characters that are percent-encoded in a path segment: all except letters, digits and `-._~`.
 const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Encodes text as one segment of a path.
+/// Percent-encodes text, including any `/`, so that it forms one URL path segment.
 pub(crate) fn encode_segment(text: &str) -> String {
     utf8_percent_encode(text, PATH_ESCAPES).to_string()
 }
 
-/// Encodes a repository's name as several segments of a path.
+/// Percent-encodes a repository name for a URL path, keeping its `/` separators.
 pub(crate) fn encode_path(repository: &str) -> String {
     repository.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
 }
 
-/// Cuts a name to `max_chars` characters (at least 17) and keeps it unique by a digest.
+/// Truncates a name to `max_chars` characters, which must be at least 17. A truncated name ends in a hash of
+/// the full name, so that different names stay distinct.
 pub(crate) fn shorten_unique(text: &str, max_chars: usize) -> String {
     if text.chars().count() <= max_chars {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! Interprets a forge's answer to a commit status.
+//! Decides from a forge's response whether to retry a commit status request.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use common::text::one_line;
 use crate::body::excerpt;
 use crate::{Forge, Headers};
 
-/// The longest accepted wait, in seconds. No forge has a rate limit window of more than an hour.
+/// Caps the delay that a forge can ask for. No forge has a rate limit window of more than an hour.
 const MAX_WAIT_SECONDS: u64 = 3600;
-/// The wait after a rate limit without a given time, in seconds. GitHub asks for at least a minute.
+/// The delay after a rate limit response that names no delay. GitHub asks for at least a minute.
 const DEFAULT_WAIT_SECONDS: u64 = 60;
 
-/// What to do after an answer.
+/// What to do after the forge has responded to a commit status request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RetryDecision {
     /// The forge has accepted the status.
@@ -25,13 +25,13 @@ pub enum RetryDecision {
     },
     /// Give up: the forge will never accept this request.
     GiveUp {
-        /// The answer, and what may help.
+        /// A message with the forge's response and its likely cause.
         why: String,
     },
 }
 
-/// Interprets an answer: its status code, its headers, the beginning of its body, and the time in seconds
-/// since 1970. Pass 503 when there was no answer.
+/// Decides whether a commit status request succeeded, should be retried, or has failed for good. `body` may
+/// be truncated, and `now` is Unix time in seconds. If there was no response, pass 503 as `code`.
 #[must_use]
 pub fn classify_response(
     forge: Forge,
@@ -60,20 +60,20 @@ pub fn classify_response(
         401 => never("the token was not accepted"),
         403 => never("the token may not set statuses"),
         404 => never("repository or commit not found, or the token may not see it"),
-        // Gitea reports a missing commit only this way. Most installations hide the text, so their answers
-        // are treated as temporary.
+        // Gitea reports an unknown commit as a 500 with this text. Most installations hide the text, and then
+        // the request is retried like any other 500.
         500 if matches!(forge, Forge::Gitea | Forge::Forgejo)
             && body_text.contains("object does not exist [id: ") =>
         {
             never("the forge does not have the commit")
         }
-        // Temporary: a conflict, a timeout, or an error of the server.
+        // Conflicts, timeouts and server errors are transient.
         408 | 409 | 425 | 500..=599 => RetryDecision::Retry { after_seconds: wait.unwrap_or(0) },
         _ => never("the forge refused the status"),
     }
 }
 
-/// How long the forge asks to wait, in seconds.
+/// Returns the delay in seconds that the response headers ask for, capped at `MAX_WAIT_SECONDS`.
 fn requested_wait(headers: &dyn Headers, now: u64) -> Option<u64> {
     let asked =
         headers.get("retry-after").and_then(|text| retry_after::parse(text, Duration::from_secs(now)));
@@ -83,7 +83,7 @@ fn requested_wait(headers: &dyn Headers, now: u64) -> Option<u64> {
         .map(|seconds| seconds.min(MAX_WAIT_SECONDS))
 }
 
-/// The seconds until a used-up rate limit is reset. Knows the headers of GitHub and GitLab.
+/// Returns the seconds until an exhausted rate limit resets, based on GitHub's or GitLab's headers.
 fn seconds_until_rate_limit_reset(headers: &dyn Headers, now: u64) -> Option<u64> {
     [("x-ratelimit-remaining", "x-ratelimit-reset"), ("ratelimit-remaining", "ratelimit-reset")]
         .into_iter()

@@ -15,29 +15,28 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use pointer::Object;
-use server::{BATCH, Link, Server};
+use server::{MAX_BATCH_OBJECTS, Link, Server};
 use store::ObjectCache;
 use tokio_util::sync::CancellationToken;
 
 use super::config_file::read_config_file;
 use super::git::Git;
-use super::submodule_checkout::unlisted_hint;
+use super::submodule_checkout::credential_scope_hint;
 use super::{CloneUrl, Error, quote_path};
 
 /// Maximum number of large files in one checkout.
 const MAX_FILES: usize = 20_000;
-/// Maximum total size of them, in bytes.
+/// Maximum total size of the large files in one checkout.
 const MAX_BYTES: u64 = 32 * 1024 * 1024 * 1024;
-/// Number of parallel downloads.
 const MAX_CONCURRENT_DOWNLOADS: usize = 8;
 /// The cache's directory, below the mirror.
 const OBJECTS: &str = "lfs/objects";
-/// The same for files that were fetched without credentials.
+/// The separate cache directory for files that were fetched without credentials.
 const OBJECTS_OF_FORKS: &str = "lfs/objects-of-forks";
-/// Maximum number of files in one command line.
+/// Maximum number of files passed to one `git update-index` call.
 const MAX_FILES_PER_COMMAND: usize = 200;
-/// As set by `git lfs install --local`, but without `process` and `required`: with those, git fails in an
-/// image without git-lfs.
+/// The filter settings of `git lfs install --local`, except `process` and `required`. Those two would make
+/// git fail in an image without git-lfs.
 const FILTERS: [(&str, &str); 2] =
     [("filter.lfs.clean", "git-lfs clean -- %f"), ("filter.lfs.smudge", "git-lfs smudge -- %f")];
 
@@ -46,13 +45,13 @@ const FILTERS: [(&str, &str); 2] =
 pub struct LargeFiles {
     /// The repository's URL.
     pub url: CloneUrl,
-    /// Patterns of the repositories that get its credentials, if `.lfsconfig` names them. Empty for runs of people who
-    /// may not push: their commits could name files that they may not read. Such runs ignore `.lfsconfig`, and do not use
-    /// files that were fetched with credentials.
+    /// Patterns for the repositories that may be accessed with the credentials in `url`. Empty for runs of
+    /// people without push access, whose commits could point to files that they may not read. Such runs
+    /// ignore `.lfsconfig` and the cache of files fetched with credentials.
     pub credential_scope: Vec<String>,
 }
 
-/// Removes cached files beside a mirror that have not been used for this long.
+/// Removes a mirror's cached large files that have not been used within `max_age`.
 pub(super) fn remove_old(mirror: &Path, max_age: Duration) -> io::Result<()> {
     for cached in [OBJECTS, OBJECTS_OF_FORKS] {
         ObjectCache::new(mirror.join(cached)).remove_old(max_age)?;
@@ -76,7 +75,7 @@ pub(super) async fn fill(
     let listed = git.run(&["ls-files", "-z", "--stage", "--", ":(attr:filter=lfs)"]).await?;
     let entries = entries(&String::from_utf8_lossy(&listed));
     let root = tree.to_owned();
-    let wanted = tokio::task::spawn_blocking(move || pointers(&root, entries)).await;
+    let wanted = tokio::task::spawn_blocking(move || read_pointers(&root, entries)).await;
     let wanted = wanted.unwrap_or_else(|join| Err(join.to_string())).map_err(refused)?;
     let (files, bytes) = check_limits(&wanted).map_err(refused)?;
     let mut output = "large files: none".to_owned();
@@ -95,7 +94,7 @@ pub(super) async fn fill(
         let fetched =
             download_and_write(tree, &server, &store, Arc::new(wanted)).await.map_err(
                 |error| match error {
-                    Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
+                    Error::LargeFiles { why } => refused(why + &credential_scope_hint(&owner, &from.url, scope)),
                     other => other,
                 },
             )?;
@@ -114,7 +113,7 @@ pub(super) async fn fill(
     Ok(output)
 }
 
-/// Returns the number of files and their total size, or an error above the limits.
+/// Returns the number of large files and their total size. Fails if either exceeds its limit.
 fn check_limits(wanted: &RequiredObjects) -> Result<(usize, u64), String> {
     let files: usize = wanted.values().map(Vec::len).sum();
     let sizes = wanted.iter().map(|(object, entries)| object.size.saturating_mul(entries.len() as u64));
@@ -142,7 +141,7 @@ async fn download_and_write(
     for _ in 0..2 {
         fetched += download_missing(server, store, &objects).await.map_err(refused)?;
         let (root, store, wanted, stop) = (tree.to_owned(), store.clone(), wanted.clone(), stop.clone());
-        let placed = tokio::task::spawn_blocking(move || place(&root, &store, &wanted, &stop)).await;
+        let placed = tokio::task::spawn_blocking(move || write_files(&root, &store, &wanted, &stop)).await;
         let placed = placed.unwrap_or_else(|join| Err(io::Error::other(join)));
         let failed = |source| Error::Io { action: "put large files into the tree".to_owned(), source };
         if placed.map_err(failed)? {
@@ -155,7 +154,7 @@ async fn download_and_write(
     ))
 }
 
-/// The server's URL in `.lfsconfig`.
+/// Returns the LFS server URL that the commit's `.lfsconfig` sets, if any.
 async fn configured_url(mirror: &Path, commit: &str, timeout: Duration) -> Result<Option<String>, Error> {
     let entries = read_config_file(mirror, commit, ".lfsconfig", timeout).await;
     let entries = entries?.map_err(|why| Error::LargeFiles { why: format!(".lfsconfig: {why}") })?;
@@ -164,13 +163,13 @@ async fn configured_url(mirror: &Path, commit: &str, timeout: Duration) -> Resul
     Ok(new("lfs.url").or_else(|| new("remote.origin.lfsurl")))
 }
 
-/// The repository that a server's URL belongs to.
+/// Derives a repository's URL from its LFS server URL by removing `/info/lfs`.
 fn repository_url(server: &str) -> Option<CloneUrl> {
     let server = server.trim_end_matches('/');
     CloneUrl::parse(server.strip_suffix("/info/lfs").unwrap_or(server)).ok()
 }
 
-/// Each object with the files that need it.
+/// Maps each LFS object to the files in the tree that point to it.
 type RequiredObjects = BTreeMap<Object, Vec<Entry>>;
 
 struct Entry {
@@ -180,13 +179,13 @@ struct Entry {
 }
 
 impl Entry {
-    /// The format of `git update-index --cacheinfo`.
+    /// Formats the entry as an argument for `git update-index --cacheinfo`.
     fn info(&self) -> String {
         format!("{},{},{}", self.mode, self.blob, self.path)
     }
 }
 
-/// The regular files in the output of `ls-files --stage`: `MODE BLOB STAGE<tab>PATH`.
+/// Parses the `MODE BLOB STAGE<tab>PATH` records of `git ls-files --stage`, keeping only regular files.
 fn entries(listed: &str) -> Vec<Entry> {
     let entry = |line: &str| {
         let (facts, path) = line.split_once('\t')?;
@@ -197,14 +196,14 @@ fn entries(listed: &str) -> Vec<Entry> {
     listed.split_terminator('\0').filter_map(entry).collect()
 }
 
-/// Reads the pointers in the tree.
-fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, String> {
+/// Parses the pointer files among `entries` and groups them by LFS object. Skips files that are not pointers.
+fn read_pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, String> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for entry in entries {
         let path = tree.join(&entry.path);
         let named = |why: String| format!("{}: {why}", quote_path(&entry.path));
         match fs::symlink_metadata(&path) {
-            // Left out by the sparse checkout.
+            // The sparse checkout left this file out.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(named(error.to_string())),
             Ok(found) if !found.is_file() || found.len() > pointer::MAX_BYTES => continue,
@@ -218,13 +217,13 @@ fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, String>
     Ok(all)
 }
 
-/// Downloads the objects that are not cached. Returns how many.
+/// Downloads the objects that are not cached, and returns their number.
 async fn download_missing(server: &Server, store: &ObjectCache, wanted: &[Object]) -> Result<usize, String> {
     let (looking, objects) = (store.clone(), wanted.to_vec());
     let missing = tokio::task::spawn_blocking(move || looking.missing(&objects)).await;
     let missing = missing.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(cache_error)?;
-    for some in missing.chunks(BATCH) {
-        let links = server.find(some).await?;
+    for some in missing.chunks(MAX_BATCH_OBJECTS) {
+        let links = server.download_links(some).await?;
         let loading: Vec<_> =
             some.iter().zip(links).map(|(object, link)| download(server, store, object, link)).collect();
         futures::stream::iter(loading).buffer_unordered(MAX_CONCURRENT_DOWNLOADS).try_collect::<()>().await?;
@@ -233,7 +232,7 @@ async fn download_missing(server: &Server, store: &ObjectCache, wanted: &[Object
 }
 
 async fn download(server: &Server, store: &ObjectCache, object: &Object, link: Link) -> Result<(), String> {
-    let file = store.file().map_err(cache_error)?;
+    let file = store.temp_file().map_err(cache_error)?;
     server.download(&link, object, file.path()).await?;
     store.keep(object, file).map_err(cache_error)
 }
@@ -242,9 +241,10 @@ fn cache_error(error: io::Error) -> String {
     format!("cannot use this node's cache of large files: {error}")
 }
 
-/// Writes all files to their places. False if a cached file was damaged. No container sees the tree yet and
-/// git has made its content, so no symbolic link is at these paths.
-fn place(
+/// Overwrites each pointer file with its cached content. Returns false if a cached file was missing or
+/// damaged. The paths cannot contain symbolic links, because git created the tree and no container has seen
+/// it yet.
+fn write_files(
     tree: &Path,
     store: &ObjectCache,
     wanted: &RequiredObjects,
@@ -284,11 +284,11 @@ mod tests {
         let wanted = at(1, 0);
         for object in wanted.keys() {
             assert_eq!(store.missing(std::slice::from_ref(object))?.len(), 1);
-            store.keep(object, store.file()?)?;
+            store.keep(object, store.temp_file()?)?;
         }
         fs::write(dir.path().join("0"), "what stands for it")?;
         stop.cancel();
-        let stopped = place(dir.path(), &store, &wanted, &stop);
+        let stopped = write_files(dir.path(), &store, &wanted, &stop);
         assert!(stopped.is_err_and(|error| error.to_string().contains("cancelled")));
         Ok(())
     }

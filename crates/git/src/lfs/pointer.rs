@@ -1,6 +1,5 @@
-//! Git LFS pointers: small files that replace large ones in a commit. Specified in git-lfs, "docs/spec.md".
-//!
-//! Pure.
+//! Parses Git LFS pointers, the small files that stand in for large files in a commit. The format is
+//! specified in `docs/spec.md` of git-lfs.
 
 /// Maximum size of a pointer, in bytes.
 pub(super) const MAX_BYTES: u64 = 1024;
@@ -10,7 +9,7 @@ const FIRST_LINE: &str = "version https://git-lfs.github.com/spec/v1";
 pub(super) struct Object {
     /// SHA-256 of the content, in hexadecimal.
     pub(super) oid: String,
-    /// In bytes.
+    /// Size of the content, in bytes.
     pub(super) size: u64,
 }
 
@@ -18,7 +17,7 @@ impl Object {
     /// Parses a pointer. None if the file is not a pointer.
     ///
     /// # Errors
-    /// A message for people, if the pointer is malformed.
+    /// Returns a message for the user if the pointer is malformed.
     pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, String> {
         let Some(rest) = bytes.strip_prefix(FIRST_LINE.as_bytes()).and_then(|rest| rest.strip_prefix(b"\n"))
         else {

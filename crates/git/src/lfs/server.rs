@@ -1,6 +1,7 @@
-//! Client for a Git LFS server: the batch API and basic transfers. Specified in git-lfs, "docs/api".
+//! Client for a Git LFS server's batch API and basic transfers, as specified in `docs/api` of git-lfs.
 //!
-//! Replaces git-lfs, which follows redirects and contacts any address that a server names without a check.
+//! The git-lfs program is not used, because it would contact any address in a link or redirect without the
+//! node's address checks.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -20,17 +21,16 @@ use crate::CloneUrl;
 use crate::clone_url::Credentials;
 use egress::{Trust, resolve};
 
-/// Maximum number of objects in one request.
-pub(super) const BATCH: usize = 100;
+/// Maximum number of objects in one batch API request.
+pub(super) const MAX_BATCH_OBJECTS: usize = 100;
 const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
-/// Maximum size of a batch answer.
+/// Maximum size of a batch API response.
 const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum characters shown of a server's message.
+/// Server messages are truncated to this length when quoted in errors.
 const MAX_QUOTED_CHARS: usize = 200;
-/// Maximum redirects of one download.
 const MAX_REDIRECTS: usize = 3;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A download is given up after this long without data.
+/// A download is aborted after this long without data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Server {
@@ -41,7 +41,7 @@ pub(super) struct Server {
     clients: Mutex<HashMap<String, Client>>,
 }
 
-/// Where an object can be downloaded.
+/// The URL and request headers for downloading one object.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(super) struct Link {
     href: String,
@@ -92,11 +92,12 @@ struct ObjectError {
 }
 
 impl Server {
-    /// Returns the server of a repository. Its URL is derived from the repository's, unless `.lfsconfig`
-    /// names another URL on the same server.
+    /// Creates a client for a repository's LFS server. The endpoint is `configured_url` from `.lfsconfig` if
+    /// given, and is otherwise derived from the repository's URL.
     ///
     /// # Errors
-    /// A message for people.
+    /// Fails if the repository's URL is not HTTP(S), or if `configured_url` is invalid, has a password or is
+    /// on another server.
     pub(super) fn new(url: &CloneUrl, configured_url: Option<&str>) -> Result<Self, String> {
         if !url.is_http() {
             let why = "large files can only be fetched over http or https, but the repository's URL is";
@@ -124,15 +125,15 @@ impl Server {
         Ok(Self { url: url.clone(), endpoint, clients: Mutex::default() })
     }
 
-    /// Returns the links of `objects`, in the same order. At most [`BATCH`] objects.
+    /// Requests the download links of up to [`MAX_BATCH_OBJECTS`] objects. Returns them in the same order.
     ///
     /// # Errors
-    /// A message for people, also when one of the objects is missing.
-    pub(super) async fn find(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
-        self.ask(objects).await.map_err(|why| self.without_secret(&why))
+    /// Fails if the request fails or the server lacks one of the objects.
+    pub(super) async fn download_links(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
+        self.request_links(objects).await.map_err(|why| self.without_secret(&why))
     }
 
-    async fn ask(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
+    async fn request_links(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
         let wanted =
             objects.iter().map(|object| ObjectRequest { oid: &object.oid, size: object.size }).collect();
         let batch = BatchRequest {
@@ -149,7 +150,7 @@ impl Server {
         if let Credentials::Basic(user, password) = self.url.credentials() {
             request = request.basic_auth(user, Some(password));
         }
-        let answer = request.send().await.map_err(|error| failed(&url, &error))?;
+        let answer = request.send().await.map_err(|error| describe_error(&url, &error))?;
         if !answer.status().is_success() {
             return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
         }
@@ -178,17 +179,17 @@ impl Server {
     /// Downloads an object into an existing file and checks its size and digest.
     ///
     /// # Errors
-    /// A message for people.
+    /// Fails if the download or the write fails, or if the content does not match the pointer.
     pub(super) async fn download(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
         self.write(link, object, to).await.map_err(|why| self.without_secret(&why))
     }
 
     async fn write(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
-        let (mut answer, url) = self.follow(link).await?;
+        let (mut answer, url) = self.follow_redirects(link).await?;
         let named = |why: String| format!("object {} of {}: {why}", object.oid, redacted_url(&url));
         let mut file = tokio::fs::File::create(to).await.map_err(|error| named(error.to_string()))?;
         let (mut digest, mut size) = (Sha256::new(), 0);
-        while let Some(chunk) = answer.chunk().await.map_err(|error| failed(&url, &error))? {
+        while let Some(chunk) = answer.chunk().await.map_err(|error| describe_error(&url, &error))? {
             size += chunk.len() as u64;
             if size > object.size {
                 break;
@@ -203,12 +204,13 @@ impl Server {
                 object.size
             )));
         }
-        // The file's name promises its content, so the content must survive a power loss.
+        // The cache names this file by its digest, so the content must be on disk before the rename.
         file.sync_all().await.map_err(|error| named(error.to_string()))
     }
 
-    /// Follows redirects to the object. Headers for one server are not sent to another.
-    async fn follow(&self, link: &Link) -> Result<(Response, Url), String> {
+    /// Requests a download link and follows redirects. The link's headers are dropped when a redirect leads
+    /// to another origin.
+    async fn follow_redirects(&self, link: &Link) -> Result<(Response, Url), String> {
         let parse = |text: &str| Url::parse(text).map_err(|error| format!("a link to an object: {error}"));
         let (mut url, mut headers) = (parse(&link.href)?, Some(&link.header));
         for _ in 0..=MAX_REDIRECTS {
@@ -224,7 +226,7 @@ impl Server {
             {
                 request = request.basic_auth(user, Some(password));
             }
-            let answer = request.send().await.map_err(|error| failed(&url, &error))?;
+            let answer = request.send().await.map_err(|error| describe_error(&url, &error))?;
             if answer.status().is_success() {
                 return Ok((answer, url));
             }
@@ -240,22 +242,23 @@ impl Server {
         Err(format!("{} redirects more than {MAX_REDIRECTS} times", redacted_url(&url)))
     }
 
-    /// Removes the password, because some servers echo what they were sent.
+    /// Masks the password in a message, because some servers echo what they were sent.
     fn without_secret(&self, words: &str) -> String {
         self.url.credentials().redact(words)
     }
 
-    /// The start of a server's message. Secrets are removed before it is cut.
+    /// Truncates a server's message for use in an error. Masks the password first, so that no part of it
+    /// survives the cut.
     fn quoted(&self, words: &str) -> String {
         self.without_secret(words).chars().take(MAX_QUOTED_CHARS).collect()
     }
 
-    /// Whether a URL is on the repository's own server.
     fn is_repository_origin(&self, url: &Url) -> bool {
         url.origin() == self.url.url().origin()
     }
 
-    /// Returns a client that connects only to the addresses that were looked up and allowed for this server.
+    /// Returns the HTTP client for the URL's origin. The client connects only to addresses that passed the
+    /// egress check.
     async fn client(&self, url: &Url) -> Result<Client, String> {
         let host = url.host_str().unwrap_or_default();
         if !matches!(url.scheme(), "https" | "http") || host.is_empty() {
@@ -271,7 +274,7 @@ impl Server {
         let found = resolve(host, port, trust)
             .await
             .map_err(|why| format!("refused to contact the server: {why}"))?;
-        // An error means that a provider is installed already.
+        // This fails only if a TLS crypto provider is already installed, which is fine.
         drop(rustls::crypto::ring::default_provider().install_default());
         let client = Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
@@ -306,7 +309,7 @@ fn redacted_url(url: &Url) -> String {
     url.into()
 }
 
-fn failed(url: &Url, error: &reqwest::Error) -> String {
+fn describe_error(url: &Url, error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;

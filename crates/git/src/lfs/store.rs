@@ -1,4 +1,4 @@
-//! A cache of large files on this node, named by digest. Files are checked when they are read.
+//! The node's cache of large files, named by digest. Each file's digest is verified when it is read.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -14,7 +14,7 @@ use crate::remove_old_files;
 
 /// A partial download older than this was left by a killed process.
 const MAX_PARTIAL_AGE: Duration = Duration::from_secs(24 * 3600);
-/// Size of one read, in bytes.
+/// Buffer size for copying a cached file, in bytes.
 const CHUNK: usize = 256 * 1024;
 
 #[derive(Debug, Clone)]
@@ -25,8 +25,8 @@ impl ObjectCache {
         Self(directory)
     }
 
-    /// Returns the objects that are not cached with the size in their pointers, and marks the others as used.
-    /// Creates the directory if needed.
+    /// Returns the objects that are not cached, or are cached with the wrong size. Marks the other objects as
+    /// used, and creates the cache directory if needed.
     pub(super) fn missing(&self, wanted: &[Object]) -> io::Result<Vec<Object>> {
         fs::create_dir_all(&self.0)?;
         let mut missing = Vec::new();
@@ -39,12 +39,13 @@ impl ObjectCache {
         Ok(missing)
     }
 
-    /// A temporary file for a download. Deleted unless it is passed to [`ObjectCache::keep`].
-    pub(super) fn file(&self) -> io::Result<NamedTempFile> {
+    /// Creates a temporary file for a download. The file is deleted unless it is passed to
+    /// [`ObjectCache::keep`].
+    pub(super) fn temp_file(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(&self.0)
     }
 
-    /// Adds a file that has been downloaded, checked and synced to disk.
+    /// Moves a downloaded file into the cache. The caller must have verified it and synced it to disk.
     pub(super) fn keep(&self, object: &Object, file: NamedTempFile) -> io::Result<()> {
         let at = self.object_path(object);
         fs::create_dir_all(at.parent().unwrap_or(&self.0))?;
@@ -79,7 +80,8 @@ impl ObjectCache {
         Ok(is_intact)
     }
 
-    /// Removes files that have not been used for this long, and partial downloads of killed processes.
+    /// Removes files that have not been used within `max_age`, and partial downloads left by killed
+    /// processes.
     pub(super) fn remove_old(&self, max_age: Duration) -> io::Result<()> {
         for first in directories(&self.0)? {
             for second in directories(&first)? {
@@ -89,7 +91,7 @@ impl ObjectCache {
         remove_old_files(&self.0, MAX_PARTIAL_AGE)
     }
 
-    /// Opens a cached object if it has the size in its pointer.
+    /// Opens a cached object. Returns None if it is missing or has the wrong size.
     fn open(&self, object: &Object) -> io::Result<Option<File>> {
         match File::open(self.object_path(object)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,4 +1,4 @@
-//! Packs the content of an artifact.
+//! Converts an uploaded artifact to its stored form, and enforces its size limits and quota.
 
 use std::fs::File;
 use std::io::{self, Seek};
@@ -11,10 +11,11 @@ use zip::{CompressionMethod, ZipWriter};
 use crate::Job;
 use crate::error::{Error, Limit};
 
-/// What a zip may need for each file besides its content.
+/// The allowance for zip metadata per file.
 const ENTRY_BYTES: u64 = 1024;
 
-/// A zip can be a little larger than its files. Their exact size is checked when they are packed.
+/// Returns the size limit for an uploaded zip: the artifact limit plus an allowance for zip overhead. The
+/// exact size of the files is checked later, when they are packed.
 pub(crate) fn limit(job: &Job) -> Limit {
     let limits = job.limits.artifact;
     let max = limits
@@ -24,7 +25,8 @@ pub(crate) fn limit(job: &Job) -> Limit {
     Limit { max, description: "bytes in the zip of one artifact (artifacts.artifact_mib)" }
 }
 
-/// Stores the files of a zip. With a name, stores the content itself as one file. Blocking.
+/// Stores the files of the zip in `content`. If `file_name` is given, `content` is not a zip and is stored as
+/// a single file of that name. Blocking.
 pub(super) fn pack(job: &Job, mut content: File, file_name: Option<&str>) -> Result<Pack, Error> {
     if let Some(name) = file_name {
         job.blobs().check_free_space(content.metadata()?.len())?;
@@ -33,7 +35,7 @@ pub(super) fn pack(job: &Job, mut content: File, file_name: Option<&str>) -> Res
     Ok(pack_zip(content, job.limits.artifact, &job.blobs(), quota_watcher(job))?)
 }
 
-/// Fails as soon as the artifact is too large for what is left of the repository's quota.
+/// Returns a progress callback that fails once the artifact exceeds the repository's remaining quota.
 pub(super) fn quota_watcher(job: &Job) -> ProgressCallback {
     let max = job.limits.artifacts_quota.unwrap_or(u64::MAX);
     let quota = Limit { max, description: "bytes in a repository's artifacts (artifacts.repository_mib)" };

@@ -1,5 +1,5 @@
-//! The artifact service of `@actions/artifact`: Twirp calls in JSON. A job sees only its own run, whichever ids
-//! it sends.
+//! The artifact service that `@actions/artifact` calls, using Twirp with JSON. A job can access only its own
+//! run's artifacts, whatever ids it sends.
 
 mod content;
 
@@ -29,7 +29,7 @@ pub(crate) use content::limit;
 pub(crate) const SERVICE: &str = "github.actions.results.api.v1.ArtifactService";
 const ZIP: &str = "application/zip";
 
-/// Shared by all jobs of the node, because packing holds the list of a zip's files in memory.
+/// Limits how many artifacts the node packs at once, because packing keeps a zip's file list in memory.
 static PACKING: Semaphore = Semaphore::const_new(4);
 
 #[derive(Deserialize)]
@@ -72,7 +72,7 @@ pub(crate) async fn call(
         "CreateArtifact" => create(job, uploads, request.json().await?).await?,
         "FinalizeArtifact" => finalize(job, uploads, request.json().await?).await?,
         "ListArtifacts" => list(job, &request.json().await?),
-        "GetSignedArtifactURL" => sign(job, &request.json().await?)?,
+        "GetSignedArtifactURL" => download_url(job, &request.json().await?)?,
         "DeleteArtifact" => delete(job, request.json().await?).await?,
         _ => return Err(Error::NoRoute),
     };
@@ -99,7 +99,7 @@ async fn create(
     }
     let retention_days = expires_at.as_deref().map(days_until).transpose()?;
     content::quota_watcher(job)(1)?;
-    job.check_room(0).await?;
+    job.check_disk_space(0).await?;
     if let Some(abandoned) = find_upload(uploads, &name) {
         uploads.remove(&abandoned).await;
     }
@@ -108,7 +108,8 @@ async fn create(
     Ok(json!({ "ok": true, "signed_upload_url": job.access.signed_url(&format!("uploads/{id}")) }))
 }
 
-/// Rounds, because the client added calendar days to its local time a moment ago.
+/// Converts an expiry time to a retention in days, at least 1. Rounds to the nearest day, because the client
+/// computed the time slightly earlier and in its local time zone.
 fn days_until(time: &str) -> Result<u32, Error> {
     let end = DateTime::parse_from_rfc3339(time)
         .map_err(|error| Error::Invalid(format!("expires_at {time:?}: {error}")))?;
@@ -116,7 +117,7 @@ fn days_until(time: &str) -> Result<u32, Error> {
     Ok(u32::try_from(days.max(1)).unwrap_or(u32::MAX))
 }
 
-/// A repeated call gets the same answer.
+/// Verifies and stores an uploaded artifact. Idempotent: a retry gets the same response.
 async fn finalize(
     job: &Arc<Job>,
     uploads: &Uploads,
@@ -144,7 +145,7 @@ async fn finalize(
                 name: name.as_str().into(),
                 upload: upload.id,
                 pack: Box::new(packed.await??),
-                // The client deletes the old artifact first.
+                // To overwrite an artifact, the client deletes the old one first.
                 overwrite: false,
                 retention_days,
                 quota: job.limits.artifacts_quota,
@@ -158,7 +159,8 @@ async fn finalize(
     Ok(json!({ "ok": true, "artifact_id": id.to_string() }))
 }
 
-/// Omits the digests. The client would compare them with the download, which is not the zip that was uploaded.
+/// Lists the run's artifacts. Omits their digests: a download is a rebuilt zip, so the client's digest check
+/// would fail.
 fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Value {
     let (state, mut artifacts) = (job.state(), Vec::new());
     for (name, (attempt, entry)) in state.artifacts_of_run(job.attempt.job.run) {
@@ -178,7 +180,7 @@ fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Valu
     json!({ "artifacts": artifacts })
 }
 
-fn sign(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, Error> {
+fn download_url(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, Error> {
     Ok(json!({ "signed_url": job.access.signed_url(&format!("artifacts/{}", find(job, name)?.id)) }))
 }
 
@@ -186,7 +188,7 @@ async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, E
     let (id, node) = (find(job, &name)?.id, job.storage.parts().node);
     let delete = DeleteArtifact { attempt: job.attempt, fence: job.fence, node, name: name.into() };
     match job.storage.change(delete.into()).await {
-        // The command is proposed again if its result is unknown, and then finds nothing.
+        // `NotFound` counts as success: a retried proposal finds the artifact already deleted.
         Ok(()) | Err(IndexError::Refused(Refusal::NotFound { .. })) => {
             Ok(json!({ "ok": true, "artifact_id": id.to_string() }))
         }
@@ -201,7 +203,7 @@ pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
         });
     let (name, pack) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
     let mut zip = stream_zip(Arc::new(job.storage.clone()), pack);
-    // If no copy can be read, the status says so.
+    // Read the first chunk before responding, so that an unreadable artifact gives an error status.
     let first = zip.try_next().await?;
     let response = response::stream(ZIP, stream::iter(first.map(Ok)).chain(zip).boxed());
     let file = format!("attachment; filename*=UTF-8''{}.zip", utf8_percent_encode(&name, NON_ALPHANUMERIC));

@@ -20,36 +20,41 @@ use crate::error::{Error, Limit};
 use crate::request::Request;
 use crate::{Job, files, lock};
 
-/// No more segments are loaded once a job knows this many objects.
-const MAX_LOADED: usize = 200_000;
-/// Keeps the catalog below 30 MiB.
+/// A job stops loading segments once its catalog has this many objects.
+const MAX_LOADED_OBJECTS: usize = 200_000;
+/// This limit keeps the catalog's memory below 30 MiB.
 const OBJECTS: Limit = Limit { max: 450_000, description: "build cache objects per job" };
-/// Segments whose records are read at the same time.
+/// Maximum number of segments whose object records are read in parallel.
 const MAX_CONCURRENT_LOADS: usize = 8;
-/// Segments that take longer to load are skipped. ccache waits 10 seconds.
+/// Time limit for loading all segments; those not loaded by then are skipped. It is shorter than ccache's
+/// 10-second request timeout.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(8);
-/// A segment is full at this fraction of the quota, so the quota is reached before `MAX_SEGMENTS`.
+/// A full segment takes 1/128 of the cache quota, so a repository reaches its quota before `MAX_SEGMENTS`.
 const SEGMENTS_IN_QUOTA: u64 = 128;
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
-/// Full segments that may wait to be stored.
-const MAX_WAITING: usize = 32;
-/// A job that has used this many small segments merges them. Together they fit into a full one.
+/// Uploads are refused while this many full segments are waiting to be stored.
+const MAX_WAITING_SEGMENTS: usize = 32;
+/// A job that had hits in this many small segments merges them when it ends. Their total size fits in one
+/// segment.
 const SEGMENTS_PER_MERGE: usize = 16;
-/// A segment is read into memory to be merged.
-const MAX_SMALL_BYTES: u64 = 8 << 20;
+/// Maximum size of a segment to merge, because merging reads it into memory.
+const MAX_MERGEABLE_BYTES: u64 = 8 << 20;
 
 pub(crate) struct BuildCache {
     job: Arc<Job>,
-    /// What [`Self::segments_of_other_jobs`] was at the job's first request.
+    /// The result of [`Self::segments_of_other_jobs`] at the job's first request. Set once the catalog is
+    /// loaded.
     loaded: OnceCell<Vec<Blob>>,
     catalog: Mutex<Catalog>,
-    /// Takes new objects. Locked during writes, so only by threads that may block.
+    /// The segment that new objects are appended to. The lock is held during disk writes, so take it only on
+    /// a blocking thread.
     open: Mutex<Option<(SegmentId, Draft)>>,
-    /// Requests wait here, so that they do not occupy threads while they wait for `open`.
+    /// Admits one upload at a time, so that the others wait asynchronously instead of blocking threads on
+    /// `open`.
     writer: Arc<Semaphore>,
     waiting: Mutex<VecDeque<(SegmentId, Arc<Draft>)>>,
     closed: Notify,
-    /// Why the first segment that was lost could not be stored.
+    /// The first error from storing a segment. It is reported as a warning when the job ends.
     failure: OnceLock<String>,
 }
 
@@ -75,7 +80,7 @@ impl BuildCache {
         format!("build-cache/{}/", self.job.attempt)
     }
 
-    /// The segments that other jobs have stored in this job's scope.
+    /// Returns the segments that other jobs have stored in this job's scope.
     fn segments_of_other_jobs(&self) -> Vec<Blob> {
         let (state, scope, own) = (self.job.state(), self.job.caches.own_scope(), self.key_prefix());
         let counts = |entry: &&CacheEntry| {
@@ -99,7 +104,7 @@ impl BuildCache {
         };
         let (mut segments, mut catalog) =
             (stream::iter(segments).map(read).buffered(MAX_CONCURRENT_LOADS), Catalog::default());
-        while catalog.count() < MAX_LOADED
+        while catalog.count() < MAX_LOADED_OBJECTS
             && let Some((entry, records)) = segments.next().await
         {
             match records {
@@ -116,7 +121,8 @@ impl BuildCache {
         lock(&self.catalog).find(key, |_| true)
     }
 
-    /// Reads a range of an object. A segment that fails is given up, so that its objects can be uploaded again.
+    /// Reads a byte range of an object. If the read fails, the whole segment is marked unreadable, so that
+    /// its objects become misses and clients upload them again.
     pub(super) async fn read(self: &Arc<Self>, hit: &Hit, range: Range<u64>) -> io::Result<ByteStream> {
         let range = hit.object.offset + range.start..hit.object.offset + range.end;
         let blob = match &hit.content {
@@ -137,7 +143,7 @@ impl BuildCache {
         job.check_upgraded()?;
         self.loaded.get_or_init(|| self.load()).await;
         OBJECTS.check(lock(&self.catalog).count() as u64 + 1)?;
-        if lock(&self.waiting).len() >= MAX_WAITING {
+        if lock(&self.waiting).len() >= MAX_WAITING_SEGMENTS {
             return Err(Error::Busy);
         }
         let max = job.limits.cache_bytes.min(job.limits.caches_quota / 2);
@@ -145,12 +151,13 @@ impl BuildCache {
             max,
             description: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)",
         };
-        let ((file, size), cache) = (request.file(job, limit).await?, Arc::clone(self));
+        let ((file, size), cache) = (request.save_body(job, limit).await?, Arc::clone(self));
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {
             let _permit = permit;
             let checksum = segment::shorten(files::file_digest(file.as_file())?);
-            // Clients upload objects that the cache has, such as sccache's probe at each start.
+            // Skip an object that is already cached with the same content. For example, sccache uploads the
+            // same test object at every start.
             if lock(&cache.catalog).find(key, |known| known.checksum == checksum).is_some() {
                 return Ok(());
             }
@@ -160,7 +167,7 @@ impl BuildCache {
         Ok(added.await?)
     }
 
-    /// Blocking.
+    /// Appends an object to the open segment, and queues the segment for storage once it is full. Blocking.
     fn append(
         &self,
         key: Hash,
@@ -189,7 +196,7 @@ impl BuildCache {
         self.closed.notify_one();
     }
 
-    /// Stores segments as they become full. May be dropped at any time.
+    /// Stores segments as they become full. Never returns, and is safe to cancel at any time.
     pub(crate) async fn store_full_segments(self: Arc<Self>) {
         loop {
             self.closed.notified().await;
@@ -197,9 +204,10 @@ impl BuildCache {
         }
     }
 
-    /// Returns whether the oldest waiting segment was stored. None if none waits.
+    /// Stores the oldest waiting segment and returns whether that succeeded. Returns None if no segment is
+    /// waiting.
     async fn store_next(&self) -> Option<bool> {
-        // It stays in the queue meanwhile, in case this future is dropped.
+        // Leave the segment in the queue until it is stored, in case this future is cancelled.
         let (segment, draft) = lock(&self.waiting).front().cloned()?;
         let stored = self.store(draft).await.inspect_err(|error| self.record_failure(error)).ok();
         lock(&self.catalog).set_content(segment, stored.map(Content::Stored));
@@ -207,7 +215,8 @@ impl BuildCache {
         Some(stored.is_some())
     }
 
-    /// Storing a draft again gives the same key.
+    /// Stores a draft as a blob and registers it as a cache entry. The key derives from the content, so a
+    /// retry creates no duplicate.
     async fn store(&self, draft: Arc<Draft>) -> Result<Blob, Error> {
         let blobs = self.job.blobs();
         let blob = blocking(move || draft.store(&blobs)).await?;
@@ -220,7 +229,8 @@ impl BuildCache {
         self.failure.get_or_init(|| format!("cannot save all objects of the build cache: {error}"));
     }
 
-    /// Marks the used segments and stores the job's last objects. Returns a warning if any were lost.
+    /// Marks the segments that had hits as used, and stores the job's remaining objects. Returns a warning if
+    /// any objects could not be stored.
     pub(crate) async fn finish(self: &Arc<Self>) -> Option<String> {
         let before = self.loaded.get()?;
         let mut used = lock(&self.catalog).used();
@@ -230,28 +240,30 @@ impl BuildCache {
                 Err(error) => tracing::debug!(%error, "cannot merge a segment of the build cache"),
             }
         }
-        // Before the last segments are stored, which may evict others.
+        // Mark the used segments first, because storing more segments may evict those that look unused.
         future::join_all(used.iter().map(|(_, entry)| self.job.mark_used(entry))).await;
         let cache = Arc::clone(self);
         if let Err(join) = tokio::task::spawn_blocking(move || cache.close(&mut lock(&cache.open))).await {
             self.record_failure(&io::Error::other(join).into());
         }
-        // After one failure the job's end does not wait for more.
+        // Stop at the first failure, so that further failures do not delay the end of the job.
         while self.store_next().await == Some(true) {}
         self.failure.get().cloned()
     }
 
-    /// Incremental builds leave one small segment each. Without merging, those in use would soon be more than a
-    /// repository may have. A merged segment gets no more hits, and is evicted in time.
+    /// Selects the small segments to merge, if there are enough. Each incremental build adds a small segment,
+    /// so without merging a repository would soon reach its segment limit. The originals get no more hits
+    /// after a merge and are eventually evicted.
     fn merge_candidates(&self, used: &[(SegmentId, CacheEntry)], before: &[Blob]) -> Vec<(SegmentId, Blob)> {
-        // The merged segment is the newest. It must not hide newer objects, nor bring back removed ones.
+        // The merged segment would take precedence over all others. So merge nothing if another job has
+        // stored a segment since loading, and skip segments that have been removed.
         let now = self.segments_of_other_jobs();
         if now.iter().any(|blob| !before.contains(blob)) {
             return Vec::new();
         }
         let (scope, max) = (
             self.job.caches.own_scope(),
-            (self.segment_bytes() / SEGMENTS_PER_MERGE as u64).min(MAX_SMALL_BYTES),
+            (self.segment_bytes() / SEGMENTS_PER_MERGE as u64).min(MAX_MERGEABLE_BYTES),
         );
         let small = used
             .iter()
@@ -261,7 +273,8 @@ impl BuildCache {
         if small.len() == SEGMENTS_PER_MERGE && self.job.caches.mode().saves() { small } else { Vec::new() }
     }
 
-    /// Also takes objects without a hit: Bazel expects the outputs that it has not downloaded to stay.
+    /// Copies a segment's objects into the open segment. Includes objects that had no hit, because Bazel
+    /// expects outputs that it has not downloaded to remain available.
     async fn merge(self: &Arc<Self>, segment: SegmentId, blob: Blob) -> io::Result<()> {
         let (bytes, cache) =
             (Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?), Arc::clone(self));

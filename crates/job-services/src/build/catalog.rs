@@ -1,4 +1,4 @@
-//! Where one job finds each object of the build cache, and which segments it has used. Pure.
+//! One job's in-memory index of the build cache: where each object is, and which segments had hits.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -8,7 +8,7 @@ use domain::{Blob, CacheEntry};
 
 use super::segment::{Hash, Object};
 
-/// A segment's number in one catalog.
+/// An index into the catalog's `segments`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentId(usize);
 
@@ -27,7 +27,7 @@ pub(super) struct Hit {
 #[derive(Default)]
 pub(super) struct Catalog {
     objects: HashMap<Hash, (SegmentId, Object)>,
-    /// None for a segment that cannot be read. Its objects are misses.
+    /// Where each segment's bytes are. None marks an unreadable segment, whose objects count as misses.
     segments: Vec<Option<Content>>,
     /// The segments that earlier jobs stored.
     earlier: Vec<(SegmentId, CacheEntry)>,
@@ -48,7 +48,7 @@ impl Catalog {
         self.segments[segment.0] = content;
     }
 
-    /// Adds a segment of an earlier job. Of two objects with one key, the first stays.
+    /// Adds a segment that an earlier job stored. Keys that are already in the catalog keep their object.
     pub(super) fn add_earlier(&mut self, entry: CacheEntry, records: Vec<(Hash, Object)>) {
         let segment = self.add_segment(Content::Stored(entry.blob()));
         self.earlier.push((segment, entry));
@@ -61,7 +61,7 @@ impl Catalog {
         self.objects.insert(key, (segment, object));
     }
 
-    /// A hit counts as a use of its segment.
+    /// Looks up an object that satisfies `matches`, and marks its segment as used.
     pub(super) fn find(&mut self, key: Hash, matches: impl Fn(&Object) -> bool) -> Option<Hit> {
         let (segment, object) = *self.objects.get(&key).filter(|(_, object)| matches(object))?;
         let content = self.segments[segment.0].clone()?;
@@ -69,13 +69,13 @@ impl Catalog {
         Some(Hit { segment, content, object })
     }
 
-    /// The readable segments of earlier jobs that had a hit.
+    /// Returns the earlier jobs' segments that had a hit and are still readable.
     pub(super) fn used(&self) -> Vec<(SegmentId, CacheEntry)> {
         let is_used = |segment: &SegmentId| self.used.contains(segment) && self.segments[segment.0].is_some();
         self.earlier.iter().filter(|(segment, _)| is_used(segment)).cloned().collect()
     }
 
-    /// The objects of a segment that no other has replaced.
+    /// Returns a segment's objects, except those superseded by another object with the same key.
     pub(super) fn segment_objects(&self, segment: SegmentId) -> Vec<(Hash, Object)> {
         self.objects
             .iter()

@@ -1,5 +1,5 @@
-//! The HTTP interface of the build cache: `GET`, `HEAD` and `PUT` of objects by any path, and as much of WebDAV
-//! as sccache needs.
+//! The HTTP interface of the build cache: `GET`, `HEAD` and `PUT` of objects at any path, and the subset of
+//! WebDAV that sccache needs.
 
 mod cache;
 mod catalog;
@@ -27,12 +27,12 @@ pub(crate) async fn serve(
     Ok(match method {
         "GET" | "HEAD" => {
             let Some(hit) = cache.find(key).await else { return Ok(miss()) };
-            // An error would make some clients give up the whole cache.
+            // Report a read error as a miss, because some clients disable the cache after an error.
             response::download(request, hit.object.size, |range| cache.read(&hit, range))
                 .await
                 .unwrap_or_else(|_| miss())
         }
-        // A block would be taken for the whole object.
+        // Reject Azure-style block uploads: a single block would be stored as if it were the whole object.
         "PUT" if request.query("comp").is_some() => {
             return Err(Error::Invalid("upload an object of the build cache in one request".to_owned()));
         }
@@ -40,7 +40,7 @@ pub(crate) async fn serve(
             cache.put(key, request).await?;
             response::empty(StatusCode::CREATED)
         }
-        // Directories are only parts of names, so all of them exist.
+        // The cache has no real directories, so creating one always succeeds.
         "MKCOL" => response::empty(StatusCode::CREATED),
         "PROPFIND" if name.is_empty() || request.0.uri().path().ends_with('/') => {
             properties(request, "<D:resourcetype><D:collection/></D:resourcetype>")
@@ -59,7 +59,8 @@ pub(crate) async fn serve(
     })
 }
 
-/// Objects have no time, but sccache refuses an answer without one.
+/// Builds a `PROPFIND` response. The modification time is a constant: objects have none, but sccache requires
+/// one.
 fn properties(request: &Request, properties: &str) -> Response {
     let path = request.0.uri().path().replace('&', "&amp;").replace('<', "&lt;");
     let xml = format!(

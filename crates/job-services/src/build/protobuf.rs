@@ -1,5 +1,6 @@
-//! Version 2 of the cache service in Protocol Buffers, as sccache speaks it. It stores one entry for each compiled
-//! file, which would evict all other caches of the repository. So its entries are objects of the build cache.
+//! The Protocol Buffers variant of cache service version 2, which sccache uses. sccache stores one entry per
+//! compiled file, which would evict the repository's other caches. Its entries therefore go into the build
+//! cache.
 
 use http::StatusCode;
 use prost::Message;
@@ -22,7 +23,7 @@ struct CreateRequest {
     version: String,
 }
 
-/// The request of a download, and of the end of an upload.
+/// The request body of both `GetCacheEntryDownloadURL` and `FinalizeCacheEntryUpload`.
 #[derive(Message)]
 struct FindRequest {
     #[prost(string, tag = "2")]

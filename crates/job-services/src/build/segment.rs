@@ -1,9 +1,9 @@
-//! The stored form of the build cache. A segment is one blob with many objects, so that the replicated state
-//! needs no entry for each.
+//! The storage format of the build cache. A segment is one blob with many objects, so that the replicated
+//! state needs only one entry for all of them.
 //!
-//! It has the objects' bytes, then a record for each object, then the number of records. A record has key,
-//! checksum, offset and size. Numbers are 64 bits, little-endian. Another form needs another cache version than
-//! [`domain::CacheEntry::SEGMENT`].
+//! A segment contains the objects' bytes, then one record per object, then the record count. A record holds
+//! the key, checksum, offset and size. Numbers are 64-bit little-endian. If this format changes,
+//! [`domain::CacheEntry::SEGMENT`] must change too.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -17,12 +17,12 @@ use storage::blobs::{Blobs, Source, damaged_blob_error};
 
 use crate::files;
 
-/// Limits the memory for reading the records of one segment.
+/// Maximum number of objects in a segment. It bounds the memory needed to read the segment's records.
 pub(super) const MAX_OBJECTS: usize = 20_000;
 const RECORD_BYTES: u64 = 48;
 const COUNT_BYTES: u64 = 8;
 
-/// The first half of a SHA-256.
+/// A SHA-256 digest truncated to 16 bytes.
 pub(super) type Hash = [u8; 16];
 
 pub(super) fn shorten(digest: domain::Digest) -> Hash {
@@ -41,7 +41,7 @@ pub(super) struct Object {
     pub(super) size: u64,
 }
 
-/// A segment that is not stored yet.
+/// A segment that is still in a temporary file and has not been stored as a blob.
 pub(super) struct Draft {
     file: Arc<File>,
     size: u64,
@@ -53,7 +53,7 @@ impl Draft {
         Self { file, size: 0, records: Vec::new() }
     }
 
-    /// After an error the draft is as before. Blocking.
+    /// Appends an object and returns its location. A failed write leaves the draft unchanged. Blocking.
     pub(super) fn append(
         &mut self,
         key: Hash,
@@ -75,7 +75,7 @@ impl Draft {
         self.size + self.records.len() as u64 * RECORD_BYTES >= bytes || self.records.len() >= MAX_OBJECTS
     }
 
-    /// Blocking.
+    /// Writes the objects and their records to a new blob. Blocking.
     pub(super) fn store(&self, blobs: &Blobs) -> io::Result<Blob> {
         let (mut put, mut tail) = (blobs.begin()?, Vec::new());
         files::pieces(&self.file, self.size).try_for_each(|piece| put.write_all(&piece?))?;
@@ -91,7 +91,7 @@ impl Draft {
     }
 }
 
-/// The objects of a segment by key, the last upload first.
+/// Reads a stored segment's object records, newest first.
 pub(super) async fn records(source: &impl Source, blob: Blob) -> io::Result<Vec<(Hash, Object)>> {
     let end = blob.size.saturating_sub(COUNT_BYTES);
     let count = source.read_to_vec(blob, end..blob.size).await?.try_into().ok().map(u64::from_le_bytes);

@@ -1,4 +1,5 @@
-//! Version 2 of the cache service: Twirp calls in JSON, and uploads as to Azure. It has the same caches as version 1.
+//! Version 2 of the cache service: Twirp calls with JSON, and uploads in Azure's block blob protocol. It
+//! serves the same caches as version 1.
 
 use std::io;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::{Job, blocks};
 
 pub(crate) const SERVICE: &str = "github.actions.results.api.v1.CacheService";
 
-/// The fields of all three calls.
+/// The request body of the create, finalize and download calls. Each call uses only some of the fields.
 #[derive(Deserialize)]
 struct Entry {
     key: String,
@@ -61,12 +62,12 @@ async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry)
     if exists(job, &key, version) {
         return Err(Error::Exists(format!("the cache {key:?}")));
     }
-    // The client shows the reason only in this form.
+    // The client prints the reason only if it comes in an `ok: false` response, not in an HTTP error.
     if let Err(denied) = job.check_may_save() {
         return Ok(json!({ "ok": false, "signed_upload_url": "", "message": denied.to_string() }));
     }
-    job.check_room(0).await?;
-    // A repeated call gets the same answer.
+    job.check_disk_space(0).await?;
+    // Reuse an unfinished upload, so that a retried call gets the same URL.
     let id = match find_upload(uploads, &key, version) {
         Some(upload) => upload.id,
         None => uploads.begin(Purpose::Cache { key, version }).await?,
@@ -74,7 +75,7 @@ async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry)
     Ok(json!({ "ok": true, "signed_upload_url": job.access.signed_url(&format!("uploads/{id}")) }))
 }
 
-/// A repeated call gets the same answer.
+/// Verifies and stores an uploaded cache. Idempotent: a retry gets the same response.
 async fn finalize(
     job: &Job,
     uploads: &Uploads,
@@ -93,7 +94,7 @@ async fn finalize(
         uploads.complete(&upload, store).await?;
     }
     let id = job.caches.id(&key, version);
-    // Clients only need a positive number.
+    // Clients accept any positive number as `entry_id`, so use the creation time.
     let created_at = job.state().caches.get(&id).map(|entry| entry.created_at.0.max(1));
     let number = created_at.ok_or_else(|| Error::NotFound(format!("an upload of the cache {key:?}")))?;
     Ok(json!({ "ok": true, "entry_id": number.to_string() }))
