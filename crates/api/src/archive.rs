@@ -1,7 +1,7 @@
 //! Adds logs, artifacts and caches of all nodes to a backup, and restores them to a data directory.
 //!
-//! Parts are `logs/ATTEMPT` with the frames of a log, `logs/ATTEMPT.sealed` and `files/SHA256` with a blob,
-//! and `missing.json`.
+//! The backup's parts are `logs/ATTEMPT` (the frames of an unsealed log), `logs/ATTEMPT.sealed` and
+//! `files/SHA256` (one blob each), and `missing.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -26,40 +26,38 @@ const LOG_PREFIX: &str = "logs/";
 const SEALED_SUFFIX: &str = ".sealed";
 const FILE_PREFIX: &str = "files/";
 const MISSING_PART: &str = "missing.json";
-/// An empty part that stands for data that no node has any more.
+/// Name of an empty part that is written in place of a log or file that could not be opened.
 const GONE_PART: &str = "gone";
-/// Places that fail this often in a row are not asked for a while, because each try may take seconds.
+/// After this many failed reads in a row, a set of copy locations is skipped for `RETRY_DELAY`, because each
+/// read may take seconds to fail.
 const MAX_FAILURES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Size of the write buffer, in bytes.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// Data of a node that could not be fetched, but may be available later.
+/// Counts the logs and files that could not be fetched from one node. They may be available later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MissingData {
-    /// Name of the node.
+    /// Name of the node, or a phrase such as "the bucket".
     pub node: String,
-    /// Why its data could not be fetched.
+    /// The error of the first failed read.
     pub why: String,
-    /// Number of logs.
     pub logs: u64,
     /// Number of artifacts and caches.
     pub files: u64,
 }
 
-/// The logs and files in a backup.
+/// Counts the logs and files that a backup contains or lacks.
 #[derive(Debug, Clone, Serialize)]
 pub struct BackupBlobs {
-    /// Number of logs.
     pub logs: u64,
     /// Number of blobs of artifacts and caches.
     pub files: u64,
-    /// What could not be fetched.
+    /// The data that could not be fetched, by node.
     pub missing: Vec<MissingData>,
 }
 
 impl BackupBlobs {
-    /// None if the backup has only the state.
+    /// Returns `None` if the backup contains only the cluster state.
     #[must_use]
     pub fn from_contents(contents: &Contents) -> Option<Self> {
         let missing = serde_json::from_slice(contents.text(MISSING_PART)?).ok()?;
@@ -72,7 +70,7 @@ impl BackupBlobs {
 /// node has any more is left out. Blocking.
 ///
 /// # Errors
-/// Those of `out`.
+/// Fails if writing to `out` fails.
 pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
     let mut packer = Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
     let origin = |node| [CopyLocation::Node(node)];
@@ -115,7 +113,8 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
 struct Packer<'a, W> {
     state: &'a ClusterState,
     out: &'a mut Writer<W>,
-    /// For each set of places, how many reads in a row have failed, and when the last one did.
+    /// For each set of copy locations: the number of consecutive failed reads, and the time of the last
+    /// failure.
     failures: BTreeMap<Vec<CopyLocation>, (u32, Instant)>,
     missing: BTreeMap<Option<CopyLocation>, MissingData>,
 }
@@ -131,17 +130,18 @@ impl<W: Write> Packer<'_, W> {
         let (failures, failed_at) = self.failures.remove(places).unwrap_or((0, Instant::now()));
         let should_try = failures < MAX_FAILURES || failed_at.elapsed() > RETRY_DELAY;
         let why = match should_try.then(|| Handle::current().block_on(open)) {
-            // The reason was recorded at the first failure.
+            // The read was skipped. An earlier failure has already recorded the reason.
             None => String::new(),
             Some(Ok(bytes)) => match self.copy(name, bytes)? {
                 Ok(()) => return Ok(()),
                 Err(error) => error.to_string(),
             },
             Some(Err(error)) => {
-                // The reader times out if nothing arrives, and many files may be gone: send something for each.
+                // The client times out if nothing arrives, and many files may be gone. Send an empty part for
+                // each.
                 self.out.part(GONE_PART)?;
                 self.out.flush()?;
-                // A wrong setting on this node makes the objects of the bucket look gone.
+                // Do not trust `NotFound` from the bucket: a wrong setting on this node gives the same error.
                 if error.kind() == io::ErrorKind::NotFound && !places.contains(&CopyLocation::Bucket) {
                     return Ok(());
                 }
@@ -168,7 +168,8 @@ impl<W: Write> Packer<'_, W> {
         Ok(())
     }
 
-    /// The inner error comes from the node; by then, part of the bytes may have been written.
+    /// Writes `bytes` as a part of the backup. The outer error is a write error. The inner error is a read
+    /// error, which may leave the part incomplete.
     fn copy(&mut self, name: &str, mut bytes: ByteStream) -> io::Result<io::Result<()>> {
         self.out.part(name)?;
         let mut out = BufWriter::with_capacity(BUFFER_BYTES, &mut *self.out);
@@ -182,26 +183,26 @@ impl<W: Write> Packer<'_, W> {
     }
 }
 
-/// The logs and the complete blobs in a backup. Blocking.
+/// Lists the logs and the complete blobs in a backup. Blocking.
 pub fn list_output(backup: &Backup) -> io::Result<AvailableOutput> {
     let (mut found, mut piece) = (AvailableOutput::default(), vec![0; BUFFER_BYTES]);
     for part in &backup.contents().parts {
-        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(parse_attempt_id) {
             found.logs.insert(attempt);
         } else if let Some(digest) = expected_digest(backup.state(), &part.name) {
             let (mut bytes, mut sum) = (backup.bytes(part), Sha256::new());
             while let count @ 1.. = bytes.read(&mut piece)? {
                 sum.update(&piece[..count]);
             }
-            // The backup has only part of a file whose node became unreachable.
+            // Check the digest: a file is truncated if its node became unreachable during the backup.
             found.blobs.extend((sum.finalize()[..] == digest).then_some(digest));
         }
     }
     Ok(found)
 }
 
-/// Adds the logs and the `complete` blobs of a backup to those in a data directory. Returns the digests of all
-/// undamaged blobs there. Blocking.
+/// Copies a backup's logs and its `complete` blobs into a data directory. Returns the digests of all
+/// undamaged blobs in that directory. Blocking.
 pub fn unpack(
     backup: &Backup,
     complete: &BTreeSet<[u8; 32]>,
@@ -211,7 +212,7 @@ pub fn unpack(
     let blobs = Blobs::new(data_dir.join("blobs"));
     let mut files = BTreeSet::new();
     for part in &backup.contents().parts {
-        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(parse_attempt_id) {
             let directory = logs.attempt_dir(attempt);
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
             // The log may have grown on this disk after the backup.
@@ -234,15 +235,15 @@ pub fn unpack(
     Ok(files)
 }
 
-fn attempt(name: &str) -> Option<AttemptId> {
+fn parse_attempt_id(name: &str) -> Option<AttemptId> {
     let (job, number) = name.rsplit_once('/')?;
     Some(AttemptId { job: job.parse::<JobId>().ok()?, number: number.parse().ok()? })
 }
 
-/// The digest that a part must have, if it is a blob.
+/// Returns the digest that a backup part must have, or `None` if the part is not a blob.
 fn expected_digest(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
     match part.strip_prefix(LOG_PREFIX) {
-        Some(log) => Some(state.logs.get(&attempt(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
+        Some(log) => Some(state.logs.get(&parse_attempt_id(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
         None => hex::FromHex::from_hex(part.strip_prefix(FILE_PREFIX)?).ok(),
     }
 }

@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq;
 use super::problem::{Code, Problem};
 use super::request::Request;
 
-/// The token of a request, after it was checked.
+/// The authenticated token of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
     pub token: TokenId,
@@ -21,20 +21,20 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The name under which runs record who asked for them.
+    /// Returns `token:ID`, which runs record as their sender.
     #[must_use]
     pub fn sender(&self) -> String {
         format!("token:{}", self.token)
     }
 }
 
-/// SHA-256 of a secret, as it is stored.
+/// Returns the SHA-256 digest of a secret. The cluster stores only this digest.
 #[must_use]
 pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-/// The secret in the request's `Authorization` header.
+/// Returns the secret from the request's `Authorization` header. `what` names the operation in the log.
 pub(crate) fn bearer_secret<'a>(request: &'a Request, what: &str) -> Result<&'a str, Problem> {
     let header = request
         .header("authorization")

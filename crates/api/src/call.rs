@@ -1,4 +1,4 @@
-//! The argument of a handler.
+//! `Call`, the argument of every handler that requires a token.
 
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -10,7 +10,8 @@ use crate::declaration::Operation;
 use crate::problem::Problem;
 use crate::request;
 
-/// One call of the operation `O`. The handler decides when the body is read, so it can refuse a call before that.
+/// An authenticated request for the operation `O`. The handler decides when to read the body, so it can
+/// refuse the request without reading it.
 pub(crate) struct Call<'a, O> {
     context: Context<'a>,
     operation: PhantomData<fn() -> O>,
@@ -21,7 +22,7 @@ impl<'a, O: Operation> Call<'a, O> {
         Self { context, operation: PhantomData }
     }
 
-    /// Reads the body as the declared type.
+    /// Reads the body and parses it as the operation's body type.
     pub(crate) async fn body(&mut self) -> Result<O::Body, Problem>
     where
         O::Body: DeserializeOwned,
@@ -29,7 +30,7 @@ impl<'a, O: Operation> Call<'a, O> {
         self.unparsed_body().await?.parse()
     }
 
-    /// Reads the body for a handler that also needs its bytes.
+    /// Reads the body without parsing it, for handlers that also need the raw bytes.
     pub(crate) async fn unparsed_body(&mut self) -> Result<UnparsedBody<O::Body>, Problem> {
         let http = &self.context.api.http;
         let bytes = self.context.request.bytes(http.max_body_bytes, http.body_timeout()).await?;

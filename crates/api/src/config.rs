@@ -37,19 +37,19 @@ pub struct Http {
     pub max_connections: usize,
     /// Maximum number of open connections from one address, 1 to 1000000.
     pub max_connections_per_address: usize,
-    /// Seconds for which a node without a leader still answers reads, 1 to 604800. It cannot learn of revoked tokens
-    /// meanwhile. After that it answers only about its health.
+    /// Seconds for which a node without a leader still answers reads, 1 to 604800. During that time, the node
+    /// cannot learn of revoked tokens. Afterwards, it answers only health requests.
     pub leaderless_reads_seconds: u64,
 }
 
 impl Http {
-    /// Whether this node serves HTTPS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         !self.cert.as_os_str().is_empty()
     }
 
-    /// The beginning of links, without a final `/`. Without `public_url`, they lead to `addr` (host:port).
+    /// Returns the base URL for links, without a final `/`. Falls back to `addr` (host:port) if `public_url`
+    /// is empty.
     #[must_use]
     pub fn base_url(&self, addr: &str) -> String {
         match self.public_url.trim_end_matches('/') {
@@ -104,8 +104,9 @@ impl Default for Queue {
     }
 }
 
-/// Whether a setting is only compared between nodes, and never agreed on. Each node uses its own value, because it
-/// needs it before it has the cluster's state, or together with its own credentials.
+/// Returns whether each node uses its own value of a setting instead of a cluster-wide value. Nodes need
+/// these settings before they have the cluster state, or use them with their own credentials. The health
+/// check only compares the values.
 #[must_use]
 pub fn is_only_compared(name: &str) -> bool {
     name == settings::BUCKET.name

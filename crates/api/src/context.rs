@@ -1,4 +1,4 @@
-//! A request whose token was checked: finds what its path names, and proposes changes for its caller.
+//! The context of an authenticated request: resolves path parameters, and proposes commands as the caller.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// The present state, as the caller may see it.
+    /// Returns a snapshot of the current state, as the caller may see it.
     pub(crate) fn queries(&self) -> Queries {
         self.api.queries(Some(self.caller))
     }
 
-    /// See [`Api::change`].
+    /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::change`].
     pub(crate) async fn change(&self, command: Command) -> Result<Reply, Problem> {
         self.api.change(self.caller, command).await
     }

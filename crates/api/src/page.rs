@@ -1,4 +1,4 @@
-//! Pages of a list: `limit` from 1 to 500, and `cursor`, the last id of the previous page.
+//! Pagination of lists. A request gives `limit` (1 to 500) and `cursor`, the last id of the previous page.
 
 use std::ops::Bound;
 
@@ -13,20 +13,19 @@ pub const DEFAULT_LIMIT: usize = 50;
 /// Maximum number of entries in a page.
 pub const MAX_LIMIT: usize = 500;
 
-/// The page that a request asks for.
+/// The pagination parameters of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct PageRequest<K> {
-    /// Maximum number of entries.
     pub limit: usize,
     /// The last id of the previous page.
     pub cursor: Option<K>,
 }
 
 impl<K: std::str::FromStr<Err: std::fmt::Display>> PageRequest<K> {
-    /// Reads the query.
+    /// Parses the `limit` and `cursor` query parameters.
     ///
     /// # Errors
-    /// `Invalid`, naming `limit` or `cursor`.
+    /// Fails with `Invalid` if either parameter is malformed, or if `limit` is out of range.
     pub fn from_request(request: &Request) -> Result<Self, Problem> {
         let limit = request.param::<usize>("limit")?.unwrap_or(DEFAULT_LIMIT);
         if !(1..=MAX_LIMIT).contains(&limit) {
@@ -38,7 +37,7 @@ impl<K: std::str::FromStr<Err: std::fmt::Display>> PageRequest<K> {
         Ok(Self { limit, cursor: request.param("cursor")? })
     }
 
-    /// The upper bound of a page in a list that is sorted newest first.
+    /// Returns the upper bound for the ids of this page, in a list that is sorted newest first.
     pub fn end(&self) -> Bound<K>
     where
         K: Copy,
@@ -58,12 +57,12 @@ pub struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// The only page of a list.
+    /// Wraps a whole list as a single page.
     pub fn complete(items: Vec<T>) -> Self {
         Self { items, next: None }
     }
 
-    /// Takes up to `limit` entries from those that follow the cursor.
+    /// Builds a page from the first `limit` entries. `entries` must start just after the cursor.
     pub fn take<K: std::fmt::Display>(limit: usize, mut entries: impl Iterator<Item = (K, T)>) -> Self {
         let (mut items, mut last) = (Vec::new(), None);
         for (key, item) in entries.by_ref().take(limit) {

@@ -1,5 +1,5 @@
-//! The errors of the API: a closed set of codes, each with one HTTP status and one CLI exit code, sent as
-//! problem+json.
+//! The API's errors, sent as `application/problem+json`. Each error code has one HTTP status and one CLI exit
+//! code.
 
 use domain::{Refusal, Reply};
 use raft_store::{MembersError, ProposeError};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use warp::http::{HeaderValue, StatusCode, header};
 use warp::reply::Response;
 
-/// Error code for programs.
+/// Machine-readable error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
@@ -40,13 +40,13 @@ pub enum Code {
     /// again later.
     Unavailable,
     /// The leader was lost during the request, so the change may or may not have been made. Repeat the
-    /// request with the same key.
+    /// request with the same idempotency key.
     OutcomeUnknown,
     /// The disk of this node or of the leader is nearly full. Nothing was changed.
     NoSpace,
     /// No copy of the log or artifact can be reached.
     OutputUnavailable,
-    /// An internal error: a defect of Troupe.
+    /// An internal error, caused by a bug in Troupe.
     Internal,
 }
 
@@ -73,12 +73,12 @@ impl Code {
         }
     }
 
-    /// The name as it is sent.
+    /// Returns the code's name in JSON, such as `not_found`.
     pub(crate) fn name(self) -> String {
         serde_json::to_value(self).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
     }
 
-    /// Exit code of the CLI for this error (docs/reference/cli.md).
+    /// Returns the CLI's exit code for this error (docs/reference/cli.md).
     #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {
@@ -100,11 +100,11 @@ impl Code {
         }
     }
 
-    /// Seconds to wait before trying again.
+    /// Returns the `Retry-After` value in seconds, or `None` if the error has no such header.
     pub(crate) fn retry_after(self) -> Option<&'static str> {
         match self {
             Self::QueueFull | Self::Unavailable | Self::OutcomeUnknown | Self::OutputUnavailable => Some("2"),
-            // Someone has to free disk space first.
+            // Wait longer, because someone has to free disk space first.
             Self::NoSpace => Some("60"),
             _ => None,
         }
@@ -118,9 +118,9 @@ pub struct Problem {
     /// HTTP status, repeated from the response.
     #[schemars(range(min = 400, max = 599))]
     pub status: u16,
-    /// Error code for programs.
+    /// Machine-readable error code.
     pub code: Code,
-    /// Explanation for people.
+    /// Human-readable explanation.
     pub detail: String,
     /// Name of the invalid field or parameter, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,7 +147,7 @@ impl Problem {
         Self::new(Code::Internal, error.to_string())
     }
 
-    /// The error for a log or artifact that cannot be read.
+    /// Converts an error from reading a log or artifact: 404 if the data is gone, otherwise 503.
     pub(crate) fn unreadable_output(error: std::io::Error) -> Self {
         let is_gone = error.kind() == std::io::ErrorKind::NotFound;
         Self::new(if is_gone { Code::NotFound } else { Code::OutputUnavailable }, error.to_string())

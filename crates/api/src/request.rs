@@ -1,4 +1,4 @@
-//! Reads one request within limits: path, query, headers, and a body that is never buffered beyond its limit.
+//! Parses a request's path, query and headers, and reads its body within size, time and memory limits.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,33 +14,33 @@ use super::problem::{Code, Problem};
 
 /// Limits the memory used by the bodies of all requests except webhooks, in bytes.
 const MAX_BODY_MEMORY: usize = 256 << 20;
-/// Limits of a JSON body. A parsed value takes up to a hundred times its text. Nothing that the cluster stores
-/// comes near these limits.
+/// Limits the number of values and objects in a JSON body, because a parsed value needs up to 100 times the
+/// memory of its text. No data that the cluster stores comes near these limits.
 const MAX_VALUES: usize = 65_536;
 const MAX_OBJECTS: usize = 22_000;
 
-/// Limits the memory used by the bodies of all requests except webhooks.
+/// Creates the semaphore that limits the memory of request bodies other than webhooks: one permit per byte.
 #[must_use]
 pub fn body_memory_budget() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 
-/// The bytes of a body as they arrive.
+/// A request body as a stream of chunks.
 pub type Body = Pin<Box<dyn Stream<Item = Result<Bytes, warp::Error>> + Send + Sync>>;
 
-/// Converts a body from warp.
+/// Converts warp's body stream to a `Body`.
 pub fn boxed<B: Buf + 'static>(
     body: impl Stream<Item = Result<B, warp::Error>> + Send + Sync + 'static,
 ) -> Body {
     Box::pin(body.map(|part| part.map(|mut part| part.copy_to_bytes(part.remaining()))))
 }
 
-/// The values in a request's path for the names in the operation's path.
+/// The path parameters of a request, as name and value pairs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PathValues(pub(crate) Vec<(&'static str, String)>);
 
 impl PathValues {
-    /// The value for a name; empty if the path has no such name.
+    /// Returns a path parameter's value, or an empty string if there is no such parameter.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
@@ -51,13 +51,14 @@ pub struct Request {
     pub method: Method,
     /// The segments of the path, percent-decoded.
     pub segments: Vec<String>,
-    /// Values for the names in the operation's path; set once the operation is found.
+    /// Set by the router once it has found the operation.
     pub(super) path_values: PathValues,
-    /// The decoded pairs of the query, in order.
+    /// The decoded query parameters, in their original order.
     pub query: Vec<(String, String)>,
     pub headers: HeaderMap,
     body: Body,
-    /// The memory budget shared by all bodies, and the part that this request holds until it is answered.
+    /// The memory budget that all request bodies share. `permit` holds this request's part until it is
+    /// dropped.
     budget: Option<Arc<Semaphore>>,
     permit: Option<OwnedSemaphorePermit>,
 }
@@ -66,7 +67,7 @@ impl Request {
     /// Parses path and query.
     ///
     /// # Errors
-    /// `Invalid` for a path that is not valid UTF-8 after decoding.
+    /// Fails with `Invalid` if the decoded path is not valid UTF-8.
     pub fn new(
         method: Method,
         path: &str,
@@ -103,8 +104,8 @@ impl Request {
     /// Reads the whole body.
     ///
     /// # Errors
-    /// 415 if it is compressed, 413 above `limit` bytes, 408 after `timeout`, 400 if it ends early, 503
-    /// if the memory budget is used up.
+    /// Fails with 415 if the body is compressed, 413 if it exceeds `limit` bytes, 408 after `timeout`, 400 if
+    /// it ends early, and 503 if the memory budget is used up.
     pub async fn bytes(&mut self, limit: u64, timeout: Duration) -> Result<Vec<u8>, Problem> {
         let Some(budget) = self.budget.clone() else {
             return self.read_body(limit, timeout, |_| Ok(())).await;
@@ -114,11 +115,11 @@ impl Request {
         Ok(whole)
     }
 
-    /// Reads the whole body, taking one permit from `budget` for each byte. They limit the memory of all bodies
-    /// together.
+    /// Reads the whole body, and takes one permit from `budget` for each byte. The caller should hold the
+    /// returned permit for as long as it keeps the body.
     ///
     /// # Errors
-    /// As [`Request::bytes`], and 503 if there are not enough permits.
+    /// Fails in the same cases as [`Request::bytes`], with 503 if `budget` has too few permits.
     pub async fn bytes_within(
         &mut self,
         limit: u64,
@@ -172,10 +173,11 @@ impl Request {
         tokio::time::timeout(timeout, read).await.map_err(|_| late())?
     }
 
-    /// The `Idempotency-Key`, prefixed with the token's id; empty if there is none.
+    /// Returns the `Idempotency-Key` prefixed with the token's id, or an empty string if the header is
+    /// missing.
     ///
     /// # Errors
-    /// `Invalid` if it is empty, too long or not text.
+    /// Fails with `Invalid` if the key is empty, too long or not text.
     pub fn idempotency_key(&self, token: domain::TokenId) -> Result<String, Problem> {
         match self.headers.get("idempotency-key").map(|value| value.to_str()) {
             None => Ok(String::new()),
@@ -184,16 +186,16 @@ impl Request {
         }
     }
 
-    /// The header's value, if it is text.
+    /// Returns a header's value, or `None` if the header is missing or not text.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
-    /// Parses a value from the path.
+    /// Parses a path parameter.
     ///
     /// # Errors
-    /// `Invalid`, with the name from the API description.
+    /// Fails with `Invalid` if the value does not parse. The error names the parameter.
     pub fn path_param<T: std::str::FromStr<Err: std::fmt::Display>>(&self, name: &str) -> Result<T, Problem> {
         self.path_values.get(name).parse().map_err(|error| Problem::invalid(name, error))
     }
@@ -201,7 +203,7 @@ impl Request {
     /// Checks that the query has only known parameters, each at most once.
     ///
     /// # Errors
-    /// `Invalid`, naming the parameter.
+    /// Fails with `Invalid`, and names the unknown or repeated parameter.
     pub fn check_query(&self, known: &[&str]) -> Result<(), Problem> {
         for (at, (name, _)) in self.query.iter().enumerate() {
             if !known.contains(&name.as_str()) {
@@ -215,10 +217,10 @@ impl Request {
         Ok(())
     }
 
-    /// Parses a parameter of the query.
+    /// Parses an optional query parameter.
     ///
     /// # Errors
-    /// `Invalid`, naming the parameter.
+    /// Fails with `Invalid` if the value does not parse. The error names the parameter.
     pub fn param<T: std::str::FromStr<Err: std::fmt::Display>>(
         &self,
         name: &str,
@@ -228,16 +230,16 @@ impl Request {
         text.parse().map(Some).map_err(|error| Problem::invalid(name, format!("{shown:?}: {error}")))
     }
 
-    /// Reads a parameter of the query that takes one of these names.
+    /// Reads an optional query parameter whose value must be one of `choices`.
     ///
     /// # Errors
-    /// `Invalid`, naming the parameter and the choices.
+    /// Fails with `Invalid` for any other value. The error lists the choices.
     pub fn choice(&self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, Problem> {
         self.param::<String>(name)?.map(|text| choose(name, &text, choices)).transpose()
     }
 }
 
-/// Finds the value of a field or parameter among the names that it takes.
+/// Returns the entry of `choices` that equals `text`. The error names `field` and lists the choices.
 pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Result<&'static str, Problem> {
     choices.iter().copied().find(|choice| *choice == text).ok_or_else(|| {
         let shown: String = text.chars().take(100).collect();
@@ -248,13 +250,13 @@ pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Resul
 /// Parses a JSON body.
 ///
 /// # Errors
-/// `Invalid`, with the position and what was expected.
+/// Fails with `Invalid` if the body has too many values or does not parse as `T`.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     check_value_count(body)?;
     serde_json::from_slice(body).map_err(|error| Problem::invalid("body", error))
 }
 
-/// Counts the values of a body before it is parsed.
+/// Rejects JSON with too many values or objects, without parsing it.
 fn check_value_count(json: &[u8]) -> Result<(), Problem> {
     let (mut values, mut objects, mut in_text) = (0, 0, false);
     let mut bytes = json.iter();

@@ -1,4 +1,4 @@
-//! Builds responses.
+//! Helpers for JSON, streamed and server-sent event responses.
 
 use futures::stream::BoxStream;
 use serde::Serialize;
@@ -24,7 +24,7 @@ pub(crate) fn with_content_type(mut response: Response, content_type: &'static s
     response
 }
 
-/// Does nothing if the value is not valid in a header.
+/// Sets a header. Does nothing if `value` is not a valid header value.
 pub fn set_header(response: &mut Response, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().insert(name, value);
@@ -44,7 +44,7 @@ where
     with_content_type(warp::reply::stream(body).into_response(), content_type)
 }
 
-/// A response with server-sent events that are already formatted.
+/// Builds a response from server-sent events that are already formatted.
 pub(crate) fn event_stream(events: BoxStream<'static, Result<String, std::convert::Infallible>>) -> Response {
     let mut response = stream(events, "text/event-stream");
     set_header(&mut response, header::CACHE_CONTROL, "no-cache");

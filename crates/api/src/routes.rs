@@ -47,7 +47,7 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
     }
 }
 
-/// Tells nginx to pass events on at once. By default, it collects them.
+/// Tells nginx not to buffer an event stream, as it does by default.
 fn disable_proxy_buffering(mut response: Response) -> Response {
     if response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));

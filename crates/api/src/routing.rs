@@ -8,7 +8,7 @@ use crate::declaration::{Declaration, Operation as _, parameters};
 use crate::operations::{self, repos};
 use crate::request::PathValues;
 
-/// Each operation with the parts of its path. Every request is compared with all of them.
+/// Every operation with the segments of its path template. Routing compares each request with all of them.
 static PATHS: LazyLock<Vec<(&Declaration, Vec<&str>)>> = LazyLock::new(|| {
     let all = operations::ALL.iter().copied();
     all.map(|operation| (operation, operation.path.trim_start_matches('/').split('/').collect())).collect()
@@ -25,12 +25,13 @@ pub(crate) enum RoutingError {
 
 /// Finds the operation for a method and a path's segments. HEAD is handled like GET.
 ///
-/// If several paths match, the one with the most fixed parts wins, whatever the method:
-/// `/v1/repos/a/dispatch` is never the repository `a/dispatch`, which is written `/v1/repos/a%2Fdispatch`.
-/// The exception is in [`is_repo_name`], for which `is_repo` says whether a name is registered.
+/// If several paths match, the path with the most literal segments wins, whatever the method. For example,
+/// `/v1/repos/a/dispatch` never means the repository `a/dispatch`, which must be written
+/// `/v1/repos/a%2Fdispatch`. [`is_repo_name`] makes one exception; it calls `is_repo` to ask whether a name
+/// is registered.
 ///
 /// # Errors
-/// [`RoutingError`].
+/// Returns a [`RoutingError`] if no operation has this path and method.
 pub(crate) fn find(
     method: &Method,
     segments: &[String],
@@ -58,14 +59,14 @@ pub(crate) fn find(
     Err(RoutingError::Method(others))
 }
 
-/// Whether `acme/workflows` is a repository rather than the workflows of `acme`. Such names are common, and
-/// programs for release 0.1 write them without `%2F`.
+/// Returns whether a path such as `acme/workflows` names a repository rather than the workflows of `acme`.
+/// Such repository names are common, and release 0.1 clients send them without `%2F`.
 fn is_repo_name(method: &Method, parts: &[String], is_repo: impl Fn(&str) -> bool) -> bool {
     !parts.iter().any(|part| part.contains('/'))
         && (matches!(*method, Method::PUT | Method::DELETE) || is_repo(&parts.join("/")))
 }
 
-/// If the path matches: the number of its fixed parts, and the values for its names.
+/// Matches path segments against a template. Returns the number of literal segments and the path parameters.
 fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, PathValues)> {
     if parts.len() > segments.len() {
         return None;
@@ -80,7 +81,7 @@ fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, Pat
             continue;
         };
         let after = parts.len() - index - 1;
-        // A long name takes all segments except those needed by the parts after it.
+        // A multi-segment parameter takes all segments except those that the rest of the template needs.
         let end = if parameters::MULTI_SEGMENT.contains(&name) {
             segments.len().checked_sub(after)?
         } else {

@@ -20,16 +20,14 @@ use crate::query::Queries;
 use crate::request::Request;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Limits concurrent requests to the leader, because they share the gateway's limit with heartbeats.
+/// Limits concurrent `Absences` requests to the leader, which share the gateway's limit with heartbeats.
 static ABSENCE_PERMITS: Semaphore = Semaphore::const_new(8);
-/// How long to wait until this node has applied a change that is committed.
+/// How long a request waits for this node to apply a committed change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The services and limits of this node, shared by all requests.
 pub struct Api {
-    /// The replicated state.
     pub store: Store,
-    /// Limits for requests.
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
     pub hook_memory: Arc<Semaphore>,
@@ -37,38 +35,35 @@ pub struct Api {
     pub hook_readers: Arc<Semaphore>,
     /// Limits the memory used by the bodies of all other requests: one permit for each byte.
     pub body_memory: Arc<Semaphore>,
-    /// Limits of the queue.
     pub queue: config::Queue,
     /// Logs, artifacts and caches.
     pub storage: replication::ClusterStorage,
-    /// Health of this node's actors.
     pub actors: actors::health::StatusBoard,
-    /// Health of the cluster.
     pub health: crate::health::Monitor,
     /// Sends requests to other nodes.
     pub gateway: actors::gateway::Gateway,
-    /// This node's attempts.
+    /// The attempts that run on this node.
     pub runners: actors::runner::Runners,
     /// This node's certificates. Join tokens contain the fingerprint of the CA.
     pub identity: transport::Identity,
-    /// Seals secrets.
+    /// Encrypts and decrypts secrets.
     pub vault: Vault,
-    /// Checks the receivers of notifications, and sends test messages.
+    /// Used to validate notification targets and to send test messages.
     pub notify: notify::Settings,
-    /// Owns the tasks that feed streams.
+    /// Owns the background tasks that produce streamed responses.
     pub tasks: TaskTracker,
     /// Ends all streams when cancelled.
     pub shutdown: CancellationToken,
 }
 
 impl Api {
-    /// The present state, as the caller may see it.
+    /// Returns a snapshot of the current state, as the caller may see it.
     pub fn queries(&self, caller: Option<&Caller>) -> Queries {
         Queries::new(self.store.state(), caller.map(|caller| caller.token))
     }
 
-    /// Like [`Self::queries`], but first catches up with the leader if the state lacks something. It may have been
-    /// created through another node a moment ago.
+    /// Like [`Self::queries`], but catches up with the leader if `is_present` returns false. The missing
+    /// record may have been created through another node a moment ago.
     pub async fn queries_with(
         &self,
         caller: &Caller,
@@ -82,7 +77,8 @@ impl Api {
         Ok(self.queries(Some(caller)))
     }
 
-    /// A number names the latest rerun, so this node first applies everything that is committed.
+    /// Resolves a run id or a `github.run_id`. The latter refers to the latest rerun, so this node catches up
+    /// with the leader first.
     pub async fn resolve_run(&self, caller: &Caller, key: RunKey) -> Result<RunId, Problem> {
         if matches!(key, RunKey::Number(_)) {
             self.store.linearizable().await?;
@@ -94,7 +90,7 @@ impl Api {
     /// come from the request.
     ///
     /// # Errors
-    /// 401 without a valid token, 403 if its right is not enough.
+    /// Fails with 401 without a valid token, and with 403 if the token's right is too low.
     pub fn authorize(&self, request: &Request, needed: Right, what: &str) -> Result<Caller, Problem> {
         self.authorize_secret(auth::bearer_secret(request, what)?, needed, what)
     }
@@ -104,7 +100,8 @@ impl Api {
         auth::check_secret(&self.store.state(), secret, needed, what, now())
     }
 
-    /// Resolves when a stream must end: the node stops, or the caller's token has ended or may have.
+    /// Resolves when the caller's stream must end: the node stops, the token expires or is revoked, or the
+    /// node has had no leader for so long that it may have missed a revocation.
     pub(crate) fn stream_interrupted(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (shutdown, store, token) = (self.shutdown.clone(), self.store.clone(), caller.token);
         let (health, leaderless_limit) = (self.health.clone(), self.http.leaderless_reads());
@@ -117,8 +114,9 @@ impl Api {
         }
     }
 
-    /// Refuses requests that lead to new jobs while the queue is full. This limit is soft: jobs of a delivery
-    /// or rerun are counted only once they exist. For submits, the state machine enforces it exactly.
+    /// Refuses a request that would create jobs if the queue or this node's disk is full. The queue limit is
+    /// soft here, because the jobs of a delivery or rerun count only once they exist. For submits, the state
+    /// machine enforces the limit exactly.
     pub(crate) fn admit_new_jobs(&self) -> Result<(), Problem> {
         self.check_disk_space()?;
         let (open, limit) = (self.store.state().open_jobs, self.max_open_jobs());
@@ -130,7 +128,7 @@ impl Api {
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
     }
 
-    /// Refuses a request if this node may have missed that its token was revoked.
+    /// Fails if this node has had no leader for so long that it may have missed a token revocation.
     pub fn check_tokens_are_current(&self) -> Result<(), Problem> {
         if !self.health.is_leaderless_for(self.http.leaderless_reads()) {
             return Ok(());
@@ -143,10 +141,10 @@ impl Api {
         Err(Problem::new(Code::Unavailable, why))
     }
 
-    /// Refuses to seal a secret that the other nodes could not open.
+    /// Fails if the other nodes could not decrypt a secret that this node encrypts.
     pub(crate) fn may_seal(&self) -> Result<(), Problem> {
         let keys = self.vault.ids();
-        // Without any key, sealing fails with its own message.
+        // Let a node without keys pass: encryption then fails with a more specific message.
         if keys.is_empty() || actors::keys::may_seal(&self.store.state(), self.storage.parts().node, &keys) {
             return Ok(());
         }
@@ -165,8 +163,8 @@ impl Api {
         Err(Problem::new(Code::NoSpace, why))
     }
 
-    /// Proposes a change and waits until this node has applied it, so that the caller can read it
-    /// here at once. The change is committed by then, so a node that is too far behind reports success too.
+    /// Proposes a command and waits until this node has applied it, so that the caller can read its own
+    /// write. If the wait times out, the call still succeeds, because the command is committed.
     pub(crate) async fn change(&self, caller: &Caller, command: Command) -> Result<Reply, Problem> {
         let committed = self.store.on_behalf_of(&caller.bearer).propose(command).await?;
         let mut applied = self.store.applied();
@@ -180,7 +178,8 @@ impl Api {
         Ok(committed.reply)
     }
 
-    /// Asks the leader which nodes get no jobs now. Empty without an answer: the state explains most waits.
+    /// Asks the leader which nodes currently get no jobs. Returns no nodes if the leader does not answer; the
+    /// replicated state is enough to explain most waits.
     pub async fn absences(&self) -> UnavailableNodes {
         let Some(leader) = self.store.live_leader() else { return UnavailableNodes::new() };
         let call = async {
@@ -193,7 +192,7 @@ impl Api {
         }
     }
 
-    /// None if the job does not exist.
+    /// Explains what a job waits for. Returns `None` if the job does not exist.
     pub async fn explain_job(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
         let absences = if queries.is_queued(id) { self.absences().await } else { UnavailableNodes::new() };
         queries.scan(move |queries| queries.why_view(id, now(), absences)).await

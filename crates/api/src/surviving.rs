@@ -1,4 +1,4 @@
-//! Finds out which logs, artifacts and caches a new cluster would lack if it began on one data directory.
+//! Finds the logs, artifacts and caches that would be lost by starting a new cluster from one data directory.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,7 +8,7 @@ use domain::{AttemptId, Blob, ClusterState, CopyLocation, Digest, LostOutput};
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 
-/// The output that a backup or a disk has.
+/// The blobs and logs that exist in a backup or on a disk.
 #[derive(Debug, Default)]
 pub struct AvailableOutput {
     pub blobs: BTreeSet<Digest>,
@@ -17,7 +17,8 @@ pub struct AvailableOutput {
 }
 
 impl AvailableOutput {
-    /// Adds what a data directory has, which need not exist. Does not check the bytes. Blocking.
+    /// Adds the blobs and logs in a data directory, which need not exist. Does not verify their contents.
+    /// Blocking.
     pub fn add_disk(&mut self, state: &ClusterState, data_dir: &Path) -> io::Result<()> {
         let blobs = Blobs::new(data_dir.join("blobs"));
         let digests = state.used_blobs().map(|blob| blob.digest);
@@ -29,7 +30,7 @@ impl AvailableOutput {
         Ok(())
     }
 
-    /// What is neither here nor in the bucket.
+    /// Returns the output that `state` refers to, but that is neither in this set nor in the bucket.
     pub fn lost(&self, state: &ClusterState) -> LostOutput {
         let has_blob = |blob: Blob| {
             self.blobs.contains(&blob.digest)

@@ -1,4 +1,5 @@
-//! Buttons that change something. GET says what will happen, and POST to the same path does it.
+//! Actions on runs, jobs and nodes. GET shows a confirmation page, and POST to the same path performs the
+//! action.
 
 use api::dto::Drain;
 use api::operations::{jobs, nodes, runs};
@@ -23,7 +24,7 @@ const DEADLINES: [(&str, &str); 4] = [
 
 enum Action {
     Run(RunId, RunAction),
-    /// False ends the drain.
+    /// The flag is true to start draining the node, and false to stop.
     Drain(NodeName, bool),
 }
 
@@ -46,12 +47,12 @@ struct Confirmation {
     button: &'static str,
 }
 
-/// A link to a confirmation, for those who may act on runs.
+/// Renders a button that links to a confirmation page. Renders nothing without the `submit` right.
 pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
     html! { @if visit.has_right(Right::Submit) { a.button href=(path) { (label) } } }
 }
 
-/// The buttons in the heading of a run's page.
+/// Renders the buttons in the heading of a run's page.
 pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
     let button = |verb: &str, label| button(visit, &format!("/runs/{id}/{verb}"), label);
     html! {
@@ -65,7 +66,7 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
     }
 }
 
-/// The buttons in the heading of a node's page.
+/// Renders the drain button in the heading of a node's page, for administrators only.
 pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
     let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
     html! { @if visit.has_right(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
@@ -173,7 +174,7 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
     let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
     let paragraph = |words: &str| html! { p { (words) } };
     let (title, consequences, button) = match action {
-        RunAction::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
+        RunAction::Cancel => (format!("Cancel {label}?"), cancel_consequences(queries, id), "Cancel run"),
         RunAction::Pause => (
             format!("Pause {label}?"),
             paragraph("Its containers freeze and no more jobs start until you resume it."),
@@ -188,12 +189,12 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
         }
         RunAction::RerunFailed => (
             format!("Rerun the failed jobs of {label}?"),
-            rerun(queries, id, RerunScope::Failed)?,
+            rerun_consequences(queries, id, RerunScope::Failed)?,
             "Rerun failed jobs",
         ),
         RunAction::RerunJob(one) => (
             format!("Rerun {}?", job_name(job(one)?)),
-            rerun(queries, id, RerunScope::Job(one.index))?,
+            rerun_consequences(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
         RunAction::ApproveJob(one) => {
@@ -208,7 +209,7 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
             "Reject job",
         ),
     };
-    // A rerun counts as an approval.
+    // Show the fork warning for reruns too, because a rerun counts as an approval.
     let starts = matches!(
         action,
         RunAction::Approve | RunAction::Rerun | RunAction::RerunFailed | RunAction::RerunJob(_)
@@ -226,7 +227,7 @@ fn job_list(queries: &Queries, jobs: &[JobId]) -> Markup {
     html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
 }
 
-fn cancel(queries: &Queries, run: RunId) -> Markup {
+fn cancel_consequences(queries: &Queries, run: RunId) -> Markup {
     let remaining = queries.jobs_after_cancel(run);
     html! {
         @if remaining.is_empty() { p { "All unfinished jobs stop." } } @else {
@@ -237,7 +238,7 @@ fn cancel(queries: &Queries, run: RunId) -> Markup {
     }
 }
 
-fn rerun(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+fn rerun_consequences(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))

@@ -1,5 +1,5 @@
-//! Plots how many jobs finished and how long jobs waited. The figures come from the jobs in the state, so all
-//! nodes show the same, also after a restart.
+//! Plots how many jobs finished and how long jobs waited. The figures come from the replicated state, so they
+//! are the same on all nodes and survive restarts.
 
 use api::query::Queries;
 use common::duration;
@@ -26,10 +26,10 @@ struct Interval {
 pub(super) struct Activity {
     title: &'static str,
     since: &'static str,
-    /// Milliseconds of one interval.
+    /// Length of one interval in milliseconds.
     step: u64,
     now: u64,
-    /// The last one contains `now`.
+    /// Oldest first. The last interval contains `now`.
     intervals: Vec<Interval>,
 }
 
@@ -45,7 +45,7 @@ impl Activity {
         [new("Last hour", "1 hour ago", MINUTE, 60), new("Last day", "24 hours ago", 30 * MINUTE, 48)]
     }
 
-    /// Cost: O(jobs).
+    /// Computes the activity of the last hour and of the last day. Cost: O(jobs).
     pub(super) fn from_state(queries: &Queries, now: u64) -> [Self; 2] {
         let mut both = Self::hour_and_day(now.max(queries.cluster_time().0));
         for (_, job) in
@@ -62,7 +62,7 @@ impl Activity {
     }
 
     fn add(&mut self, job: &Job) {
-        // A job that is queued again still has the time of its last placement.
+        // The subtraction fails for a requeued job, whose `placed_at` is still from its previous attempt.
         if let Some(wait) = job.placed_at.0.checked_sub(job.queued_at.0)
             && let Some(interval) = self.interval(job.placed_at)
         {

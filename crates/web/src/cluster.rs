@@ -1,4 +1,4 @@
-//! Consensus, members, storage, and the actors of the node that answers.
+//! The cluster page: Raft status, storage, health, members, and this node's actors.
 
 use api::Problem;
 use api::dto::{ActorState, ActorView, MemberView};
@@ -13,7 +13,7 @@ use crate::visit::Visit;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let cluster = visit.get(nodes::GetCluster {}).await?;
-    // The rest of the page matters most when this fails.
+    // Ignore a storage error: the rest of the page is needed most when something is failing.
     let storage = visit.get(storage::GetStorage {}).await.ok();
     let members = visit.get(members::ListMembers {}).await?;
     let actors = visit.get(nodes::ListActors {}).await?;

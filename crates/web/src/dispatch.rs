@@ -1,4 +1,4 @@
-//! Starts a workflow by hand, with a form made from its inputs, and waits for its run.
+//! The form that starts a workflow manually, and the page that waits for the resulting run.
 
 use api::dto::{self, Input};
 use api::operations::dispatches::Dispatch;
@@ -13,7 +13,7 @@ use crate::html::{Page, Section, Status};
 use crate::reply;
 use crate::visit::{Form, Visit, parse};
 
-fn find<'a>(
+fn find_workflow<'a>(
     visit: &Visit,
     queries: &'a Queries,
     repo: &RepoName,
@@ -34,7 +34,7 @@ fn field_name(input: &DispatchInput) -> String {
 
 pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
     let queries = visit.queries();
-    let (id, triggers, workflow) = find(visit, &queries, repo)?;
+    let (id, triggers, workflow) = find_workflow(visit, &queries, repo)?;
     let title = format!("Run {}", workflow.name);
     let body = html! {
         form.card.dialog method="post" {
@@ -78,14 +78,14 @@ fn field(input: &DispatchInput) -> Markup {
 pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
     let repo: &RepoName = &parse("repository", repo)?;
     let queries = visit.queries();
-    let (_, _, workflow) = find(visit, &queries, repo)?;
+    let (_, _, workflow) = find_workflow(visit, &queries, repo)?;
     let inputs = workflow.inputs.iter().filter_map(|input| {
         let value = match (input.kind.as_str(), form.get(&field_name(input))) {
-            // A browser leaves out a box that is not checked.
+            // A browser omits an unchecked checkbox.
             ("boolean", text) => Input::Boolean(!text.is_empty()),
             ("string", "") if input.default.is_some() => Input::Text(String::new()),
             (_, "") => return None,
-            // A text field drops the line breaks of its default.
+            // A text field strips line breaks. If the user left a multi-line default unchanged, restore them.
             (_, text) => Input::Text(
                 input
                     .default
@@ -106,7 +106,7 @@ pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
     Ok(reply::redirect(&format!("/deliveries/{}", accepted.delivery.unwrap_or_default())))
 }
 
-/// Leads to the delivery's run as soon as there is one.
+/// Redirects to the delivery's first run. Until a run exists, shows the delivery's status.
 pub(super) async fn delivery(visit: &Visit, id: &str) -> Answer {
     let id: DeliveryId = parse("delivery", id)?;
     let queries = visit.queries_with(|queries| queries.delivery(id).is_some()).await?;

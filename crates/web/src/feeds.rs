@@ -28,7 +28,8 @@ struct WorkflowStatus {
     is_building: bool,
 }
 
-/// By repository and path, for `branch` or else the default branch. Cost: O(runs).
+/// Returns the status of each workflow on `branch`, keyed by repository and workflow path. An empty `branch`
+/// means the default branch. Cost: O(runs).
 fn workflow_statuses(
     queries: &Queries,
     only: Option<RepoId>,
@@ -38,7 +39,7 @@ fn workflow_statuses(
     for (id, run) in queries.runs().rev() {
         let Some(repo) = run.repo.filter(|repo| only.is_none_or(|only| only == *repo)) else { continue };
         let counts = match branch {
-            "" => is_current(queries, repo, run),
+            "" => is_default_branch_workflow(queries, repo, run),
             branch => {
                 run.event.git_ref == branch || run.event.git_ref.strip_prefix("refs/heads/") == Some(branch)
             }
@@ -51,7 +52,7 @@ fn workflow_statuses(
         match run.outcome {
             None => workflow.is_building = true,
             Some(Outcome::Cancelled | Outcome::Skipped) => {}
-            // The rerun of an old commit says nothing about the branch.
+            // Prefer the run with the latest delivery: a rerun of an old commit must not change the status.
             Some(_)
                 if workflow.last_result.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
             }
@@ -61,10 +62,10 @@ fn workflow_statuses(
     all
 }
 
-/// Whether a run is of the default branch, and of a workflow that was not deleted since.
-fn is_current(queries: &Queries, repo: RepoId, run: &Run) -> bool {
+/// Returns whether a run is for the default branch, and its workflow file still exists there.
+fn is_default_branch_workflow(queries: &Queries, repo: RepoId, run: &Run) -> bool {
     queries.triggers(repo).is_some_and(|triggers| {
-        // The first release did not list workflows.
+        // An empty list means "unknown", because release 0.1 did not record workflows.
         let exists =
             triggers.workflows.is_empty() || triggers.workflows.iter().any(|one| *one.path == *run.path);
         exists && triggers.git_ref == run.event.git_ref
@@ -90,7 +91,7 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let is_public = api.queries(None).find_repo(&name).is_some_and(|(_, repo)| *repo.public_badges);
     let caller = if is_public { None } else { authenticate(api, request).await? };
     let queries = api.queries(caller.as_ref());
-    // Strangers do not learn which repositories exist.
+    // Use one error for both cases, so that anonymous users cannot tell which repositories exist.
     let missing =
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
     let (repo, _) = queries.find_repo(&name).filter(|_| is_public || caller.is_some()).ok_or_else(missing)?;

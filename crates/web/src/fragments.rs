@@ -55,7 +55,7 @@ pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> 
     Some(queries.repo(run.repo?)?.name.as_str())
 }
 
-/// `REPO#NUMBER`, as the command line takes it.
+/// Formats a run as `REPO#NUMBER`, a form that the command line also accepts.
 pub(super) fn run_label(queries: &Queries, run: &Run) -> String {
     format!("{}#{}", repo_name(queries, run).unwrap_or_default(), run.number)
 }
@@ -90,12 +90,12 @@ pub(super) fn short_commit(commit: &str) -> &str {
 }
 
 impl Visit {
-    /// The end time, or the current time if there is none yet.
+    /// Returns `end`, or the current time if `end` is not set yet.
     pub(super) fn end_or_now(&self, end: Timestamp) -> u64 {
         if end.0 == 0 { self.now } else { end.0 }
     }
 
-    /// Empty before the start.
+    /// Formats the time from `start` to `end`, or to now if `end` is not set. Empty if `start` is not set.
     pub(super) fn elapsed(&self, start: Timestamp, end: Timestamp) -> String {
         if start.0 == 0 {
             String::new()
@@ -130,7 +130,7 @@ pub(super) fn run_list(visit: &Visit, queries: &Queries, ids: &[RunId], if_empty
     }
 }
 
-/// "push by ada".
+/// Describes what caused a run, such as "push by ada".
 pub(super) fn cause(queries: &Queries, run: &Run) -> String {
     let (what, who) = match &run.rerun_by {
         Some(sender) => ("rerun".to_owned(), &**sender),

@@ -1,4 +1,4 @@
-//! All nodes, and one node with its attempts.
+//! The node list, and the page of a single node with its attempts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
     }
 }
 
-/// The slots, CPUs and memory that jobs have reserved.
+/// Formats the slots, CPUs and memory that jobs have reserved on a node.
 fn reservations(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
     let ((used, busy), all) = (queries.node_usage(id), node.capacity.resources);
     let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
@@ -97,14 +97,14 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
             @if let Some(until) = node.drain_until { (fact("Drain deadline", visit.time(until.0))) }
             (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
         }
-        (card("Placement", traits(&view)))
+        (card("Placement", placement_facts(&view)))
         (attempts(visit, &queries, "Running attempts", &running))
         (attempts(visit, &queries, "Finished attempts", &finished))
     };
     Ok(Page::new(Section::Nodes, name, body).live())
 }
 
-fn traits(node: &NodeView) -> Markup {
+fn placement_facts(node: &NodeView) -> Markup {
     let listed =
         |all: &[String]| html! { @if all.is_empty() { "none" } (tags(all.iter().map(String::as_str))) };
     html! {

@@ -1,4 +1,4 @@
-//! The first page: the cluster at a glance. Every list is limited, so that the page stays small.
+//! The home page, which summarizes the cluster. Every list has a length limit, so that the page stays small.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NODES: usize = 12;
 const MAX_ROWS: usize = 6;
 
-/// The newest runs that are open, or those that are finished.
+/// Returns the unfinished runs if `open` is true, otherwise the finished runs. Newest first.
 fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
     queries.runs().rev().filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| *id)
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    // A node that is cut off names its last leader for a few more seconds, so ask.
+    // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.absences().await } else { UnavailableNodes::new() };
     let (queries, now) = (visit.queries(), visit.now);

@@ -1,4 +1,4 @@
-//! Everything that waits, and why.
+//! The queue page: queued jobs, held jobs and pending deliveries, with the reasons why they wait.
 
 use api::dto::{JobView, QueueView, TurnView};
 use api::query::Queries;
@@ -48,7 +48,7 @@ fn scopes(queue: &QueueView) -> Markup {
     card(title, body)
 }
 
-/// The queued jobs that are due first.
+/// Renders the card that lists the next queued jobs.
 pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView]) -> Markup {
     let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
     let list = list(rows, "No job is waiting for a node.");

@@ -1,4 +1,4 @@
-//! Turns pages into responses, with the headers that protect them.
+//! Turns pages into HTTP responses with security and caching headers.
 
 use api::request::Request;
 use api::{Answer, Code, Problem};
@@ -8,7 +8,8 @@ use warp::reply::Response;
 
 use crate::html::{Page, Viewer, assets};
 
-/// Allows only this node's own files. The other nodes follow at the end, so that app.js can find a live one.
+/// Allows only this node's own resources. `connect-src` must come last: `page` appends the other nodes'
+/// health URLs, so that app.js can find a live node.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'; connect-src 'self'";
 
@@ -69,7 +70,8 @@ pub(super) fn no_page() -> Problem {
 
 pub(super) fn asset(request: &Request, name: &str) -> Answer {
     let asset = assets::find(name).ok_or_else(no_page)?;
-    // During an upgrade the page may have come from a node with another version.
+    // Allow caching only if the versions match. During an upgrade, the page may come from a node with a
+    // different version of the asset.
     let is_same_version = request.param("v")? == Some(asset.version());
     let cache_control = if is_same_version { "public, max-age=31536000, immutable" } else { "no-store" };
     Ok(with_header(text(asset.content_type, asset.text.to_owned()), header::CACHE_CONTROL, cache_control))

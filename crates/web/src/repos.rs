@@ -1,4 +1,4 @@
-//! All repositories, and one with its workflows, schedules, environments, caches and settings.
+//! The repository list, and the page of a repository with its workflows, environments, caches and settings.
 
 use std::collections::BTreeMap;
 

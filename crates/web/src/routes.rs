@@ -13,7 +13,7 @@ use crate::visit::{Form, Visit, parse};
 use crate::{actions, cluster, dispatch, feeds, log, nodes, overview, queue, repos, run, runs, sign_in};
 use Handler::{Get, Post, Public};
 
-/// The last parameter is the part of the path that the pattern's wildcard matched.
+/// A page's handler function. Its last parameter is the part of the path that the route's wildcard matched.
 enum Handler {
     /// Needs no session.
     Public(Method, for<'a> fn(&'a Api, &'a mut Request, &'a str) -> BoxFuture<'a, Answer>),
@@ -21,7 +21,7 @@ enum Handler {
     Post(for<'a> fn(&'a Visit, &'a Form, &'a str) -> BoxFuture<'a, Answer>),
 }
 
-/// A handler that shows the page that an expression returns.
+/// Builds a GET handler from an expression that returns a `Page`.
 macro_rules! page {
     (|$visit:ident, $rest:pat_param| $page:expr) => {
         Get(|$visit, $rest| Box::pin(async move { Ok($visit.show(&$page)) }))
@@ -60,13 +60,14 @@ const ROUTES: &[(&str, Handler)] = &[
     ("cluster", page!(|visit, _| cluster::page(visit).await?)),
 ];
 
-/// Whether some page has the same first segment. The API answers all other requests.
+/// Returns whether the request's first path segment belongs to the web pages. The API handles all other
+/// requests.
 pub fn serves(request: &Request) -> bool {
     let root = request.segments.first().map(String::as_str);
     ROUTES.iter().any(|(pattern, _)| pattern.split('/').next() == root)
 }
 
-/// The handler for a request, and the part of its path that a wildcard matched.
+/// Returns the handler for a request, and the part of its path that a wildcard matched.
 fn find_route(method: &Method, segments: &[String]) -> Option<(&'static Handler, String)> {
     let (root, rest) = segments.split_first()?;
     let (_, handler) = ROUTES.iter().find(|(pattern, handler)| {
@@ -82,7 +83,7 @@ fn find_route(method: &Method, segments: &[String]) -> Option<(&'static Handler,
 }
 
 pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
-    // hyper leaves out the body of an answer to HEAD.
+    // Handle HEAD like GET. hyper omits the response body.
     let method = if request.method == Method::HEAD { Method::GET } else { request.method.clone() };
     let answer = match find_route(&method, &request.segments) {
         Some((Public(_, handler), rest)) => handler(&api, &mut request, &rest).await,

@@ -13,7 +13,7 @@ use crate::visit::{Visit, parse, url};
 
 const FILTERS: [&str; 7] = ["search", "repo", "workflow", "branch", "event", "sender", "outcome"];
 
-/// The runs that `GET /v1/runs` gives for a query, and the cursor of the next ones.
+/// Calls `GET /v1/runs`, and returns the run ids and the cursor of the next page.
 pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, Option<String>), Problem> {
     let found = visit.get(query).await?;
     Ok((found.items.iter().map(|run| parse("run", &run.id)).collect::<Result<_, _>>()?, found.next))

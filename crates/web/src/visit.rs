@@ -1,4 +1,4 @@
-//! One request of somebody who is signed in.
+//! `Visit`, the context of a page request from a signed-in user, with helpers for forms, URLs and API calls.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -23,7 +23,7 @@ use warp::reply::Response;
 use crate::html::{Page, Viewer};
 use crate::reply;
 
-/// Other nodes that a page knows of.
+/// Maximum number of other nodes that a page lists for failover.
 const MAX_PEERS: usize = 4;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -31,7 +31,7 @@ pub(super) struct Visit {
     pub(super) api: Arc<Api>,
     pub(super) request: Request,
     pub(super) signed_in: SignedIn,
-    /// This node's clock, in milliseconds.
+    /// The time of the request on this node's clock, in milliseconds since 1970.
     pub(super) now: u64,
     pub(super) health: Arc<Report>,
 }
@@ -45,7 +45,7 @@ impl Form {
         Ok(Self(url::form_urlencoded::parse(&body).into_owned().collect()))
     }
 
-    /// Empty if the field is missing.
+    /// Returns a field's value, or an empty string if the field is missing.
     pub(super) fn get(&self, name: &str) -> &str {
         form_value(&self.0, name)
     }
@@ -59,12 +59,12 @@ pub(super) fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<
     text.parse().map_err(|error| Problem::invalid(name, error))
 }
 
-/// Text as one segment of a path, or one value of a query.
+/// Percent-encodes text for use as a path segment or a query value.
 pub(super) fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// A path with a query. Leaves out empty values.
+/// Builds a URL from a path and query parameters. Omits parameters with empty values.
 pub(super) fn url<'a>(path: &str, query: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let query = query.into_iter().filter(|(_, value)| !value.is_empty());
     let query: Vec<_> = query.map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect();
@@ -87,12 +87,13 @@ impl Visit {
         self.api.queries(Some(&self.signed_in.caller))
     }
 
-    /// Lets this node catch up if its state lacks something: a link may be faster than the log.
+    /// Returns the current state, after catching up with the leader if `has` returns false. A browser may
+    /// follow a link before this node has applied the record that it points to.
     pub(super) async fn queries_with(&self, has: impl Fn(&Queries) -> bool) -> Result<Queries, Problem> {
         self.api.queries_with(&self.signed_in.caller, has).await
     }
 
-    /// A parameter of the query. Empty if it is missing.
+    /// Returns a trimmed query parameter, or an empty string if it is missing.
     pub(super) fn query(&self, name: &str) -> &str {
         form_value(&self.request.query, name).trim()
     }
@@ -116,7 +117,8 @@ impl Visit {
         Viewer { name, csrf: self.csrf(), peers, health }
     }
 
-    /// Empty behind a proxy: it finds a live node itself, and the browser may not be able to reach any directly.
+    /// Returns the origins of the nodes that the browser can fail over to. Returns none behind a proxy: the
+    /// proxy handles failover, and the browser may not be able to reach the nodes directly.
     fn peers(&self, queries: &Queries) -> Vec<String> {
         let (scheme, port) = if self.api.http.is_tls() { ("https", ":443") } else { ("http", ":80") };
         let host = self.request.header("host").unwrap_or_default();
@@ -124,10 +126,10 @@ impl Visit {
         if !queries.nodes().any(|(_, node)| is_here(&node.http_addr)) {
             return Vec::new();
         }
-        // A Content-Security-Policy can name nothing else, not even an IPv6 address.
+        // Skip addresses that a Content-Security-Policy cannot express, such as IPv6 addresses.
         let is_plain =
             |addr: &str| addr.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:".contains(&byte));
-        // A node that is lost now may be back when it is needed.
+        // Include lost nodes, but last: they may be back by the time the browser needs them.
         let nodes = [false, true].map(|lost| queries.nodes().filter(move |(_, node)| node.lost == lost));
         let addrs = nodes.into_iter().flatten().map(|(_, node)| &node.http_addr);
         let others = addrs.filter(|addr| !is_here(addr) && is_plain(addr));
@@ -139,7 +141,8 @@ impl Visit {
         hex::encode(&auth::hash(&format!("csrf {} {}", hex::encode(key), caller.bearer.secret()))[..16])
     }
 
-    /// What every posted form needs. The key makes a double click count once.
+    /// Renders the hidden fields that every form needs: the CSRF token, and an idempotency key so that a
+    /// double click counts once.
     pub(super) fn hidden_fields(&self) -> Markup {
         html! {
             input type="hidden" name="csrf" value=(self.csrf());
@@ -147,7 +150,7 @@ impl Visit {
         }
     }
 
-    /// Reads a posted form, and checks that it comes from a page of this session.
+    /// Reads a posted form and verifies its CSRF token.
     pub(super) async fn form(&mut self) -> Result<Form, Problem> {
         let form = Form::read(&self.api, &mut self.request, self.api.http.max_body_bytes).await?;
         if bool::from(form.get("csrf").as_bytes().ct_eq(self.csrf().as_bytes())) {
@@ -164,10 +167,10 @@ impl Visit {
         O: Operation<Body = (), Answer: DeserializeOwned>,
     {
         let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
-        read(self.call(method, &target, HeaderMap::new(), Bytes::new()).await?).await
+        parse_answer(self.call(method, &target, HeaderMap::new(), Bytes::new()).await?).await
     }
 
-    /// Calls an operation for a posted form.
+    /// Calls an API operation for a posted form, and passes on the form's idempotency key.
     pub(super) async fn post<O>(
         &self,
         operation: O,
@@ -183,10 +186,11 @@ impl Visit {
         }
         let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
         let body = serde_json::to_vec(body).map_err(Problem::internal)?;
-        read(self.call(method, &target, headers, body.into()).await?).await
+        parse_answer(self.call(method, &target, headers, body.into()).await?).await
     }
 
-    /// Answers as the API does for the same path. The API itself accepts no cookie.
+    /// Forwards a download to the same path under `/v1`. Browsers cannot call the API directly, because it
+    /// does not accept cookies.
     pub(super) async fn download(&self) -> Answer {
         self.call(
             Method::GET,
@@ -207,7 +211,7 @@ impl Visit {
     }
 }
 
-async fn read<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
+async fn parse_answer<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
     let body = response.into_body().collect().await.map_err(Problem::internal)?;
     serde_json::from_slice(&body.to_bytes()).map_err(Problem::internal)
 }

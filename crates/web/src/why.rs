@@ -1,4 +1,4 @@
-//! The explanation on the page of a queued job.
+//! Explains on a queued job's page why the job is waiting.
 
 use api::dto::{ExplanationView, WhyView};
 use common::text::count;
@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use crate::html::widgets::{card, empty, fact};
 use crate::visit::Visit;
 
-/// Empty unless the job is queued.
+/// Renders the job's queue position and the nodes that can or cannot take it. Empty unless the job is queued.
 pub(super) fn cards(visit: &Visit, why: &WhyView) -> Markup {
     let Some(queue) = &why.queue else { return Markup::default() };
     let place = html! {

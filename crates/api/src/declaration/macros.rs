@@ -1,6 +1,7 @@
 //! The macro that declares an operation.
 
-/// Declares an operation, and a public type with its parameters. Add the type to `operations::ALL` too.
+/// Declares an API operation and a public type that holds its parameters. The type must also be added to
+/// `operations::ALL`.
 ///
 /// ```text
 /// operation! {

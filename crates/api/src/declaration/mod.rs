@@ -1,5 +1,5 @@
-//! How an operation is declared. The router, the OpenAPI document, the command line and the pages all work from
-//! that one declaration.
+//! The types that declare an API operation. The router, the OpenAPI document, the command line and the web
+//! pages all use the same declaration.
 
 mod macros;
 pub(crate) mod parameters;
@@ -24,7 +24,7 @@ pub(crate) use payload::{SchemaFn, any_object, schema};
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// An operation of the API. A value holds the parameters of the path and the query.
+/// An API operation. An instance holds the path and query parameters of one request.
 pub trait Operation {
     /// `()` if the operation takes no body.
     type Body;
@@ -34,12 +34,12 @@ pub trait Operation {
 
     fn path_values(&self) -> Vec<(&'static str, String)>;
 
-    /// The parameters of the query that are set, not encoded.
+    /// Returns the query parameters that are set, without percent-encoding.
     fn query(&self) -> Vec<(&'static str, String)>;
 
     fn status(answer: &Self::Answer) -> StatusCode;
 
-    /// The path with its parameters filled in, percent-encoded.
+    /// Returns the path with its parameters filled in and percent-encoded.
     fn path(&self) -> String {
         let mut path = Self::DECLARATION.path.to_owned();
         for (name, value) in self.path_values() {
@@ -64,7 +64,7 @@ fn percent_encode(text: &str) -> String {
 type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Answer>;
 type OpenHandler = for<'a> fn(&'a Arc<Api>, &'a mut Request) -> BoxFuture<'a, Answer>;
 
-/// Who may use an operation, and what handles it.
+/// The authentication that an operation requires, with the operation's handler.
 #[derive(Clone, Copy)]
 pub(crate) enum Access {
     Anyone(OpenHandler),
@@ -82,17 +82,17 @@ pub(crate) struct Success {
     pub(crate) headers: &'static [Parameter],
 }
 
-/// Everything that is declared about an operation, without its types.
+/// Describes an operation for the router and the OpenAPI document.
 pub struct Declaration {
     pub method: Method,
-    /// In OpenAPI's notation: `/v1/runs/{run}`.
+    /// The path template in OpenAPI notation, such as `/v1/runs/{run}`.
     pub path: &'static str,
     pub(crate) type_name: &'static str,
     /// The lines of the doc comment: the summary, an empty line and the description.
     pub(crate) doc: &'static [&'static str],
     pub(crate) access: Access,
     pub(crate) tag: &'static str,
-    /// True if a node answers it even after a long time without a leader.
+    /// True if a node still serves the operation after a long time without a leader.
     pub(crate) is_about_health: bool,
     pub(crate) query: &'static [Parameter],
     pub(crate) headers: &'static [Parameter],
@@ -105,7 +105,7 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// The `operationId`: `cancelRun` for the type `CancelRun`.
+    /// Returns the OpenAPI `operationId`, such as `cancelRun` for the type `CancelRun`.
     #[must_use]
     pub fn id(&self) -> String {
         let (first, rest) = self.type_name.split_at(1);
@@ -117,24 +117,24 @@ impl Declaration {
         !self.body.is_empty()
     }
 
-    /// Whether a request with an `Idempotency-Key` is safe to send again.
+    /// Returns whether the operation accepts an `Idempotency-Key`, which makes retries safe.
     #[must_use]
     pub fn takes_idempotency_key(&self) -> bool {
         self.headers.iter().any(|header| header.name == IDEMPOTENCY_KEY.name)
     }
 
-    /// Paragraph 0 of the doc comment is the summary, and 1 the description.
+    /// Returns a paragraph of the operation's doc comment: 0 is the summary, and 1 the description.
     pub(crate) fn doc_paragraph(&self, index: usize) -> Option<String> {
         let lines = self.doc.split(|line| line.is_empty()).nth(index)?;
         Some(lines.concat().trim().to_owned())
     }
 
-    /// Names of the query parameters. The router refuses all others.
+    /// Returns the names of the allowed query parameters. The router refuses all others.
     pub(crate) fn query_names(&self) -> Vec<&'static str> {
         self.query.iter().map(|parameter| parameter.name).collect()
     }
 
-    /// Every error that the operation can return.
+    /// Returns every error code that the operation can answer with.
     pub(crate) fn errors(&self) -> Vec<Code> {
         // Every operation refuses paths that are not UTF-8 and unknown parameters.
         let mut codes = vec![Code::Invalid];
@@ -163,7 +163,8 @@ impl Declaration {
     }
 }
 
-/// Turns the result of a handler into a response. This call makes the compiler check the handler's return type.
+/// Turns a handler's result into a response. The `operation!` macro calls this function so that the compiler
+/// checks the handler's return type.
 pub(crate) fn respond<O: Operation>(answer: O::Answer) -> Answer {
     let status = O::status(&answer);
     answer.into_response(status)

@@ -1,4 +1,4 @@
-//! How parameters are described, and those that several operations share.
+//! Describes API parameters, and defines the parameters that several operations share.
 
 use crate::dto::names::{JOB_KEY, REPO_NAME, RULE_NAME, RUN_KEY, ULID};
 use crate::page;
@@ -25,7 +25,7 @@ pub(crate) struct Parameter {
 }
 
 impl Parameter {
-    /// The name is still empty. A parameter of the query gets that of its field.
+    /// Creates a parameter without a name. `operation!` names each query parameter after its field.
     pub(crate) const fn new(description: &'static str, values: Values) -> Self {
         Self { name: "", description, values }
     }
@@ -68,7 +68,7 @@ pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
     values: Values::Text { pattern: "^[ -~]{1,200}$", example: "nightly-2026-01-31" },
 };
 
-/// The names in paths.
+/// Describes every `{name}` placeholder that occurs in a path template.
 pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "repo",
@@ -134,7 +134,7 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
     },
 ];
 
-/// Names in paths that can span several segments.
+/// The path parameters whose values may contain `/`.
 pub(crate) const MULTI_SEGMENT: [&str; 2] = ["repo", "path"];
 
 pub(crate) const LIMIT: Parameter = Parameter {
@@ -147,7 +147,7 @@ pub(crate) const LIMIT: Parameter = Parameter {
     },
 };
 
-/// The cursor of a list whose ids match this pattern.
+/// Describes the `cursor` parameter of a list whose ids match `pattern`.
 pub(crate) const fn cursor(pattern: &'static str, example: &'static str) -> Parameter {
     text("Value of `next` in the previous page.", pattern, example)
 }

@@ -7,7 +7,7 @@ use warp::reply::Response;
 
 use crate::response::{self, Answer};
 
-/// Creates the schema of a type. Its definitions stay in the generator.
+/// Returns the JSON schema of a type. The generator collects the definitions that the schema refers to.
 pub(crate) type SchemaFn = fn(&mut SchemaGenerator) -> Schema;
 
 pub(crate) fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
@@ -21,12 +21,12 @@ pub(crate) fn any_object(_: &mut SchemaGenerator) -> Schema {
 /// The content type of a body.
 #[derive(Clone, Copy)]
 pub enum Media {
-    /// `application/json` with the schema of a type.
+    /// `application/json` with the given schema.
     Json(SchemaFn),
     /// `application/x-www-form-urlencoded` with JSON in the field `payload`. Forges can be configured to send
     /// this.
     Form,
-    /// `text/event-stream` whose events have JSON of a type as their data.
+    /// `text/event-stream`. The data of each event is JSON with the given schema.
     Events(SchemaFn),
     /// Text of this content type.
     Text(&'static str),
@@ -36,7 +36,7 @@ pub enum Media {
     Zip,
 }
 
-/// A type that can be declared as a body or an answer.
+/// A type that an operation can use as its request or response body.
 pub trait Payload {
     const MEDIA: &'static [Media];
 

@@ -8,30 +8,30 @@ use serde::{Deserialize, Serialize};
 /// An actor of the answering node, or a task that an actor supervises.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ActorView {
-    /// Name of the actor. That of a runner ends in its job and the attempt's number.
+    /// Name of the actor. A runner's name ends with its job ID and attempt number.
     pub name: String,
     /// Type of the actor, such as `Scheduler`; `Task` for a loop that an actor supervises.
     pub kind: String,
-    /// What it does now.
+    /// Current state of the actor.
     pub state: ActorState,
-    /// Time when it started, or stopped.
+    /// Time when the actor started or stopped.
     pub since: u64,
-    /// How often it was restarted since the node started.
+    /// Number of restarts since the node started.
     pub restarts: u64,
-    /// Number of messages that wait for it; null for tasks and for actors that do not count them.
+    /// Number of messages in the actor's mailbox; null for tasks and for actors that do not count them.
     pub waiting: Option<usize>,
-    /// Why it stopped last; null if it never did.
+    /// Why the actor last stopped; null if it never did.
     pub last_error: Option<String>,
 }
 
-/// What an actor does.
+/// State of an actor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ActorState {
     Running,
-    /// It failed and starts again after a pause.
+    /// The actor failed, and restarts after a delay.
     Restarting,
-    /// It failed too often; the node stops.
+    /// The actor failed too often, so the node stops.
     GivenUp,
 }
 

@@ -35,7 +35,7 @@ pub struct AttemptView {
     pub steps: Vec<StepView>,
     /// Files that the attempt kept, at most 2,000.
     pub artifacts: Vec<ArtifactView>,
-    /// Whether `artifacts` lacks files: there are too many, or their list cannot be read right now.
+    /// True if `artifacts` is incomplete, because there are too many files or their list cannot be read now.
     #[serde(default)]
     pub artifacts_incomplete: bool,
     /// Size of the output in bytes; known once the attempt has ended.
@@ -111,7 +111,7 @@ pub struct ArtifactView {
     pub mode: Option<u32>,
 }
 
-/// The steps in a job's specification. Empty if it cannot be decoded, which is logged.
+/// Returns the steps of a job's specification. If decoding fails, logs the error and returns no steps.
 pub(crate) fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSpec> {
     let spec = codec::job_spec::<JobSpec>(state, job)
         .inspect_err(|error| tracing::warn!(%job, %error, "cannot decode the specification of a job"));
@@ -129,14 +129,14 @@ impl ArtifactView {
 /// An artifact of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunArtifactView {
-    /// The output `artifact-id` of the upload.
+    /// Value of the upload step's `artifact-id` output.
     pub id: String,
     /// Name given to `actions/upload-artifact`; empty for the files of `x-troupe.artifacts`.
     pub name: String,
     /// ID of the job that uploaded it.
     #[schemars(extend("pattern" = JOB_ID))]
     pub job: String,
-    /// Display name of that job.
+    /// Display name of the job that uploaded the artifact.
     pub job_name: String,
     /// ID of the attempt that has the files.
     #[schemars(extend("pattern" = ATTEMPT_ID))]
@@ -147,9 +147,9 @@ pub struct RunArtifactView {
     pub size: u64,
     /// Size of one copy after compression, in bytes.
     pub stored_size: u64,
-    /// The output `artifact-digest` of the upload; null if it had none.
+    /// Value of the upload step's `artifact-digest` output; null if the step had none.
     pub digest: Option<String>,
-    /// Time when it expires; null if it is kept as long as its run.
+    /// Time when the artifact expires; null if it is kept as long as its run.
     pub expires_at: Option<u64>,
 }
 
@@ -197,7 +197,7 @@ pub struct AnnotationView {
 }
 
 impl AnnotationView {
-    /// The annotations of the job's last attempt.
+    /// Returns the annotations of the job's last attempt.
     pub(super) fn from_state(state: &ClusterState, id: JobId) -> Vec<Self> {
         let last = state.jobs.get(&id).and_then(|job| state.attempts.get(&job.attempt_id(id)));
         let view = |one: &domain::Annotation| Self {

@@ -14,14 +14,14 @@ use super::names::{NODE_ID, SHA256, TRUST_LEVELS};
 pub struct CacheView {
     /// Key that the workflow gave the cache.
     pub key: String,
-    /// Full ref whose runs find this cache first.
+    /// Full ref that the cache belongs to. Runs for this ref prefer it to the caches of other refs.
     pub scope: String,
-    /// Trust level of the run that saved it. No run of a higher level restores it. Omitted for caches from before
-    /// release 0.3.
+    /// Trust level of the run that saved the cache. Runs with a higher level never restore it. Omitted for
+    /// caches saved before release 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("enum" = TRUST_LEVELS))]
     pub trust: Option<String>,
-    /// Hash of the cached paths. Caches with the same key and scope can differ in it.
+    /// Hash of the cached paths. It distinguishes caches with the same key and scope.
     #[schemars(extend("pattern" = SHA256))]
     pub version: String,
     /// Size in bytes.
@@ -32,7 +32,7 @@ pub struct CacheView {
     /// ID of the node that made the cache.
     #[schemars(extend("pattern" = NODE_ID))]
     pub node: String,
-    /// Name of that node; empty if it was removed.
+    /// Name of the node that made the cache; empty if the node was removed.
     pub node_name: String,
     /// True if jobs can use the cache; false while all nodes with a copy are lost.
     pub available: bool,
@@ -68,7 +68,8 @@ pub struct CachesRemoved {
     pub removed: usize,
 }
 
-/// A place in a repository's list of caches: `VERSION:SCOPE:KEY`. Refs contain no colon; keys may.
+/// A pagination cursor for a repository's caches, written as `VERSION:SCOPE:KEY`. The key comes last because
+/// it may contain colons, unlike a ref.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CacheCursor {
     version: [u8; 32],
@@ -76,7 +77,6 @@ pub struct CacheCursor {
     key: String,
 }
 
-/// A text that is not a [`CacheCursor`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected the `next` of the previous page, VERSION:SCOPE:KEY")]
 pub struct InvalidCacheCursor;

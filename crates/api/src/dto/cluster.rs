@@ -35,16 +35,16 @@ pub struct NodeView {
     pub busy: usize,
     /// True if the node gets no new jobs until someone ends the drain.
     pub drain: bool,
-    /// Time when a draining node ends the jobs it still runs; null if they may finish.
+    /// Time when a draining node stops its remaining jobs; null if they may finish.
     pub drain_until: Option<u64>,
     /// True if the process is about to stop. The node gets no new jobs until it is started again.
     pub leaving: bool,
     /// True if the node's lease has expired.
     pub lost: bool,
-    /// True if the node does not answer the one that answers this request.
+    /// True if the answering node cannot reach this node.
     #[serde(default)]
     pub unreachable: bool,
-    /// Why the node takes no work, for people; empty if it can work.
+    /// Human-readable reasons why the node takes no work; empty if it can work.
     #[serde(default)]
     pub obstacles: Vec<String>,
     /// Version of the `troupe` binary.
@@ -55,7 +55,7 @@ pub struct NodeView {
     /// Attributes that the expressions of jobs can test.
     #[serde(default)]
     pub attributes: BTreeMap<String, String>,
-    /// The node takes only jobs that tolerate all of these.
+    /// Taints of the node. It takes only jobs that tolerate all of them.
     #[serde(default)]
     pub taints: Vec<String>,
     /// Disk space for jobs, in MiB.
@@ -67,7 +67,7 @@ pub struct NodeView {
     /// IDs of its devices, by kind.
     #[serde(default)]
     pub devices: BTreeMap<String, Vec<String>>,
-    /// Number of devices that jobs have now, by kind.
+    /// Number of devices in use by jobs, by kind.
     #[serde(default)]
     pub busy_devices: BTreeMap<String, u32>,
 }
@@ -143,8 +143,8 @@ pub struct ClusterView {
     pub last_log: u64,
     /// Index of the last entry that the answering node has applied.
     pub applied: u64,
-    /// Hash of the replicated state after that entry. It is the same on every node that has applied the same
-    /// entries.
+    /// Hash of the replicated state at the entry `applied`. It is the same on all nodes that have applied the
+    /// same entries.
     #[serde(default)]
     #[schemars(extend("pattern" = "^([0-9a-f]{16})?$"))]
     pub state_hash: String,
@@ -161,7 +161,7 @@ pub struct ClusterView {
     /// Release that all members have agreed on, as `MAJOR.MINOR`. Members cannot go back to an earlier one.
     #[serde(default)]
     pub release: String,
-    /// Keys that seal secrets or are in a node's `secrets.key_file`; the current key first.
+    /// Encryption keys that are in use or are in a node's `secrets.key_file`. The current key comes first.
     #[serde(default)]
     pub secret_keys: Vec<SecretKeyView>,
 }
@@ -214,7 +214,7 @@ impl TokenRight {
         self.api_right().map_or("join", Right::as_str)
     }
 
-    /// The right in the API; none for a join token.
+    /// Returns the token's API right, or `None` for a join token.
     #[must_use]
     pub fn api_right(self) -> Option<Right> {
         match self {

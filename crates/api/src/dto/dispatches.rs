@@ -1,4 +1,4 @@
-//! Requests that start workflows: manual dispatches and events of other systems.
+//! Request bodies that start workflows: manual dispatches and events from other systems.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Limit for a workflow's path, in bytes.
+/// Maximum length of the workflow path in a dispatch.
 pub const MAX_WORKFLOW_BYTES: usize = 512;
-/// Limit for an event's type, in bytes.
+/// Maximum length of `event_type` in a repository event.
 pub const MAX_EVENT_BYTES: usize = 100;
 
 /// A workflow to run by hand.

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::names::{self, EVENT_ID, EVENT_TYPES, JOB_ID, JOB_STATES, NODE_ID, ULID};
 use super::outcome;
 
-/// A change of a run, a job or a node. Fields that do not apply are left out, and so are the details of runs and
-/// repositories that have been removed since.
+/// A change of a run, a job or a node. Fields that do not apply are omitted. So are the details of runs and
+/// repositories that were removed after the change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventView {
     /// ID of the event, the same on all nodes.
@@ -56,24 +56,25 @@ pub struct EventView {
     /// Number of the job's current or last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u16>,
-    /// How the job ended or, in `run.finished`, the run.
+    /// Outcome of the job or, for `run.finished`, of the run.
     #[schemars(schema_with = "names::outcome")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
-    /// ID of the node that changed, or of the node of `attempt`.
+    /// ID of the node that changed, or of the node that the job's attempt was placed on.
     #[schemars(extend("pattern" = NODE_ID))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Name of that node.
+    /// Name of the node in `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// In events of nodes: true if the node is being drained or stopped.
+    /// Only for node events: true if the node is being drained or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<bool>,
 }
 
 impl EventView {
-    /// What can change comes from `change`; `state`, which may be later, only adds names.
+    /// Builds the event for a change. `state` may be newer than the change, so it only supplies names and
+    /// other fixed details.
     #[must_use]
     pub fn from_state(state: &ClusterState, change: &Change) -> Self {
         let (subject, what) = Self::type_parts(change.subject);
@@ -111,13 +112,13 @@ impl EventView {
         view
     }
 
-    /// Says that events up to this id are missing.
+    /// Builds a `gap` event, which tells the client that events up to `until` are missing.
     #[must_use]
     pub fn gap(until: ChangeId, at: Timestamp) -> Self {
         Self { id: until.to_string(), kind: "gap".to_owned(), at: at.0, ..Self::default() }
     }
 
-    /// The parts of the type before and after the dot.
+    /// Returns the two halves of an event type, such as `("run", "created")` for `run.created`.
     #[must_use]
     pub fn type_parts(subject: ChangeSubject) -> (&'static str, &'static str) {
         match subject {

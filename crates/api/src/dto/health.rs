@@ -14,9 +14,9 @@ pub struct HealthView {
     pub summary: String,
     /// Number of voters that may still fail before the cluster stops accepting changes.
     pub tolerated_failures: usize,
-    /// Time when a node last sent a whole backup; null if none is on record.
+    /// Time of the last complete backup; null if none is on record.
     pub last_backup_at: Option<u64>,
-    /// What an operator should know; the most severe first.
+    /// Problems and notices, the most severe first.
     pub findings: Vec<FindingView>,
 }
 
@@ -24,15 +24,15 @@ pub struct HealthView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `quarantine`,
-    /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `upgrade` or `backup`.
+    /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `trust`, `upgrade` or `backup`.
     pub check: String,
     /// `critical`, `warning` or `notice`.
     pub severity: String,
-    /// What is wrong, for people.
+    /// Human-readable description of the problem.
     pub problem: String,
-    /// What to do, for people.
+    /// Human-readable advice on how to fix the problem.
     pub advice: String,
-    /// Names of the nodes concerned; empty if it concerns none in particular.
+    /// Names of the affected nodes; empty if the finding is not about specific nodes.
     pub nodes: Vec<String>,
 }
 

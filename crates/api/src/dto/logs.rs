@@ -2,18 +2,18 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Reports in the events of a log that a step started or ended.
+/// The data of a `step` event in a log stream. It reports that a step started or ended.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StepEvent {
     /// Number of the step, from 1.
     pub step: u32,
-    /// Display name of the step. Nodes of the first release send none.
+    /// Display name of the step. Nodes of release 0.1 do not send it.
     #[serde(default)]
     pub name: String,
     /// Time in milliseconds since 1970.
     pub at: u64,
-    /// None when the step started.
+    /// `None` in the event for a step's start.
     pub outcome: Option<String>,
-    /// None if the step started or was ended by a signal.
+    /// `None` in the event for a step's start, and if a signal ended the step.
     pub exit_code: Option<i32>,
 }

@@ -17,7 +17,7 @@ pub enum MemberRole {
     Voter,
     /// Receives the log but does not vote.
     Learner,
-    /// Was let in with a join token, but is not yet added by the leader.
+    /// Was accepted with a join token, but the leader has not added it to Raft yet.
     Admitted,
 }
 
@@ -45,7 +45,7 @@ pub struct MemberView {
     pub cluster_addr: String,
     /// Role of the member.
     pub role: MemberRole,
-    /// True if the member was removed, but stays until a safe majority is left without it.
+    /// True if the member is being removed. It stays until the other members form a safe majority.
     pub leaving: bool,
     /// Number of log entries that the member lacks; null if no leader reports it.
     pub behind: Option<u64>,
@@ -81,12 +81,12 @@ pub struct MemberRemoved {
     pub removed: String,
     /// Name that the member had. Another node can use it now.
     pub name: String,
-    /// What depended on the member when it was removed.
+    /// Data that depended on the member when it was removed.
     #[serde(default)]
     pub storage: NodeStorageView,
 }
 
-/// Which member should lead.
+/// A request to transfer leadership.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeader {

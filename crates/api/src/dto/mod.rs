@@ -69,7 +69,7 @@ use std::collections::BTreeMap;
 
 use domain::{Outcome, Timestamp};
 
-/// None for the timestamp 0, which means "not yet".
+/// Converts a timestamp to milliseconds. Returns `None` for 0, which means "not yet".
 fn time(at: Timestamp) -> Option<u64> {
     (at.0 != 0).then_some(at.0)
 }

@@ -1,18 +1,18 @@
-//! Closed sets of names and patterns of ids, for filters and for the API description.
+//! The allowed values of enumerated fields and the patterns of ids, for filters and the OpenAPI document.
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
 /// Outcomes of runs, jobs, attempts and steps.
 pub const OUTCOMES: [&str; 6] = ["succeeded", "failed", "cancelled", "timed_out", "skipped", "lost"];
-/// Filters for runs: an outcome, or `open` for runs that have none yet.
+/// Values of the `outcome` filter for runs: an outcome, or `open` for unfinished runs.
 pub const RUN_OUTCOMES: [&str; 7] =
     ["open", "succeeded", "failed", "cancelled", "timed_out", "skipped", "lost"];
-/// Which jobs a rerun repeats.
+/// Values of the `jobs` parameter of a rerun.
 pub const RERUN_JOBS: [&str; 2] = ["all", "failed"];
 pub const JOB_STATES: [&str; 8] =
     ["waiting", "queued", "held", "placed", "running", "finished", "deciding", "open"];
 pub const JOB_FORMS: [&str; 3] = ["job", "group", "undecided"];
-/// What a job can wait for. Those up to `full` are for queued jobs.
+/// Codes for what a job is waiting for. The codes from `ready` to `full` apply to queued jobs.
 pub const WAITS: &[&str] = &[
     "ready",
     "no_node",
@@ -42,7 +42,7 @@ pub const WAITS: &[&str] = &[
     "copying",
     "finished",
 ];
-/// Why a node cannot take a job.
+/// Codes for why a node cannot take a job.
 pub const REJECTIONS: &[&str] =
     &["lost", "label", "expression", "taint", "too_small", "draining", "full", "reserved", "unavailable"];
 pub const TRUST_LEVELS: [&str; 4] = ["fork", "outside_event", "branch", "protected_ref"];
@@ -119,33 +119,32 @@ pub const EVENT_TYPES: &[&str] = &[
     "gap",
 ];
 
-/// IDs of runs, deliveries, tokens and clusters.
+/// Pattern of the ids of runs, deliveries, tokens and clusters.
 pub const ULID: &str = "^[0-7][0-9A-HJKMNP-TV-Z]{25}$";
-/// See [`domain::RunKey`].
+/// Pattern of a run's id or its 15-digit `github.run_id`. See [`domain::RunKey`].
 pub const RUN_KEY: &str = "^([0-7][0-9A-HJKMNP-TV-Z]{25}|[0-9]{15})$";
-/// `RUN.INDEX`.
+/// Pattern of a job id, `RUN.INDEX`.
 pub const JOB_ID: &str = r"^[0-7][0-9A-HJKMNP-TV-Z]{25}\.[0-9]{1,5}$";
-/// The same in a request, where the run may be a number.
+/// Pattern of a job id in a request, where `RUN` may also be the run's `github.run_id`.
 pub const JOB_KEY: &str = r"^([0-7][0-9A-HJKMNP-TV-Z]{25}|[0-9]{15})\.[0-9]{1,5}$";
-/// `RUN.INDEX/NUMBER`.
+/// Pattern of an attempt id, `RUN.INDEX/NUMBER`.
 pub const ATTEMPT_ID: &str = r"^[0-7][0-9A-HJKMNP-TV-Z]{25}\.[0-9]{1,5}/[0-9]{1,5}$";
 pub const NODE_ID: &str = "^[0-9a-f]{16}$";
 /// No part of a name may be `.` or `..` or begin with `-`; the pattern does not express this.
 pub const REPO_NAME: &str = "^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+){0,3}$";
 pub const EVENT_ID: &str = "^[0-9]{1,19}-[0-9]{1,10}$";
 pub const RULE_NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$";
-/// A SHA-256 digest in hexadecimal.
+/// Pattern of a SHA-256 digest in hexadecimal.
 pub const SHA256: &str = "^[0-9a-f]{64}$";
 
-/// Limit for the labels of one job or repository.
+/// Maximum number of labels on one job or repository.
 pub const MAX_LABELS: usize = 64;
-/// Limit for one label, in bytes.
 pub const MAX_LABEL_BYTES: usize = 100;
 
-/// Checks that a node could have these labels.
+/// Checks the number of labels, and the length and characters of each label.
 ///
 /// # Errors
-/// Says what is wrong and what is allowed.
+/// Returns a message that says what is wrong and what is allowed.
 pub fn check_labels(labels: &[String]) -> Result<(), String> {
     if labels.len() > MAX_LABELS {
         return Err(format!("{} labels, expected at most {MAX_LABELS}", labels.len()));
@@ -163,7 +162,7 @@ pub fn check_labels(labels: &[String]) -> Result<(), String> {
     }
 }
 
-/// Schema of an outcome that is null until there is one.
+/// Returns the JSON schema of a nullable outcome.
 pub(super) fn outcome(_: &mut SchemaGenerator) -> Schema {
     let mut names: Vec<Option<&str>> = OUTCOMES.iter().copied().map(Some).collect();
     names.push(None);

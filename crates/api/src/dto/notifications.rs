@@ -27,22 +27,22 @@ pub struct PutRule {
     /// Branches, or patterns with `*`, `**` and a leading `!`; empty for all branches and tags.
     #[schemars(length(max = MAX_RULE_ITEMS))]
     pub branches: Vec<String>,
-    /// True if runs of pull requests count, too. `branches` then applies to their target branch.
+    /// True if the rule also covers runs of pull requests. `branches` then applies to their target branch.
     pub pull_requests: bool,
     /// When to send a message. Default: on failure and on recovery.
     #[schemars(length(min = 1))]
     pub on: Option<Vec<NotifyOn>>,
-    /// URL to send webhooks to. Only its server is shown again.
+    /// URL to send webhooks to. Later answers show only its scheme, host and port.
     pub url: Option<String>,
-    /// Secret that signs the webhooks: `whsec_` and base64. If omitted, a rule that already sends to this server
-    /// keeps its secret; any other gets a new one.
+    /// Secret that signs the webhooks: `whsec_` and base64. If omitted, a rule that already sends to the same
+    /// server keeps its secret, and any other rule gets a generated secret.
     pub secret: Option<String>,
     /// Addresses to send mail to.
     #[schemars(length(max = MAX_RULE_ITEMS))]
     pub mail: Vec<String>,
 }
 
-/// A notification rule, and how its messages fared.
+/// A notification rule with its delivery statistics.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RuleView {
     /// Name of the rule.
@@ -52,9 +52,9 @@ pub struct RuleView {
     pub repos: Vec<String>,
     /// Patterns of branches; empty for all branches and tags.
     pub branches: Vec<String>,
-    /// True if runs of pull requests count, too.
+    /// True if the rule also covers runs of pull requests.
     pub pull_requests: bool,
-    /// When it sends a message.
+    /// When the rule sends a message.
     pub on: Vec<NotifyOn>,
     /// Scheme, host and port that webhooks go to; null for mail.
     pub server: Option<String>,
@@ -62,13 +62,13 @@ pub struct RuleView {
     pub mail: Vec<String>,
     /// Number of messages that wait to be sent.
     pub pending: u64,
-    /// Number of messages that were given up.
+    /// Number of messages that were dropped without being delivered.
     pub dropped: u64,
     /// Time when the receiver last accepted a message.
     pub last_sent_at: Option<u64>,
-    /// Why sending last failed. It stays after later successes, until the rule is replaced.
+    /// Why sending last failed. Later successes do not clear this field; replacing the rule does.
     pub last_error: Option<String>,
-    /// Time of that error.
+    /// Time of `last_error`.
     pub last_error_at: Option<u64>,
 }
 
@@ -126,6 +126,6 @@ pub struct RuleRemoved {
 pub struct RuleTestResult {
     /// True if the receiver accepted the message.
     pub sent: bool,
-    /// Why it did not.
+    /// Why the message was not accepted; null if it was.
     pub error: Option<String>,
 }

@@ -10,46 +10,46 @@ use serde::{Deserialize, Serialize};
 use super::names::check_labels;
 use super::{by_name, is_default};
 
-/// The settings of the queue. A key that is left out has its default, and no limit applies by default.
+/// The settings of the queue. Omitted keys have their default values. By default, there are no limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueuePolicy {
-    /// Seconds of waiting that are worth one point of priority, 1 to 86400. Default: 60.
+    /// Seconds of waiting that raise a job's priority by one point, 1 to 86400. Default: 60.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = 86_400))]
     pub aging_seconds: Option<u32>,
-    /// Most jobs to preempt within any hour, up to 100000. Default: 0, which turns preemption off.
+    /// Maximum number of preemptions within any hour, up to 100000. Default: 0, which turns preemption off.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(max = 100_000))]
     pub preemptions_per_hour: Option<u32>,
     /// Limits for all jobs together.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster: QueueLimits,
-    /// Applies to each repository and to `ad_hoc`, where they leave a key out.
+    /// Default values for the keys that a repository or `ad_hoc` omits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub defaults: RepoPolicy,
-    /// All ad hoc jobs together count as one repository.
+    /// Settings for ad hoc jobs, which together count as one repository.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ad_hoc: RepoPolicy,
-    /// By the repository's name. A repository in a group can have limits, but no weight.
+    /// Settings by repository name. A repository in a group can have limits, but no weight.
     #[serde(default, skip_serializing_if = "is_default")]
     pub repos: BTreeMap<String, RepoPolicy>,
-    /// Repositories with one share and common limits, by the group's name.
+    /// Settings by group name. The repositories of a group have one share and common limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub groups: BTreeMap<String, GroupPolicy>,
     /// Limits, size and image of the jobs that ask for a label. `open_jobs` is not allowed here.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, LabelPolicy>,
-    /// Labels that the cluster will never have.
+    /// Labels that no node will ever have, and what to do with jobs that ask for them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missing_labels: MissingLabelsPolicy,
-    /// By the name of a pool of nodes.
+    /// Settings by node pool name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pools: BTreeMap<String, PoolPolicy>,
 }
 
-/// Defines a table that also has the three limits. With `serde(flatten)`, errors would lose their line and the
-/// list of allowed keys.
+/// Defines a policy table with the given fields plus the three queue limits. `serde(flatten)` is not used
+/// because its errors lose the line number and the list of allowed keys.
 macro_rules! with_limits {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $field:ident: $kind:ty,)* }) => {
         $(#[$doc])*
@@ -57,14 +57,14 @@ macro_rules! with_limits {
         #[serde(deny_unknown_fields, expecting = "a table of settings")]
         pub struct $name {
             $($(#[$about])* #[serde(default, skip_serializing_if = "is_default")] pub $field: $kind,)*
-            /// Most jobs that are placed or running. 0 lets none start.
+            /// Maximum number of placed or running jobs. With 0, no job starts.
             #[serde(default, skip_serializing_if = "is_default")]
             pub jobs_at_once: Option<u32>,
-            /// Most placements within any 60 seconds, 1 to 100000.
+            /// Maximum number of placements within any 60 seconds, 1 to 100000.
             #[serde(default, skip_serializing_if = "is_default")]
             #[schemars(range(min = 1, max = 100_000))]
             pub starts_per_minute: Option<u32>,
-            /// Most jobs that are not finished. Further ones are refused.
+            /// Maximum number of unfinished jobs. Further jobs are refused.
             #[serde(default, skip_serializing_if = "is_default")]
             pub open_jobs: Option<u32>,
         }
@@ -84,25 +84,27 @@ macro_rules! with_limits {
 }
 
 with_limits! {
-    /// Limits of the queue. One that is left out does not apply.
+    /// Limits of the queue. An omitted limit does not apply.
     QueueLimits {}
 }
 
-/// Defines a table that also has the limits, and the size and image of jobs.
+/// Like `with_limits!`, but the table also has the default CPU, memory and image for jobs.
 macro_rules! with_machine {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $field:ident: $kind:ty,)* }) => {
         with_limits! {
             $(#[$doc])*
             $name {
                 $($(#[$about])* $field: $kind,)*
-                /// Thousandths of a CPU for workflow jobs that name no CPUs and no memory, 100 to 256000. Default: one
-                /// CPU, and those that are idle.
+                /// CPU for workflow jobs that request neither CPU nor memory, in thousandths of a CPU,
+                /// 100 to 256000. Default: one CPU plus any idle CPUs.
                 #[schemars(range(min = 100, max = 256_000))]
                 cpu_millis: Option<u32>,
-                /// MiB of memory for such jobs, 16 to 4194304. Default: a fair part of their node's.
+                /// Memory for workflow jobs that request neither CPU nor memory, in MiB, 16 to 4194304.
+                /// Default: a fair part of the node's memory.
                 #[schemars(range(min = 16, max = 4_194_304))]
                 memory_mib: Option<u32>,
-                /// Image for workflow jobs that name no container. Default: as their node's configuration says.
+                /// Image for workflow jobs that name no container. Default: the image in the node's
+                /// configuration.
                 image: Option<String>,
             }
         }
@@ -113,7 +115,7 @@ macro_rules! with_machine {
                 Self::new($($field,)* cpu_millis, memory_mib, image.as_deref().map(str::to_owned), limits)
             }
 
-            /// None if the table says nothing about it.
+            /// Returns `None` if the table sets none of CPU, memory and image.
             fn machine(&self) -> Option<Machine> {
                 let image = self.image.as_deref().map(Into::into);
                 let machine = Machine { cpu_millis: self.cpu_millis, memory_mib: self.memory_mib, image };
@@ -131,25 +133,27 @@ with_machine! {
 with_machine! {
     /// The share and the limits of a repository, and the size and image of its jobs.
     RepoPolicy {
-        /// Size of the fair share, 1 to 10000. Default: 1.
+        /// Weight of the repository's fair share, 1 to 10000. Default: 1.
         #[schemars(range(min = 1, max = 10_000))]
         weight: Option<u32>,
     }
 }
 
 with_machine! {
-    /// The members, the share and the limits of a group of repositories, and the size and image of their jobs.
+    /// Settings for a group of repositories: its members, share and limits, and the size and image of its
+    /// jobs.
     GroupPolicy {
-        /// Names, or beginnings of names followed by `*`; at least one. The most exact match of all groups wins.
+        /// Repository names, or name prefixes followed by `*`; at least one. A repository that matches
+        /// several groups belongs to the group with the most specific match.
         repos: Vec<String>,
-        /// Size of the fair share, 1 to 10000. Default: 1.
+        /// Weight of the group's fair share, 1 to 10000. Default: 1.
         #[schemars(range(min = 1, max = 10_000))]
         weight: Option<u32>,
     }
 }
 
-/// What becomes of workflow jobs that ask for a label which no node has. Each entry is a label, or the beginning of
-/// one followed by `*`. Jobs with other such labels fail after 24 hours.
+/// What to do with workflow jobs that ask for a label that no node has. Each entry is a label, or a label
+/// prefix followed by `*`. If the missing label is in neither list, the job fails after 24 hours.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table with the lists `skip` and `fail`")]
 pub struct MissingLabelsPolicy {
@@ -165,7 +169,7 @@ pub struct MissingLabelsPolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table with the key `strategy`")]
 pub struct PoolPolicy {
-    /// Default: `spread`.
+    /// Which nodes of the pool get jobs first. Default: `spread`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub strategy: Option<PoolStrategy>,
 }
@@ -174,9 +178,9 @@ pub struct PoolPolicy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PoolStrategy {
-    /// The emptiest.
+    /// Prefer the emptiest nodes.
     Spread,
-    /// The fullest, so that others stay idle.
+    /// Prefer the fullest nodes, so that the others stay idle.
     Pack,
 }
 
@@ -184,7 +188,8 @@ pub enum PoolStrategy {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PolicyPut")]
 pub struct PutPolicyReply {
-    /// Names that match nothing now, and limits of 0. The policy applies nevertheless.
+    /// Warnings about names that match nothing, job sizes that fit no node, and limits of 0. The policy
+    /// applies despite them.
     pub warnings: Vec<String>,
 }
 
@@ -228,7 +233,7 @@ impl QueuePolicy {
     /// Converts the policy to its stored form.
     ///
     /// # Errors
-    /// Says what is wrong, and with which key.
+    /// Returns a message that names the invalid key and says what is wrong with it.
     pub fn to_policy(&self) -> Result<Policy, String> {
         let allowance = |it: &RepoPolicy| Allowance { weight: it.weight, limits: it.limits() };
         let default = Policy::default();

@@ -13,40 +13,42 @@ use super::{JobView, QueueLimits};
 pub struct QueueView {
     /// Number of jobs that wait for a node.
     pub queued: usize,
-    /// Seconds of waiting that are worth one point of priority.
+    /// Seconds of waiting that raise a job's priority by one point.
     pub aging_seconds: u32,
-    /// Most jobs to preempt within any hour; 0 if preemption is off.
+    /// Maximum number of preemptions within any hour; 0 if preemption is off.
     pub preemptions_per_hour: u32,
     /// Number of jobs that were preempted in the last hour.
     pub recent_preemptions: u32,
-    /// The cluster, and each group, repository and label that has open jobs or that the policy names.
+    /// Usage and limits of the cluster, and of each group, repository and label that has open jobs or is
+    /// named in the policy.
     pub scopes: Vec<ScopeView>,
-    /// The queued jobs that are due first. This is their order within each share. Between shares, the one that
-    /// uses the least for its weight goes next.
+    /// The queued jobs with the earliest due times. Within a share, jobs start in this order. Among shares,
+    /// the share with the lowest usage relative to its weight goes next.
     pub next: Vec<TurnView>,
 }
 
-/// The jobs that a share or a limit applies to: what they use, and what they may use.
+/// Usage and limits of a scope: the set of jobs that one share or limit applies to.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ScopeView {
-    /// What the jobs have in common.
+    /// Kind of scope.
     #[schemars(extend("enum" = ["cluster", "group", "repo", "ad_hoc", "label"]))]
     pub kind: String,
     /// Name of the group, repository or label; null for other kinds and for a removed repository.
     pub name: Option<String>,
     /// The scope in words, such as `repository acme/web`.
     pub title: String,
-    /// Size of its fair share; null if it has no share of its own.
+    /// Weight of the scope's fair share; null if it has no share of its own.
     pub weight: Option<u32>,
-    /// Its limits, including those from `defaults`.
+    /// Limits of the scope, including those inherited from `defaults`.
     pub limits: QueueLimits,
     /// Number of jobs that are placed or running.
     pub active: u32,
-    /// What the active jobs take of a share, in thousandths of a CPU. Each counts as at least one CPU.
+    /// Usage of the active jobs for fair sharing, in thousandths of a CPU. Each job counts as at least one
+    /// CPU.
     pub usage: u64,
     /// Number of jobs that are not finished; null for a label.
     pub open: Option<u32>,
-    /// Number of placements in the last minute; null unless they are limited.
+    /// Number of placements in the last minute; null unless `starts_per_minute` is set.
     pub recent_starts: Option<u32>,
 }
 
@@ -55,11 +57,12 @@ pub struct ScopeView {
 pub struct TurnView {
     /// The job.
     pub job: JobView,
-    /// `title` of its share.
+    /// `title` of the share that the job belongs to.
     pub share: String,
     /// Place among the queued jobs of its share, from 1.
     pub position: u64,
-    /// No job that is submitted after this time gets ahead of it in its share. This is not a start time.
+    /// Due time. Jobs submitted after this time cannot overtake this job in its share. It is not a start
+    /// time.
     pub due_at: u64,
 }
 
@@ -87,7 +90,8 @@ impl QueueView {
 }
 
 impl TurnView {
-    /// Cost: O(`most` × nodes + queued jobs that were tried before).
+    /// Returns the first `limit` queued jobs by due time. Cost: O(`limit` × nodes + queued jobs that were
+    /// tried before).
     #[must_use]
     pub fn first(
         state: &ClusterState,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use domain::{AttemptId, ClusterState, Condition, HoldReason, Job, JobId, JobState, Outcome, WaitExplainer};
 
-/// Why a job is waiting or, once it has finished, why it did not succeed.
+/// Explains why a job is waiting or, once it has finished, why it did not succeed.
 pub(super) fn explain(
     state: &ClusterState,
     waits: &WaitExplainer<'_>,
@@ -74,7 +74,7 @@ fn outcome_reason(state: &ClusterState, id: JobId, job: &Job, outcome: Outcome) 
     }
 }
 
-/// Finds the nearest job before a skipped one that did not succeed: the cause of the skip.
+/// Explains why a job was skipped, usually by naming its nearest dependency that did not succeed.
 fn skip_reason(state: &ClusterState, id: JobId, job: &Job) -> Option<String> {
     if job.condition == Condition::Failure {
         return Some("it runs only after a failure, and no job before it failed".to_owned());

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{DELIVERY_STATES, EVENTS, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
 
-/// Limit for the value of a secret, in bytes.
+/// Maximum size of a secret's value.
 pub const MAX_SECRET_BYTES: usize = 48 * 1024;
 pub const SECRET_NAME: &str = "^[A-Z_][A-Z0-9_]*$";
 /// The forges that support commit statuses.
@@ -56,46 +56,52 @@ pub struct PutRepo {
     /// Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker: Option<bool>,
-    /// True if the repositories of `shares_actions_with` may use its actions and workflows even if it is private. Runs
-    /// for forks cannot use those of a private repository. Default for a new repository: false.
+    /// True if the repositories in `shares_actions_with` may use this repository's actions and workflows,
+    /// even if it is private. Runs for forks can never use a private repository's actions. Default for a new
+    /// repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_actions: Option<bool>,
-    /// True if its badges can be read without a token. Default for a new repository: false.
+    /// True if the repository's badges can be read without a token. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_badges: Option<bool>,
-    /// True if a pull request is built as merged into its base, false if its head is built. Default for a new
-    /// repository: true.
+    /// True to build the merge of a pull request with its base; false to build its head commit. Default for a
+    /// new repository: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub builds_merge: Option<bool>,
     /// True if the commit statuses of a merge queue are named like those of pull requests. Default for a new
     /// repository: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_status_names: Option<bool>,
-    /// True if each job has a commit status beside that of its run. Default for a new repository: false.
+    /// True to report a commit status for each job as well as for the run. Default for a new repository:
+    /// false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
-    /// Branches and full refs that are protected beside the default branch, with `*`, `**` and a leading `!`.
+    /// Branches and full refs that are protected in addition to the default branch. Patterns may use `*`,
+    /// `**` and a leading `!`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protected_refs: Option<Vec<String>>,
-    /// Other repositories on its server that its credentials may fetch submodules and large files from: paths such as
-    /// `acme/lib`, beginnings such as `acme/*`, or URLs. Default for a new repository: none.
+    /// Other repositories on the same server from which this repository's credentials may fetch submodules
+    /// and large files: paths such as `acme/lib`, prefixes such as `acme/*`, or URLs. Default for a new
+    /// repository: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submodules: Option<Vec<String>>,
-    /// Repositories that may use its actions: names such as `acme/web`, or beginnings such as `acme/*`. Default when
-    /// `shares_actions` is turned on: those whose names differ only after the last `/`.
+    /// Repositories that may use this repository's actions: names such as `acme/web`, or prefixes such as
+    /// `acme/*`. Default when `shares_actions` is turned on: all repositories with the same name up to the
+    /// last `/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_actions_with: Option<Vec<String>>,
-    /// True if protected refs have their own named volumes, and outside events none. Default for a new repository: true.
+    /// True if protected refs get their own named volumes, and outside events get no named volumes. Default
+    /// for a new repository: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separate_volumes: Option<bool>,
-    /// Its id on its forge, for `github.repository_id`.
+    /// The repository's id on its forge, for `github.repository_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forge_id: Option<u64>,
-    /// The id of its owner on its forge, for `github.repository_owner_id`.
+    /// The repository owner's id on the forge, for `github.repository_owner_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forge_owner_id: Option<u64>,
-    /// True if a new clone URL leads to the same repository, after a rename or a move. Otherwise such a URL replaces the
-    /// repository by a new one.
+    /// True if a changed clone URL still leads to the same repository, as after a rename or a move.
+    /// Otherwise, a URL that leads elsewhere replaces the repository with a new one.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub renamed: bool,
 }
@@ -123,7 +129,7 @@ pub struct PutStatuses {
     pub token: Option<String>,
 }
 
-/// Tells an omitted field (`None`) from null (`Some(None)`).
+/// Serde helpers that distinguish an omitted field (`None`) from null (`Some(None)`).
 mod given {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -147,7 +153,7 @@ pub struct RepoView {
     /// Name of the repository.
     #[schemars(extend("pattern" = REPO_NAME))]
     pub name: String,
-    /// URL that it is cloned from, without credentials.
+    /// Clone URL, without credentials.
     pub clone_url: String,
     /// Kind of credential used for cloning: `nothing`, `token` or `ssh_key`.
     #[schemars(extend("enum" = ["nothing", "token", "ssh_key"]))]
@@ -158,9 +164,9 @@ pub struct RepoView {
     pub approve_forks: bool,
     /// True if every job gets a Docker engine of its own.
     pub docker: bool,
-    /// True if workflows of other repositories may use its actions and workflows.
+    /// True if other repositories may use this repository's actions and workflows.
     pub shares_actions: bool,
-    /// True if its badges can be read without a token.
+    /// True if the repository's badges can be read without a token.
     #[serde(default)]
     pub public_badges: bool,
     /// True if a pull request is built as merged into its base.
@@ -172,22 +178,24 @@ pub struct RepoView {
     /// True if each job has a commit status.
     #[serde(default)]
     pub job_statuses: bool,
-    /// Its id in this cluster. Another source gets another one.
+    /// The repository's id in this cluster. It changes if a different clone URL replaces the repository.
     #[serde(default)]
     pub id: u64,
-    /// Its id on its forge; null if none is registered. `github.repository_id` is then `id`.
+    /// The repository's id on its forge. If null, `github.repository_id` is the value of `id`.
     #[serde(default)]
     pub forge_id: Option<u64>,
-    /// The id of its owner on its forge; null if none is registered.
+    /// The repository owner's id on the forge; null if none is registered.
     #[serde(default)]
     pub forge_owner_id: Option<u64>,
-    /// Patterns of the refs that are protected beside the default branch.
+    /// Patterns of the refs that are protected in addition to the default branch.
     #[serde(default)]
     pub protected_refs: Vec<String>,
-    /// Other repositories that its credentials may fetch; null for all, as before release 0.3.
+    /// Other repositories that this repository's credentials may fetch. Null means all, as before release
+    /// 0.3.
     #[serde(default)]
     pub submodules: Option<Vec<String>>,
-    /// Repositories that may use its actions if it shares them; null for all, as before release 0.3.
+    /// Repositories that may use this repository's actions if `shares_actions` is true. Null means all, as
+    /// before release 0.3.
     #[serde(default)]
     pub shares_actions_with: Option<Vec<String>>,
     /// True if protected refs have their own named volumes.
@@ -212,7 +220,7 @@ pub struct StatusesView {
 impl RepoView {
     #[must_use]
     pub fn from_repo(id: RepoId, repo: &Repo) -> Self {
-        // A URL that cannot be parsed cannot be redacted, so show nothing of it.
+        // Credentials cannot be removed from a URL that does not parse, so show an empty URL instead.
         let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
         let cloned_with = match repo.access.clone {
             CloneCredential::Nobody => "nothing",
@@ -259,7 +267,7 @@ pub struct PutSecret {
     pub limits: Option<SecretLimitsView>,
 }
 
-/// The runs that get a secret. A run must match each list that is not empty.
+/// Limits which runs get a secret. A run must match every non-empty list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SecretLimitsView {
@@ -282,7 +290,7 @@ impl SecretLimitsView {
     }
 
     /// # Errors
-    /// Names an unknown event.
+    /// Fails if an event name is unknown.
     pub fn parse(self) -> Result<SecretLimits, String> {
         let kind = |name: &String| {
             EventKind::from_name(name)
@@ -346,12 +354,12 @@ pub struct PutRepoReply {
     pub name: String,
     /// True if the repository existed before.
     pub existed: bool,
-    /// Secrets that were deleted because they were sealed for another repository than the new clone URL leads
-    /// to. Those of an environment are listed as `ENVIRONMENT/NAME`.
+    /// Secrets that were deleted because the new clone URL leads to a different repository. An environment's
+    /// secrets are listed as `ENVIRONMENT/NAME`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dropped_secrets: Vec<String>,
-    /// True if the new clone URL leads to another repository. That has none of the old one's secrets, variables, caches,
-    /// volumes and runs.
+    /// True if the new clone URL leads to a different repository, which starts without the old repository's
+    /// secrets, variables, caches, volumes and runs.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub replaced: bool,
 }
@@ -373,7 +381,7 @@ pub struct DeliveryReceipt {
     pub delivery: Option<String>,
     /// True if every delivery was already accepted before.
     pub duplicate: bool,
-    /// Why no run follows, or why none follows from a part of the webhook.
+    /// Why the webhook, or a part of it, starts no run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// IDs of the other deliveries: a push to several refs leads to one for each ref.
@@ -401,7 +409,7 @@ pub struct DeliveryView {
     /// State: `pending`, `expanding` or `expanded`.
     #[schemars(extend("enum" = DELIVERY_STATES))]
     pub state: String,
-    /// Why the delivery waits after a failure, or why no run follows.
+    /// Why the delivery is waiting after a failure, or why it starts no run.
     pub reason: String,
     /// Number of times that the cluster has tried to create the runs.
     pub tries: u16,

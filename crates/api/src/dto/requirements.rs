@@ -1,4 +1,4 @@
-//! What a job asks of its node.
+//! A job's placement requirements as the API shows and accepts them.
 
 use std::collections::BTreeMap;
 
@@ -19,18 +19,18 @@ pub struct RequirementsView {
     /// True if the job may also use the CPUs that others leave idle.
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle_cpus: bool,
-    /// True if the job gets a fair part of its node's memory, and `memory_mib` is the least that this can be.
+    /// True if the job gets a fair part of its node's memory. `memory_mib` is then the minimum.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fair_memory: bool,
     /// Disk space in MiB.
     pub disk_mib: u32,
     /// Number of devices of each kind.
     pub devices: BTreeMap<String, u16>,
-    /// Expression that must be true of the node.
+    /// Expression over node attributes that the node must satisfy.
     pub require: Option<String>,
-    /// Expressions that should be true of the node, the most important first.
+    /// Expressions that the node should preferably satisfy, the most important first.
     pub prefer: Vec<String>,
-    /// Taints that the node may have.
+    /// Node taints that the job tolerates.
     pub tolerate: Vec<String>,
     /// True if the first attempt may be stopped for a job with a higher priority.
     pub preemptible: bool,
@@ -55,10 +55,10 @@ impl RequirementsView {
 }
 
 impl Submit {
-    /// Allocates nothing if the job has no requirements.
+    /// Parses and validates the placement requirements. Allocates nothing if there are none.
     pub(crate) fn requirements(&self) -> Result<Requirements, Problem> {
         let expression = |field, text: &String| text.parse().map_err(|why| Problem::invalid(field, why));
-        // Checking after each field tells which one is wrong.
+        // Validate after adding each field, so that an error names the right field.
         let check = |field, all: &Requirements| all.check().map_err(|why| Problem::invalid(field, why));
         let mut all = Requirements {
             require: self.require.as_ref().map(|text| expression("require", text)).transpose()?,

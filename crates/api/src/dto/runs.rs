@@ -11,21 +11,20 @@ use super::attempts::AnnotationView;
 use super::names::{self, EVENTS, JOB_FORMS, JOB_ID, JOB_STATES, MAX_LABEL_BYTES, MAX_LABELS, NODE_ID, ULID};
 use super::{RequirementsView, is_default, outcome, reasons, time};
 
-/// Limit for the name of an ad hoc job, in bytes.
+/// Maximum length of an ad hoc job's name.
 pub const MAX_NAME_BYTES: usize = 200;
-/// Limit for the name of an image, in bytes.
 pub const MAX_IMAGE_BYTES: usize = 512;
-/// Priorities range from `-MAX_PRIORITY` to this.
+/// Priorities range from `-MAX_PRIORITY` to `MAX_PRIORITY`.
 pub const MAX_PRIORITY: i8 = 100;
-/// Least CPU of an ad hoc job, in thousandths of a CPU.
+/// Minimum CPU of an ad hoc job, in thousandths of a CPU.
 pub const MIN_CPU_MILLIS: u32 = 100;
-/// Most CPU of an ad hoc job, in thousandths of a CPU.
+/// Maximum CPU of an ad hoc job, in thousandths of a CPU.
 pub const MAX_CPU_MILLIS: u32 = 256_000;
-/// Least memory of an ad hoc job, in MiB.
+/// Minimum memory of an ad hoc job.
 pub const MIN_MEMORY_MIB: u32 = 16;
-/// Most memory of an ad hoc job, in MiB: 4 TiB.
+/// Maximum memory of an ad hoc job: 4 TiB.
 pub const MAX_MEMORY_MIB: u32 = 4 << 20;
-/// Longest time limit of an ad hoc job, in seconds: 7 days.
+/// Maximum timeout of an ad hoc job: 7 days.
 pub const MAX_TIMEOUT_SECONDS: u32 = 7 * 24 * 3600;
 
 /// An ad hoc job to run.
@@ -40,7 +39,7 @@ pub struct Submit {
     #[serde(default)]
     #[schemars(length(max = MAX_IMAGE_BYTES))]
     pub image: String,
-    /// Shell script to run; not empty. The whole job may take 256 KiB.
+    /// Shell script to run; not empty. The whole job may be at most 256 KiB.
     #[schemars(length(min = 1))]
     pub script: String,
     /// Environment variables. Names must not be empty or contain `=`; nothing may contain NUL.
@@ -58,7 +57,7 @@ pub struct Submit {
     #[serde(default = "half_gib")]
     #[schemars(range(min = MIN_MEMORY_MIB, max = MAX_MEMORY_MIB))]
     pub memory_mib: u32,
-    /// Priority from -100 to 100; a higher one is a head start within the share. Default: 0.
+    /// Priority from -100 to 100. A higher priority moves the job forward within its share. Default: 0.
     #[serde(default)]
     #[schemars(range(min = -MAX_PRIORITY, max = MAX_PRIORITY))]
     pub priority: i8,
@@ -69,15 +68,16 @@ pub struct Submit {
     /// Glob patterns of the files to keep, relative to the workspace, without `..`.
     #[serde(default)]
     pub artifacts: Vec<String>,
-    // The rest is sent only if it is used. Release 0.1 refuses it, and idempotency keys compare the bytes.
+    // The remaining fields are sent only if set: release 0.1 refuses them, and a retry with the same
+    // idempotency key must have the same bytes.
     /// Expression over the node's attributes that must be true, such as `arch == arm64 && kernel >= 6.1`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub require: Option<String>,
-    /// Up to 8 expressions that should be true of the node, the most important first.
+    /// Up to 8 expressions that the node should preferably satisfy, the most important first.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(length(max = MAX_PREFERENCES))]
     pub prefer: Vec<String>,
-    /// Up to 64 taints that the node may have.
+    /// Up to 64 node taints that the job tolerates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tolerate: Vec<String>,
     /// Disk space to reserve on the node, in MiB. Default: 0.
@@ -208,7 +208,7 @@ pub struct RunView {
     /// For a pull request, the commit that its jobs build in place of `commit`: the merge with its base.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge_commit: Option<String>,
-    /// What the run's jobs see as `github.run_id`. Requests may name the run by it.
+    /// Value of `github.run_id` in the run's jobs. Requests may use it in place of the run's ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub github_run_id: Option<String>,
     /// Trust level, which decides what the jobs may use. Omitted for an ad hoc job.
@@ -225,7 +225,7 @@ pub struct RunView {
     /// ID of the run that this one repeats.
     #[schemars(extend("pattern" = ULID))]
     pub rerun_of: Option<String>,
-    /// Who asked for the rerun, as `token:NAME`.
+    /// Who asked for the rerun, as `token:ID`.
     #[serde(default)]
     pub rerun_by: Option<String>,
     /// True if the run was cancelled by someone or by a run of its concurrency group. Jobs with
@@ -253,11 +253,12 @@ pub struct RunView {
     /// Who approved the run.
     #[serde(default)]
     pub approved_by: Option<String>,
-    /// Warnings about a run that can run. Those about the workflow file begin with `FILE:LINE:COLUMN: `.
+    /// Warnings that do not prevent the run. Warnings about the workflow file begin with
+    /// `FILE:LINE:COLUMN: `.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Actions of other repositories that the run uses, with the commits that their refs named when it was
-    /// created.
+    /// Actions from other repositories that the run uses, with the commits that their refs pointed to when
+    /// the run was created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<ActionView>,
     /// Jobs of the run; only in the answer for a single run.
@@ -271,7 +272,7 @@ pub struct RunView {
 /// An action of another repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActionView {
-    /// `REPOSITORY@REF`.
+    /// The action's repository and ref, as `REPOSITORY@REF`.
     pub uses: String,
     /// The commit that all jobs of the run use.
     pub commit: String,
@@ -284,7 +285,7 @@ impl ActionView {
 }
 
 impl RunView {
-    /// A run without its jobs.
+    /// Builds the view of a run without its jobs.
     #[must_use]
     pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let pause = state.paused_runs.get(&id);
@@ -333,7 +334,7 @@ impl RunView {
         }
     }
 
-    /// A run with its jobs and their annotations.
+    /// Builds the view of a run with its jobs and their annotations.
     #[must_use]
     pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let ids = (0..run.jobs).map(|index| JobId { run: id, index });
@@ -341,7 +342,7 @@ impl RunView {
         Self { annotations, ..Self::with_jobs(state, id, run) }
     }
 
-    /// A run with its jobs.
+    /// Builds the view of a run with its jobs, but without annotations.
     #[must_use]
     pub fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let (ids, waits) =
@@ -374,7 +375,7 @@ pub struct JobView {
     /// Keys of the jobs that must finish first.
     #[serde(default)]
     pub needs: Vec<String>,
-    /// ID of the job that really ran, if a rerun took over its result. Its run may have been removed since.
+    /// ID of the original job, if a rerun reused its result. The original run may have been removed since.
     #[schemars(extend("pattern" = JOB_ID))]
     #[serde(default)]
     pub reused_from: Option<String>,
@@ -404,11 +405,11 @@ pub struct JobView {
     /// Time of the next attempt after a failed one.
     #[serde(default)]
     pub retry_at: Option<u64>,
-    /// Priority; a higher one is a head start within the job's share.
+    /// Priority. A higher priority moves the job forward within its share.
     pub priority: i8,
     /// Labels that the node must have.
     pub labels: Vec<String>,
-    /// What else the job asks of its node.
+    /// The job's other requirements for its node.
     #[serde(default)]
     pub requirements: RequirementsView,
     /// IDs of the devices that the job has now, by kind.
@@ -422,7 +423,7 @@ pub struct JobView {
     pub started_at: Option<u64>,
     /// Time when the job finished.
     pub finished_at: Option<u64>,
-    /// Time since when the container has been paused, while the run is paused.
+    /// Time when the job's container was paused; null unless it is paused.
     #[serde(default)]
     pub paused_at: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The keys that seal the secrets of repositories.
+//! The encryption keys for secrets as the API shows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ pub struct SecretKeyView {
     /// ID of the key. It reveals nothing about the key itself.
     #[schemars(extend("pattern" = "^[0-9a-f]{8}$"))]
     pub id: String,
-    /// True if this is the first key in the leader's key file. Secrets sealed with another key are sealed
-    /// again with this one.
+    /// True if this is the first key in the leader's key file. Secrets encrypted with other keys are
+    /// re-encrypted with this key.
     pub current: bool,
-    /// Number of secrets that the key seals: for jobs, webhooks, git servers and forges.
+    /// Number of secrets encrypted with the key, including webhook secrets and git and forge credentials.
     pub secrets: usize,
-    /// Names of repositories with secrets that still need this key although it is not the current one.
+    /// Names of repositories whose secrets still need this key. Empty for the current key.
     pub repositories: Vec<String>,
-    /// IDs of nodes that seal new secrets with this key, because it is the first in their key file.
+    /// IDs of nodes that encrypt new secrets with this key, because it is the first in their key file.
     #[schemars(inner(regex(pattern = NODE_ID)))]
     pub first_on: Vec<String>,
     /// IDs of nodes that have not reported that they have this key.
@@ -32,7 +32,7 @@ pub struct SecretKeyView {
 }
 
 impl SecretKeyView {
-    /// All keys that seal a secret or are in a node's key file, the current one first.
+    /// Lists all keys that encrypt a secret or are in a node's key file. The current key comes first.
     #[must_use]
     pub fn all(state: &ClusterState, leader: Option<NodeId>) -> Vec<Self> {
         let current = leader.and_then(|leader| state.keys_of(leader).first().copied());

@@ -55,10 +55,11 @@ pub struct PutEnvironment {
     /// True if the token that started a run cannot approve its jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prevent_self_review: Option<bool>,
-    /// Branches and full refs whose runs may use it, with `*`, `**` and a leading `!`. Empty for all.
+    /// Branches and full refs whose runs may use the environment. Patterns may use `*`, `**` and a leading
+    /// `!`. Empty allows all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refs: Option<Vec<String>>,
-    /// Seconds that its jobs wait before they start, at most 2592000 (30 days).
+    /// Seconds that the environment's jobs wait before they start, at most 2592000 (30 days).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = domain::limits::MAX_WAIT_SECONDS))]
     pub wait_seconds: Option<u32>,
@@ -74,10 +75,10 @@ pub struct EnvironmentView {
     /// True if the token that started a run cannot approve its jobs.
     #[serde(default)]
     pub prevent_self_review: bool,
-    /// Patterns of the refs whose runs may use it; empty for all.
+    /// Patterns of the refs whose runs may use the environment; empty for all.
     #[serde(default)]
     pub refs: Vec<String>,
-    /// Seconds that its jobs wait before they start.
+    /// Seconds that the environment's jobs wait before they start.
     #[serde(default)]
     pub wait_seconds: u32,
     /// Time when the environment was registered or last changed.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The blobs of the cluster. A sealed log and a cache are one blob each, an artifact is two.
+/// Statistics of the cluster's blobs. A sealed log or a cache is one blob, and an artifact is two.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 pub struct StorageView {
     /// The cluster's value of `storage.replicas`.
@@ -12,7 +12,7 @@ pub struct StorageView {
     pub bucket: bool,
     /// Number of blobs in use.
     pub blobs: u64,
-    /// Size of one copy of each, in bytes.
+    /// Total size of the blobs in bytes, counting one copy of each.
     pub bytes: u64,
     /// Blobs that can be read, but have too few copies or are not in the object store yet.
     pub under_replicated: u64,
@@ -22,7 +22,7 @@ pub struct StorageView {
     pub unsealed_logs: u64,
 }
 
-/// What depends on one node. Copies on lost nodes do not count.
+/// Counts the data that depends on one node. Copies on lost nodes do not count.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStorageView {
     /// Logs that only this node has.
@@ -31,7 +31,8 @@ pub struct NodeStorageView {
     pub artifacts: u64,
     /// Caches that only this node has.
     pub caches: u64,
-    /// Blobs and logs of this node that others have yet to take. It falls to 0 while the node drains.
+    /// Blobs and logs that still have to be copied to other nodes. The number falls to 0 while the node
+    /// drains.
     pub to_copy: u64,
 }
 
@@ -51,14 +52,14 @@ pub struct LostOutputView {
 /// A log or an artifact of which no copy is left.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct LostItem {
-    /// The attempt that made it, as `RUN.JOB/NUMBER`.
+    /// ID of the attempt that produced the log or artifact: `RUN.INDEX/NUMBER`.
     pub attempt: String,
     /// The artifact's name, which is empty for the files of `x-troupe.artifacts`. Null for a log.
     pub artifact: Option<String>,
 }
 
 impl LostOutputView {
-    /// Lists at most `limit` items.
+    /// Counts all lost output, and lists the newest `limit` logs and artifacts.
     #[must_use]
     pub fn new(lost: &domain::LostOutput, limit: usize) -> Self {
         let logs = lost.logs.iter().map(|id| (*id, None));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::names::{REJECTIONS, WAITS};
 use super::{JobView, ScopeView};
 
-/// Most names in a list of nodes.
+/// Maximum number of node names in a `NodeSample`.
 const MAX_NAMES: usize = 10;
 
 /// What a job waits for.
@@ -17,14 +17,14 @@ const MAX_NAMES: usize = 10;
 pub struct WhyView {
     /// The job.
     pub job: JobView,
-    /// The reason for programs.
+    /// Machine-readable reason.
     #[schemars(extend("enum" = WAITS))]
     pub code: String,
-    /// The reason for people.
+    /// Human-readable reason.
     pub reason: String,
-    /// Why the last attempt ended; null unless the job waits for another one.
+    /// Why the last attempt ended; null unless the job is waiting for a retry.
     pub last_attempt: Option<String>,
-    /// Null unless the job is queued.
+    /// The job's position in the queue and the nodes that can take it; null unless the job is queued.
     pub queue: Option<ExplanationView>,
 }
 
@@ -33,12 +33,12 @@ pub struct WhyView {
 pub struct PlanView {
     /// Why the job would not be accepted; null if it would be.
     pub refusal: Option<String>,
-    /// What it would wait for once it is accepted, for programs; `ready` if it could start at once.
+    /// Machine-readable code for what the job would wait for; `ready` if it could start at once.
     #[schemars(extend("enum" = WAITS))]
     pub code: String,
-    /// The same for people.
+    /// Human-readable description of what the job would wait for.
     pub reason: String,
-    /// The place that it would get.
+    /// The position that the job would get in the queue, and the nodes that could take it.
     pub queue: ExplanationView,
 }
 
@@ -49,14 +49,15 @@ pub struct ExplanationView {
     pub share: ScopeView,
     /// Place among the queued jobs of its share, from 1.
     pub position: u64,
-    /// No job that is submitted after this time gets ahead of it in its share. This is not a start time.
+    /// Due time. Jobs submitted after this time cannot overtake this job in its share. It is not a start
+    /// time.
     pub due_at: u64,
-    /// Seconds from when the job was queued until `due_at`. For a job that was tried before, they count from
-    /// the creation of its run.
+    /// Seconds from the time the job was queued until `due_at`. For a job that was tried before, they count
+    /// from the creation of its run.
     pub wait_bound_seconds: u64,
     /// The nodes that have room for the job now.
     pub fitting: NodeSample,
-    /// All other nodes by reason. Those that are closest to taking the job come first.
+    /// The nodes that cannot take the job, grouped by reason. The nodes closest to taking it come first.
     pub rejected: Vec<RejectionView>,
 }
 
@@ -72,17 +73,17 @@ pub struct NodeSample {
 /// Nodes that cannot take a job for the same reason.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RejectionView {
-    /// The reason for programs.
+    /// Machine-readable reason.
     #[schemars(extend("enum" = REJECTIONS))]
     pub code: String,
-    /// The reason for people.
+    /// Human-readable reason.
     pub reason: String,
     /// The nodes.
     pub nodes: NodeSample,
 }
 
 impl WhyView {
-    /// None if the job does not exist. Cost: O(nodes + jobs that are due earlier).
+    /// Returns `None` if the job does not exist. Cost: O(nodes + jobs that are due earlier).
     #[must_use]
     pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId) -> Option<Self> {
         let job = state.jobs.get(&id)?;
@@ -131,7 +132,7 @@ fn hold_code(hold: HoldReason) -> &'static str {
     }
 }
 
-/// `said` is the job's `reason`.
+/// Returns the wait code and explanation for a placed or running job.
 fn running_reason(state: &ClusterState, id: JobId, job: &Job, job_reason: String) -> (&'static str, String) {
     let node = state.nodes.get(&job.node).map_or("its node", |node| node.name.as_str());
     if state.copying.contains(&id) {

@@ -1,4 +1,4 @@
-//! Puts answers about the queue into words, so that the command line and the pages say the same.
+//! Formats queue, job and node details as text that the command line and the web pages share.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ fn join_with_commas(parts: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(parts).join(", ")
 }
 
-/// "3 of 10", or "3" without a limit.
+/// Formats usage as "3 of 10", or as "3" if there is no limit.
 fn format_usage(used: Option<u32>, limit: Option<u32>) -> String {
     match (used, limit) {
         (Some(used), Some(limit)) => format!("{used} of {limit}"),
@@ -29,7 +29,8 @@ impl QueueView {
     pub const SCOPE_COLUMNS: [&str; 7] =
         ["Scope", "Weight", "Fair share", "Usage", "Jobs at once", "Starts per minute", "Open jobs"];
 
-    /// The cells for [`Self::SCOPE_COLUMNS`]. Shares without open jobs lend their part to the others.
+    /// Returns one table row per scope, matching [`Self::SCOPE_COLUMNS`]. The fair share percentages count
+    /// only the scopes that have open jobs.
     pub fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
         let claim = |scope: &ScopeView| scope.weight.filter(|_| scope.open > Some(0)).map(u64::from);
         let usage = |scope: &ScopeView| scope.weight.map(|_| scope.usage);
@@ -74,7 +75,7 @@ impl ExplanationView {
     }
 
     pub fn describe_due_time(&self, now: u64) -> String {
-        // `relative` rounds to hours, which would contradict the bound beside it.
+        // Avoid `relative` for future times: it rounds to hours, which could contradict the wait bound shown.
         let when = match self.due_at.saturating_sub(now) {
             0..1000 => relative(self.due_at, now),
             left => format!("in {}", duration::format(left)),
@@ -85,7 +86,8 @@ impl ExplanationView {
         }
     }
 
-    /// All nodes with what is true of each, the closest to taking the job first.
+    /// Returns groups of nodes, each with the reason why it can or cannot take the job. The nodes closest to
+    /// taking the job come first.
     pub fn verdicts(&self) -> impl Iterator<Item = (&NodeSample, &str)> {
         let fitting = (self.fitting.count > 0).then_some((&self.fitting, "it has room for the job"));
         fitting.into_iter().chain(self.rejected.iter().map(|group| (&group.nodes, group.reason.as_str())))
@@ -103,7 +105,7 @@ impl fmt::Display for NodeSample {
 }
 
 impl JobView {
-    /// What the job asks of its node, as names and values. Leaves out what it does not use.
+    /// Returns the job's placement requirements as name and value pairs. Omits empty values.
     pub fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
         let requirements = &self.requirements;
         let idle = if requirements.idle_cpus { " and idle ones" } else { "" };
@@ -140,7 +142,7 @@ impl NodeView {
         format!("{} of {}", mebibytes(self.reserved_disk_mib), mebibytes(self.disk_mib))
     }
 
-    /// One line for each kind of device.
+    /// Returns one line per device kind, such as `gpu [0, 1]: 1 of 2 in use`.
     pub fn device_lines(&self) -> Vec<String> {
         let line = |(kind, ids): (&String, &Vec<String>)| {
             let busy = self.busy_devices.get(kind).unwrap_or(&0);
@@ -149,7 +151,7 @@ impl NodeView {
         self.devices.iter().map(line).collect()
     }
 
-    /// Each as `name=value`.
+    /// Formats each attribute as `name=value`.
     pub fn attribute_pairs(&self) -> Vec<String> {
         self.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }

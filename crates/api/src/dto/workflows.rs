@@ -11,13 +11,13 @@ pub struct WorkflowView {
     pub path: String,
     /// Name of the workflow.
     pub name: String,
-    /// Events that start it, such as `push`; empty if the file is invalid.
+    /// Events that start the workflow, such as `push`; empty if the file is invalid.
     pub events: Vec<String>,
-    /// Times at which it starts.
+    /// Schedules that start the workflow.
     pub schedules: Vec<ScheduleView>,
-    /// True if it can be started by hand.
+    /// True if the workflow can be started manually.
     pub dispatch: bool,
-    /// Inputs for a start by hand.
+    /// Inputs for a manual start.
     pub inputs: Vec<InputView>,
     /// True if `inputs` is empty because they are too large to store. The workflow still takes them.
     #[serde(default)]
@@ -25,7 +25,8 @@ pub struct WorkflowView {
 }
 
 impl WorkflowView {
-    /// `schedules` are those of the whole repository.
+    /// Builds the view of a workflow. `schedules` may include the schedules of other workflows, which are
+    /// ignored.
     #[must_use]
     pub fn from_summary(workflow: &WorkflowSummary, schedules: &[Schedule], now: Timestamp) -> Self {
         let own = schedules.iter().filter(|schedule| schedule.path == workflow.path);

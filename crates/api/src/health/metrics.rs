@@ -1,4 +1,4 @@
-//! The verdict as metrics.
+//! Exports the health verdict as metrics.
 
 use metrics::{describe_gauge, gauge};
 

@@ -1,7 +1,7 @@
-//! Says whether the cluster is well (docs/adr/0030).
+//! Checks the health of the cluster (docs/adr/0030).
 //!
-//! Every node asks all others for a checkup and judges for itself. So the verdict needs neither a leader nor
-//! free disk space.
+//! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
+//! therefore needs neither a leader nor free disk space.
 
 mod metrics;
 mod monitor;
@@ -20,7 +20,7 @@ use verdict::{Facts, Finding};
 
 type Check = fn(&Facts) -> Vec<Finding>;
 
-/// The names are part of the API and of the metrics.
+/// All health checks by name. The names appear in the API and in metric labels.
 const CHECKS: [(&str, Check); 17] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),

@@ -1,4 +1,4 @@
-//! Gathers the facts for the verdict, regularly and on request, and keeps the last one.
+//! Runs the health checks, periodically and on request, and keeps the latest report.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,16 +17,17 @@ use tokio::time::{Instant, timeout};
 use super::metrics;
 use super::verdict::{Facts, MemberFacts, Verdict};
 
-/// The pause between two rounds. It grows with the cluster, so that a node asks about ten others per second at most.
+/// Minimum delay between two rounds of health checks. In a large cluster, `INTERVAL_PER_MEMBER` lengthens the
+/// delay, so that a node sends at most about ten checkup requests per second.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 const CHECKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// A node is behind if it lacks an entry that another one has had for this long.
+/// A node counts as lagging if it lacks a log entry that another node applied this long ago.
 const MAX_LAG: Duration = Duration::from_secs(10);
-/// Delay between attempts to hand over leadership. The next leader may lack a key, too.
+/// Minimum delay between leadership handovers due to a missing key. The next leader may lack a key too.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The parts of this node that a checkup looks at.
+/// The services of this node that report its status in a checkup.
 #[derive(Clone)]
 pub struct LocalNode {
     pub node: NodeId,
@@ -66,7 +67,7 @@ fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
 }
 
-/// The result of one round.
+/// The result of one round of health checks.
 #[derive(Debug)]
 pub struct Report {
     pub facts: Facts,
@@ -74,17 +75,17 @@ pub struct Report {
     started_at: Instant,
 }
 
-/// What a round needs to know of earlier ones.
+/// Data that is kept from one round of health checks to the next.
 #[derive(Default)]
 struct History {
-    /// The highest applied index of recent rounds, the oldest first.
+    /// The time and the highest applied log index of each recent round, oldest first.
     applied: VecDeque<(Instant, LogIndex)>,
     copies_missing_since: Option<Timestamp>,
 }
 
 impl History {
     /// Returns the highest index that some node had applied [`MAX_LAG`] ago.
-    fn overdue(&mut self, now: Instant, highest: LogIndex) -> LogIndex {
+    fn overdue_index(&mut self, now: Instant, highest: LogIndex) -> LogIndex {
         if self.applied.back().is_none_or(|(at, _)| now >= *at + ROUND_INTERVAL / 2) {
             self.applied.push_back((now, highest));
         }
@@ -96,23 +97,23 @@ impl History {
     }
 }
 
-/// What is known about a node's health. It is not part of the replicated state.
+/// A node's health as seen from this node. It is not part of the replicated state.
 #[derive(Debug, Default)]
 pub struct Condition {
     pub is_unreachable: bool,
     pub obstacles: Vec<Obstacle>,
 }
 
-/// Judges the cluster's health. Clones share the last verdict.
+/// Runs the cluster's health checks. Clones share the latest report.
 #[derive(Clone)]
 pub struct Monitor {
     own: LocalNode,
     gateway: Gateway,
     storage: ClusterStorage,
-    /// Locked during a round, so that requests share one.
+    /// Locked during a round of checks, so that concurrent requests share the result of a single round.
     history: Arc<Mutex<History>>,
     last: watch::Sender<Option<Arc<Report>>>,
-    /// When this node last knew a leader, or else when it started.
+    /// When this node last knew a leader. Initially the time when the node started.
     leader_seen_at: watch::Sender<Instant>,
 }
 
@@ -122,7 +123,7 @@ impl Monitor {
         Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
     }
 
-    /// Whether this node has been without a leader for so long.
+    /// Returns whether this node has been without a leader for at least `time`.
     pub fn is_leaderless_for(&self, time: Duration) -> bool {
         self.leader_seen_at.borrow().elapsed() >= time && !self.has_leader()
     }
@@ -135,12 +136,12 @@ impl Monitor {
         }
     }
 
-    /// The problems that currently prevent this node from taking work.
+    /// Returns the problems that currently prevent this node from taking work.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         self.own.fitness.obstacles()
     }
 
-    /// A verdict on facts that were gathered after this call.
+    /// Returns a report whose facts were gathered after this call began.
     pub async fn fresh(&self) -> Arc<Report> {
         let asked = Instant::now();
         let mut history = self.history.lock().await;
@@ -148,14 +149,14 @@ impl Monitor {
             return last;
         }
         let started_at = Instant::now();
-        let facts = self.gather(&mut history).await;
+        let facts = self.gather_facts(&mut history).await;
         let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, started_at });
         metrics::record(&report.verdict, self.obstacles().is_empty());
         self.last.send_replace(Some(Arc::clone(&report)));
         report
     }
 
-    /// The last verdict, unless this node has lost or found its leader since.
+    /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader since.
     pub async fn recent(&self) -> Arc<Report> {
         match self.last() {
             Some(last) if last.facts.has_leader == self.has_leader() => last,
@@ -163,7 +164,7 @@ impl Monitor {
         }
     }
 
-    /// The conditions of all registered nodes, without asking them.
+    /// Returns the condition of every registered node, based on the latest report. Sends no requests.
     pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
         let (last, has_leader) = (self.last(), self.has_leader());
         let members = last.iter().flat_map(|last| &last.facts.members);
@@ -174,7 +175,7 @@ impl Monitor {
                 return (*id, Condition { is_unreachable: false, obstacles: self.obstacles() });
             }
             let member = members.get(id);
-            // A node that has just registered has no session yet.
+            // A missing gateway session is not enough: a node that has just registered has no session yet.
             let is_missed = !has_leader || member.is_some_and(|member| !member.answers);
             let checkup = member.and_then(|member| member.checkup.as_ref());
             let obstacles = checkup.map(|checkup| checkup.obstacles.clone()).unwrap_or_default();
@@ -192,7 +193,8 @@ impl Monitor {
             if report.facts.has_leader {
                 self.leader_seen_at.send_replace(Instant::now());
             }
-            // A leader without the key could send no commit statuses and no notifications.
+            // Hand over leadership if a key is missing: the leader needs it for commit statuses and
+            // notifications.
             let lacks_key =
                 self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
             if lacks_key
@@ -215,10 +217,10 @@ impl Monitor {
         self.own.store.live_leader().is_some()
     }
 
-    async fn gather(&self, history: &mut History) -> Facts {
+    async fn gather_facts(&self, history: &mut History) -> Facts {
         let Leadership { term, leader, .. } = self.own.store.leadership().borrow().clone();
         let known = self.own.store.known_members().into_iter().filter(|member| !member.leaving);
-        let mut members = join_all(known.map(|member| self.ask(member))).await;
+        let mut members = join_all(known.map(|member| self.fetch_member_facts(member))).await;
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let leader = members.iter().find(|member| leader.as_ref().is_some_and(|(id, _)| member.id.0 == *id));
         let is_powerless = leader.and_then(|leader| leader.checkup.as_ref()).is_some_and(|it| !it.leads);
@@ -235,19 +237,20 @@ impl Monitor {
             state: self.own.store.state(),
             has_leader: self.has_leader(),
             members,
-            overdue: history.overdue(Instant::now(), highest),
+            overdue: history.overdue_index(Instant::now(), highest),
             blobs,
             copies_missing_since: history.copies_missing_since,
         }
     }
 
-    async fn ask(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
+    async fn fetch_member_facts(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
         let release = self.own.store.state().nodes.get(&id).map(|node| Release::from_version(&node.version));
         let is_older = id != self.own.node && release < Some(Release::THIRD);
         let request = if is_older { Request::Ping } else { Request::Checkup };
         let (answers, checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {
             Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),
-            // It is busy or has just started.
+            // The node is reachable but gave no checkup: it is busy, has just started, or runs an older
+            // release.
             Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),
             Ok(Err(_)) | Err(_) => (false, None),
         };
@@ -256,7 +259,8 @@ impl Monitor {
     }
 }
 
-/// Logs each problem once. One that is gone by the next round, as during a restart, is left out.
+/// Logs each health problem once. A problem must last two rounds to be logged, so that brief problems such as
+/// a node restart are ignored.
 #[derive(Default)]
 struct ProblemLog {
     /// The checks that had problems in the last round, and the nodes concerned.

@@ -1,4 +1,4 @@
-//! Checks of the members: whether they answer, can work, and agree with each other. Pure.
+//! Health checks of the members: whether they answer, can work, and agree with each other. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use domain::settings::Difference;
 use domain::{LogIndex, NodeId, Release, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
-use super::verdict::{Facts, Finding, MemberFacts, listed};
+use super::verdict::{Facts, Finding, MemberFacts, join_names};
 use crate::config::is_only_compared;
 
 const EXPIRES_SOON_MILLIS: u64 = 14 * 24 * 3600 * 1000;
@@ -22,9 +22,9 @@ fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
     facts.members.iter().filter_map(|member| Some((member, member.checkup.as_ref()?)))
 }
 
-/// One finding about all of these nodes, if there are any.
+/// Builds a single finding that names all of `nodes`. Returns `None` if `nodes` is empty.
 fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
-    (!nodes.is_empty()).then(|| finding(listed(nodes)).on(nodes))
+    (!nodes.is_empty()).then(|| finding(join_names(nodes)).on(nodes))
 }
 
 pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
@@ -128,7 +128,7 @@ pub(super) fn keys(facts: &Facts) -> Vec<Finding> {
     findings.extend(odd);
     let stranded = Vec::from_iter(actors::keys::stranded_secrets(state));
     if !stranded.is_empty() {
-        let problem = format!("most nodes cannot open some secrets of {}", listed(&stranded));
+        let problem = format!("most nodes cannot open some secrets of {}", join_names(&stranded));
         findings.push(Finding::new(Warning, problem, "add their key to all key files, or store them again"));
     }
     findings
@@ -175,7 +175,7 @@ pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
 pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
     let names_of = |ids: &[NodeId]| names(facts, |member| ids.contains(&member.id));
     let finding = |Difference { name, agreed, values }: Difference<'_>| {
-        let each = values.iter().map(|(value, ids)| format!("{value} on {}", listed(&names_of(ids))));
+        let each = values.iter().map(|(value, ids)| format!("{value} on {}", join_names(&names_of(ids))));
         let effect = match agreed {
             _ if is_only_compared(name) => "each node uses its own".to_owned(),
             Some(agreed) => format!("the cluster keeps {agreed}"),
@@ -190,7 +190,8 @@ pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
     facts.state.differing_settings().into_iter().map(finding).collect()
 }
 
-/// Compares the hashes of nodes at equal indexes. Only equal versions are certain to hash alike.
+/// Reports nodes whose state hashes differ at the same log index. Compares only nodes of the same version,
+/// because different versions may hash the same state differently.
 pub(super) fn state(facts: &Facts) -> Vec<Finding> {
     let mut all = BTreeMap::<(LogIndex, Option<&str>), BTreeMap<u64, Vec<&str>>>::new();
     for (member, checkup) in checkups(facts) {
@@ -209,7 +210,7 @@ pub(super) fn state(facts: &Facts) -> Vec<Finding> {
     let compared: usize = by_hash.values().map(Vec::len).sum();
     let odd: Vec<_> = by_hash.into_values().filter(|nodes| nodes.len() * 2 <= compared).flatten().collect();
     let problem =
-        format!("the state on {} differs from that of other nodes at log entry {index}", listed(&odd));
+        format!("the state on {} differs from that of other nodes at log entry {index}", join_names(&odd));
     let advice = "stop the node that differs, keep a copy of its data for a bug report, and run `troupe cluster reseed` there";
     vec![Finding::new(Critical, problem, advice).on(&odd)]
 }

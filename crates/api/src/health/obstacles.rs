@@ -1,4 +1,4 @@
-//! Finds out what keeps this node from working: its disk, its keys, or its firewall.
+//! Detects what prevents this node from taking work: a full disk, a missing key, or a firewall failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use raft_store::{Space, Store};
 use secrets::Vault;
 use tokio::sync::watch;
 
-/// How often to ask the executor for the firewall's status. It sets the rules much less often.
+/// How often to ask the executor for the firewall's status. The executor reapplies the rules much less often.
 const FIREWALL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the node's fitness, and the task that keeps its firewall rules in place.
+/// Returns a `Fitness` that reports the node's obstacles, and a task that keeps its firewall rules in place.
 pub fn watch(
     node: NodeId,
     store: Store,
@@ -34,7 +34,8 @@ pub fn watch(
                 Err(containers::Error::Machine { why, .. }) => {
                     drop(sender.send_replace(Some(Obstacle::Firewall(why))));
                 }
-                // An engine that does not answer says nothing about the firewall.
+                // Keep the last status: an unresponsive Docker engine does not mean that the firewall is
+                // broken.
                 Err(error) => tracing::debug!(%error, "cannot set the firewall rules now"),
             }
             tokio::time::sleep(FIREWALL_INTERVAL).await;

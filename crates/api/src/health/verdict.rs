@@ -1,4 +1,4 @@
-//! The verdict on a cluster's health, and the facts that it rests on.
+//! The health verdict, and the facts that it is computed from.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
 use domain::{ClusterState, LogIndex, NodeId, Timestamp};
 
-/// Further names are counted, but not listed.
+/// Maximum number of names that a finding's text lists. The rest become "and N more".
 const MAX_LISTED_NAMES: usize = 5;
 
 /// What one node knows about the cluster at one moment.
@@ -16,10 +16,10 @@ pub struct Facts {
     pub state: Arc<ClusterState>,
     pub has_leader: bool,
     pub members: Vec<MemberFacts>,
-    /// An entry that some node applied so long ago that all should have it.
+    /// The log index that every node should have applied by now. A node below this index is lagging.
     pub overdue: LogIndex,
     pub blobs: replication::Health,
-    /// Since when some blobs have lacked copies without a break.
+    /// When blobs began to be under-replicated. Reset to `None` once all blobs have enough copies.
     pub copies_missing_since: Option<Timestamp>,
 }
 
@@ -28,11 +28,11 @@ pub struct MemberFacts {
     pub id: NodeId,
     pub name: String,
     pub votes: bool,
-    /// True if both this node and the leader can reach it.
+    /// True if both this node and the leader can reach the member.
     pub answers: bool,
-    /// Why it refuses the Raft links of this node.
+    /// Why the member refuses Raft connections from this node, if it does.
     pub refusal: Option<String>,
-    /// None without an answer, and for a node of an earlier release.
+    /// `None` if the member sent no checkup, for example because it runs an older release.
     pub checkup: Option<Checkup>,
 }
 
@@ -52,7 +52,7 @@ impl Facts {
         self.has_leader && member.applied().is_some_and(|applied| applied < self.overdue)
     }
 
-    /// How many more voters may fail.
+    /// Returns how many more voters can fail before the cluster loses its quorum.
     fn tolerated_failures(&self) -> usize {
         let voters = || self.members.iter().filter(|member| member.votes);
         let working = voters().filter(|member| member.stores_entries() && !self.is_behind(member)).count();
@@ -78,7 +78,7 @@ impl Severity {
     }
 }
 
-/// Something that an operator should know.
+/// A problem or notice that a health check reports to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     pub severity: Severity,
@@ -101,7 +101,7 @@ impl Finding {
 #[derive(Debug, Clone)]
 pub struct Verdict {
     pub tolerated_failures: usize,
-    /// Each with the name of its check. The most severe come first.
+    /// Each finding with the name of its check, the most severe first.
     pub findings: Vec<(&'static str, Finding)>,
 }
 
@@ -114,7 +114,7 @@ impl Verdict {
         Self { tolerated_failures: facts.tolerated_failures(), findings }
     }
 
-    /// The findings that make the cluster unwell.
+    /// Returns the warnings and critical findings, without the notices.
     pub fn problems(&self) -> impl Iterator<Item = &(&'static str, Finding)> {
         self.findings.iter().filter(|(_, finding)| finding.severity != Severity::Notice)
     }
@@ -123,7 +123,7 @@ impl Verdict {
         self.problems().next().is_none()
     }
 
-    /// One sentence without its full stop.
+    /// Summarizes the verdict in one sentence, without a final full stop.
     pub fn summary(&self, has_leader: bool) -> String {
         let state = if self.is_well() { "well" } else { "unwell" };
         match self.tolerated_failures {
@@ -135,8 +135,8 @@ impl Verdict {
     }
 }
 
-/// `a`, `a and b`, `a, b and c`, or the first few and how many more.
-pub(super) fn listed(names: &[&str]) -> String {
+/// Formats names as `a`, `a and b` or `a, b and c`. A long list ends in "and N more".
+pub(super) fn join_names(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [one] => (*one).to_owned(),

@@ -1,4 +1,4 @@
-//! Checks of what the cluster keeps and sends: copies, deliveries, commit statuses, rights and backups. Pure.
+//! Health checks of blob copies, deliveries, commit statuses, repository trust and backups. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -6,15 +6,17 @@ use common::text::{count, relative};
 use domain::{CloneCredential, DeliveryState, Release, Repo, RepoId, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
-use super::verdict::{Facts, Finding, listed};
+use super::verdict::{Facts, Finding, join_names};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
-/// New blobs, and those of a lost node, need some time to get their copies.
+/// How long blobs may be under-replicated before the notice becomes a warning. Copying new blobs, or the
+/// blobs of a lost node, takes some time.
 const MAX_COPY_DELAY: u64 = 10 * MINUTE;
 const MAX_DELIVERY_AGE: u64 = 5 * MINUTE;
 const MAX_STATUS_AGE: u64 = 15 * MINUTE;
-/// A repository without further pushes must not keep the cluster unwell for ever.
+/// A refused commit status is reported only for this long. Otherwise a repository without further pushes
+/// would keep the cluster unhealthy for ever.
 const MAX_REFUSAL_AGE: u64 = DAY;
 const MAX_BACKUP_AGE: u64 = 7 * DAY;
 
@@ -24,7 +26,7 @@ fn age(facts: &Facts, at: Timestamp) -> u64 {
 
 fn repositories(facts: &Facts, ids: impl Iterator<Item = RepoId>) -> String {
     let names: BTreeSet<_> = ids.filter_map(|id| Some(facts.state.repos.get(&id)?.name.as_str())).collect();
-    listed(&Vec::from_iter(names))
+    join_names(&Vec::from_iter(names))
 }
 
 pub(super) fn copies(facts: &Facts) -> Vec<Finding> {

@@ -1,5 +1,5 @@
-//! Turns the frames of a log into server-sent events. They are written here and not by warp, so that many
-//! events share one buffer and one write.
+//! Turns log frames into server-sent events. This module formats the events itself instead of using warp, so
+//! that many events share one buffer and one write.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use super::steps::Steps;
 use super::text::output;
 use crate::dto::{self, StepEvent};
 
-/// A comment is sent after this long without an event.
+/// An empty SSE comment is sent after this long without an event, to keep the connection open.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// Neighbouring frames share an event up to this size.
+/// Consecutive frames are merged into one event until its output reaches this size.
 const MAX_EVENT_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Events {
     steps: Steps,
     timestamps: bool,
-    /// The time that was last sent.
+    /// The timestamp in the last `time` event.
     time: Option<Timestamp>,
     has_sent_notice: bool,
-    /// Output for the next event, and the offset after it.
+    /// Buffered output for the next `output` event. `end` is the log offset after that output.
     pending: Vec<u8>,
     end: u64,
 }
@@ -36,7 +36,7 @@ impl Events {
         Self { steps, timestamps, time: None, has_sent_notice: false, pending: Vec::new(), end: 0 }
     }
 
-    /// `start` is the first offset, if the client cannot know it.
+    /// Converts log frames to events. If `start` is set, a `start` event first tells the client that offset.
     pub(crate) fn stream(
         mut self,
         mut frames: ByteStream,
@@ -98,7 +98,7 @@ impl Events {
         self.end = frame.offset + output.len() as u64;
     }
 
-    /// The data is base64, so that NUL and invalid UTF-8 arrive unchanged.
+    /// Writes the buffered output as one event, in base64 so that NUL and invalid UTF-8 arrive unchanged.
     fn flush(&mut self, out: &mut String) {
         if !self.pending.is_empty() {
             out.extend([

@@ -1,4 +1,4 @@
-//! Names the steps of an attempt, and finds the step that a request means.
+//! Looks up the names of an attempt's steps, and resolves the `step` parameter of a log request.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use raft_store::Store;
 use crate::problem::Problem;
 use crate::query::Queries;
 
-/// A step's event waits this long for its computed name, which travels through the cluster state.
+/// How long a `step` event waits for the evaluated step name to appear in the cluster state.
 const NAME_TIMEOUT: Duration = Duration::from_millis(250);
-/// Steps listed in an error.
+/// Maximum number of steps that an error message lists.
 const MAX_LISTED: usize = 30;
 
 pub(crate) struct Steps {
     store: Store,
     viewer: TokenId,
     attempt: AttemptId,
-    /// As in the workflow file.
+    /// The step names from the workflow file, with expressions not yet evaluated.
     declared_names: Vec<String>,
 }
 
@@ -36,7 +36,8 @@ impl Steps {
         Queries::new(self.store.state(), Some(self.viewer))
     }
 
-    /// The name of a step that has started or ended.
+    /// Returns the name of a step that has started or ended. If the name contains an expression, waits
+    /// briefly for the evaluated name.
     pub(crate) async fn name(&self, step: u16) -> String {
         let index = usize::from(step);
         if self.known_name(index).contains("${{") {
@@ -47,7 +48,7 @@ impl Steps {
         self.known_name(index)
     }
 
-    /// The index of the step with this number or name.
+    /// Returns the index of the step that `selector` identifies by number or name.
     pub(crate) fn find(&self, selector: &str) -> Result<u16, Problem> {
         let names: Vec<_> = (0..self.declared_names.len()).map(|index| self.known_name(index)).collect();
         find(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
@@ -73,7 +74,8 @@ impl Steps {
     }
 }
 
-/// Takes the first rule that matches any step.
+/// Finds a step by trying its number, its exact name, its name in any case, and then a substring of its name.
+/// Fails if no step matches or the match is ambiguous.
 fn find(names: &[String], selector: &str) -> Result<usize, String> {
     let selector = selector.trim();
     let (number, lower) = (selector.parse::<usize>().ok(), selector.to_lowercase());

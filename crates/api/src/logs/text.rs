@@ -11,14 +11,14 @@ pub fn timestamp(at: u64) -> String {
     time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-/// Puts the time before each line.
+/// Prefixes each line of output with a timestamp.
 #[derive(Debug, Default)]
 pub struct LineTimestamper {
     within_line: bool,
 }
 
 impl LineTimestamper {
-    /// Appends output that was written at one time.
+    /// Appends `output` to `out`, and inserts the timestamp `at` wherever a line begins.
     pub fn push(&mut self, at: u64, output: &[u8], out: &mut Vec<u8>) {
         let stamp = timestamp(at) + " ";
         for line in output.split_inclusive(|byte| *byte == b'\n') {
@@ -30,7 +30,8 @@ impl LineTimestamper {
     }
 }
 
-/// What people see of a frame. The first frame with dropped output becomes a notice.
+/// Returns the text to show for a frame. The first frame that marks dropped output becomes a truncation
+/// notice.
 pub(crate) fn output<'a>(frame: &FrameRef<'a>, has_sent_notice: &mut bool) -> Cow<'a, [u8]> {
     if !matches!(frame.note, Some(Content::Dropped(_))) || std::mem::replace(has_sent_notice, true) {
         return frame.output.into();
@@ -43,7 +44,6 @@ pub(crate) fn output<'a>(frame: &FrameRef<'a>, has_sent_notice: &mut bool) -> Co
 
 pub(crate) struct Text {
     next_offset: u64,
-    /// Bytes left until the limit.
     remaining_bytes: u64,
     stamps: Option<LineTimestamper>,
     has_sent_notice: bool,
@@ -63,7 +63,7 @@ impl Text {
         self.next_offset
     }
 
-    /// Returns the text of whole frames, up to the limit.
+    /// Converts encoded frames to text, and stops at the byte limit.
     pub(crate) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(frames.len());
         for mut frame in FrameRef::all(frames) {

@@ -52,7 +52,7 @@ pub(crate) fn document(operations: &[&Declaration]) -> Value {
     let codes = code_descriptions();
     let failures = operations.iter().copied().flat_map(failures).map(|(_, code_names)| code_names);
     let responses: BTreeMap<_, _> =
-        failures.map(|code_names| (code_names.join("-or-"), failure(&code_names, &codes))).collect();
+        failures.map(|code_names| (code_names.join("-or-"), error_response(&code_names, &codes))).collect();
     let paths = paths(operations, &mut schemas);
     json!({
         "openapi": "3.1.0",
@@ -103,7 +103,7 @@ fn paths(operations: &[&Declaration], schemas: &mut Schemas) -> BTreeMap<&'stati
     paths
 }
 
-/// Error codes by name, each with the doc comment of its variant.
+/// Returns the error codes by name, each with the doc comment of its `Code` variant.
 fn code_descriptions() -> BTreeMap<String, (Code, String)> {
     let schema = schemars::schema_for!(Code).to_value();
     let all = schema["oneOf"].as_array().into_iter().flatten();
@@ -131,7 +131,7 @@ fn parameter(parameter: &Parameter, location: &str) -> Value {
         "in": location,
         "description": parameter.description,
         "required": location == "path",
-        "schema": values(parameter.values),
+        "schema": values_schema(parameter.values),
     });
     if let Values::Text { example, .. } = parameter.values {
         object["example"] = example.into();
@@ -139,7 +139,7 @@ fn parameter(parameter: &Parameter, location: &str) -> Value {
     object
 }
 
-fn values(values: Values) -> Value {
+fn values_schema(values: Values) -> Value {
     match values {
         Values::Integer { min, max, default } => {
             let mut schema = json!({ "type": "integer", "minimum": min });
@@ -213,15 +213,15 @@ fn content(media: &[Media], mut schema: impl FnMut(SchemaFn) -> Value) -> Value 
     all.collect::<Map<_, _>>().into()
 }
 
-fn header(name: &str) -> Value {
+fn header_ref(name: &str) -> Value {
     json!({ "$ref": format!("#/components/headers/{name}") })
 }
 
 fn answer(success: &Success, media: &[Media], schemas: &mut Schemas) -> Value {
-    let mut headers = json!({ "X-Troupe-Index": header("X-Troupe-Index") });
+    let mut headers = json!({ "X-Troupe-Index": header_ref("X-Troupe-Index") });
     for one in success.headers {
         headers[one.name] =
-            json!({ "description": one.description, "required": true, "schema": values(one.values) });
+            json!({ "description": one.description, "required": true, "schema": values_schema(one.values) });
     }
     json!({
         "description": success.description,
@@ -230,7 +230,7 @@ fn answer(success: &Success, media: &[Media], schemas: &mut Schemas) -> Value {
     })
 }
 
-/// The error codes of an operation by HTTP status, as they are sent.
+/// Returns the names of an operation's error codes, grouped by HTTP status.
 fn failures(operation: &Declaration) -> BTreeMap<u16, Vec<String>> {
     let mut failures: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for code in operation.errors() {
@@ -239,15 +239,15 @@ fn failures(operation: &Declaration) -> BTreeMap<u16, Vec<String>> {
     failures
 }
 
-/// The response for the error codes that share a status.
-fn failure(code_names: &[String], codes: &BTreeMap<String, (Code, String)>) -> Value {
-    let mut headers = json!({ "X-Troupe-Index": header("X-Troupe-Index") });
+/// Builds the OpenAPI response object for error codes that have the same HTTP status.
+fn error_response(code_names: &[String], codes: &BTreeMap<String, (Code, String)>) -> Value {
+    let mut headers = json!({ "X-Troupe-Index": header_ref("X-Troupe-Index") });
     let known = || code_names.iter().filter_map(|name| Some((name, codes.get(name)?)));
     if known().all(|(_, (code, _))| code.retry_after().is_some()) {
-        headers["Retry-After"] = header("Retry-After");
+        headers["Retry-After"] = header_ref("Retry-After");
     }
     if known().any(|(_, (code, _))| *code == Code::Unauthorized) {
-        headers["WWW-Authenticate"] = header("WWW-Authenticate");
+        headers["WWW-Authenticate"] = header_ref("WWW-Authenticate");
     }
     let lines: Vec<_> = known().map(|(name, (_, about))| format!("`{name}`: {about}")).collect();
     let only = json!({ "properties": { "code": { "enum": code_names } } });
@@ -261,7 +261,7 @@ fn failure(code_names: &[String], codes: &BTreeMap<String, (Code, String)>) -> V
 
 fn security(access: Access) -> Value {
     match access {
-        // Since OpenAPI 3.1, any scheme may list names of rights here.
+        // OpenAPI 3.1 allows role names for any security scheme, so list the required right.
         Access::Token(right, _) => json!([{ "token": [TokenRight::from(right)] }]),
         Access::Signature(_) => SIGNATURES.iter().map(|(name, ..)| json!({ *name: [] })).collect(),
         Access::Anyone(_) => json!([]),

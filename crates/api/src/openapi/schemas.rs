@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::declaration::SchemaFn;
 
-/// Where the document keeps its schemas.
+/// Prefix of every `$ref` to a schema in the OpenAPI document.
 pub(super) const SCHEMA_PREFIX: &str = "#/components/schemas/";
 
 /// Collects the schema definitions of a document.
@@ -39,15 +39,15 @@ impl Schemas {
         schema_fn(&mut self.answers).to_value()
     }
 
-    /// All definitions. A test ensures that a type used in both requests and answers has the same schema in
-    /// both; otherwise one name would stand for two schemas.
+    /// Merges the definitions of requests and answers. A test ensures that a type used in both has the same
+    /// schema in both, because the document has only one definition per name.
     pub(super) fn definitions(mut self) -> Map<String, Value> {
         let mut all = self.answers.take_definitions(true);
         all.append(&mut self.requests.take_definitions(true));
         all
     }
 
-    /// Names of definitions that differ between requests and answers.
+    /// Returns the names of definitions that differ between requests and answers.
     #[cfg(test)]
     pub(super) fn differing(&self) -> Vec<&String> {
         let (requests, answers) = (self.requests.definitions(), self.answers.definitions());

@@ -35,11 +35,11 @@ const SANDBOX: Parameter = one_of("Always `sandbox`.", &["sandbox"]).named("Cont
 const ETAG: Parameter =
     any_text("SHA-256 digest of the whole file, in quotes.", "\"2d711642\"").named("ETag");
 
-/// Files in a page. Programs for release 0.1 expect 1,000 files and all step summaries in one.
+/// Large enough for release 0.1 clients, which expect 1,000 files and all step summaries in a single page.
 const FILES_PER_PAGE: usize = 2000;
-/// How long the view of an attempt waits for its lists of files.
+/// How long a request for an attempt waits for the file lists of its artifacts.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
-/// Manifests that one request reads at the same time.
+/// Maximum number of artifact manifests that one request reads concurrently.
 const MAX_CONCURRENT_READS: usize = 8;
 
 operation! {
@@ -91,7 +91,8 @@ async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactV
     Ok(Page { items, next })
 }
 
-/// The first files of an attempt that can be listed in time, and whether it has others.
+/// Lists the first page of an attempt's files, as far as they can be read within `VIEW_TIMEOUT`. Also returns
+/// whether the list is incomplete.
 pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
     let all = call.queries().artifacts(attempt);
     let count: u64 = all.iter().map(|artifact| artifact.contents.totals().0).sum();
@@ -102,8 +103,8 @@ pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<
     (files, is_incomplete)
 }
 
-/// Lists a page and one file more of each artifact, the first from this path on. An artifact that cannot be
-/// listed gives one error.
+/// Streams up to `FILES_PER_PAGE + 1` files of each artifact. The first artifact's files start at the path
+/// `from`. An artifact that cannot be listed yields one error.
 fn list_files<'a>(
     call: &'a Context<'_>,
     all: Vec<ListedArtifact>,
@@ -129,7 +130,7 @@ async fn open(call: &Context<'_>, artifact: &ListedArtifact) -> io::Result<Reade
     opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }
 
-/// Opens the artifact that a request names.
+/// Opens the artifact that the request's `name` parameter selects.
 async fn open_named(call: &Context<'_>) -> Result<(String, Reader), Problem> {
     let name = call.request.param::<String>("name")?.unwrap_or_default();
     let all = call.queries().artifacts(call.path_attempt()?);
@@ -229,8 +230,8 @@ async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
     Ok(Raw(response))
 }
 
-/// The part of a file that a `Range` header asks for. None unless it has one valid range of bytes: HTTP lets a
-/// server ignore the header.
+/// Parses a `Range` header. Returns `None` unless it holds exactly one valid byte range; HTTP allows a server
+/// to ignore the header.
 fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
     let (_, range) = header.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
     match range.trim().split_once('-')? {
@@ -243,7 +244,7 @@ fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
-/// A browser must never render what a job wrote.
+/// Builds a download response with headers that prevent a browser from rendering what a job wrote.
 fn attachment(bytes: ByteStream, content_type: &'static str) -> Response {
     let mut response = response::stream(bytes, content_type);
     set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");

@@ -23,7 +23,7 @@ use crate::response::set_header;
 use crate::services::Api;
 use crate::{archive, response};
 
-/// At most this many chunks wait for the reader. This bounds the memory of a backup.
+/// Maximum number of chunks buffered for the client. This bounds the memory that a backup uses.
 const MAX_PENDING_CHUNKS: usize = 8;
 const CHUNK_BYTES: usize = 256 * 1024;
 
@@ -42,8 +42,6 @@ operation! {
     handler: take_backup,
 }
 
-/// The backup includes everything that was acknowledged before the request. With `blobs`, logs, artifacts and
-/// caches follow.
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
     call.api.store.linearizable().await?;
@@ -57,8 +55,8 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
         let _entered = span.enter();
         if let Err(error) = write(&snapshot, storage.as_ref(), writer) {
             tracing::warn!(%error, "a backup failed before it was complete");
-            // Tell the reader that the backup is incomplete. Even without this error, it would notice the
-            // missing end of the file.
+            // Tell the client that the backup is incomplete. If the channel is full, the client still notices
+            // that the end of the file is missing.
             drop(sender.try_send(Err(error)));
         } else {
             Handle::current().block_on(api.shutdown.run_until_cancelled(record_backup(&api)));
@@ -69,7 +67,7 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     Ok(Raw(response))
 }
 
-/// Records the backup for `troupe health`. It is usable even if this fails.
+/// Records the time of the backup for `troupe health`. The backup is valid even if this fails.
 async fn record_backup(api: &Api) {
     if let Err(error) = api.store.propose(RecordBackup { node: api.storage.parts().node }.into()).await {
         tracing::info!(%error, "failed to record the time of a backup");
@@ -84,7 +82,7 @@ fn write(snapshot: &CapturedState, storage: Option<&ClusterStorage>, to: ChunkWr
     writer.end()
 }
 
-/// Passes what is written on to the client, until the node stops.
+/// Forwards written bytes to the response stream. Writes fail once the client disconnects or the node stops.
 struct ChunkWriter {
     to: mpsc::Sender<io::Result<Bytes>>,
     stop: CancellationToken,

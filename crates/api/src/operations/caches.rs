@@ -18,7 +18,7 @@ const CACHE_CURSOR: Parameter = cursor(
     "0000000000000000000000000000000000000000000000000000000000000000:refs/heads/main:cargo-1",
 );
 
-/// Selects caches by scope and by the beginning of their key. An empty text selects all.
+/// Selects caches by scope and key prefix. An empty field matches all caches.
 struct CacheFilter {
     scope: String,
     key: String,

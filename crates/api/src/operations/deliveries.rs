@@ -10,7 +10,7 @@ use crate::dto::{DeliveryCancelled, DeliveryView};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
-/// Deliveries to examine before other tasks get a turn.
+/// Number of deliveries to scan before yielding to other tasks.
 const DELIVERIES_PER_TURN: usize = 4096;
 
 operation! {
@@ -36,7 +36,7 @@ async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<Deliver
     let ids = queries.delivery_ids(page.end(), call.request.param("waiting")?.unwrap_or(false));
     let mut found = Vec::new();
     for (seen, id) in ids.enumerate() {
-        // One delivery more than the limit shows that there is a next page.
+        // Collect one delivery beyond the limit to find out whether there is a next page.
         if found.len() > page.limit {
             break;
         }
@@ -70,8 +70,8 @@ operation! {
     /// Cancel a delivery that is not expanded yet
     ///
     /// The delivery becomes `expanded` without runs, and its `reason` says who cancelled it. A delivery that
-    /// has already ended without runs stays as it is. One that has runs is a conflict: cancel the runs
-    /// instead.
+    /// has already ended without runs is unchanged. If the delivery has runs, the answer is a conflict:
+    /// cancel the runs instead.
     CancelDelivery: POST "/v1/deliveries/{delivery}/cancel" { delivery: String },
     access: Submit,
     tag: "repositories",

@@ -1,4 +1,4 @@
-//! Accepts manual dispatches and events of other systems as deliveries.
+//! Accepts manual dispatches and events from other systems as deliveries.
 
 use domain::{Command, DeliveryId, Event, EventKind, Reply, RepoName, limits};
 use expansion::clock::now;
@@ -71,8 +71,8 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<DeliveryReceipt, Prob
 operation! {
     /// Send an event from another system to a repository's workflows
     ///
-    /// Starts the workflows on the default branch that have `repository_dispatch` in `on`, for this type or
-    /// for any. They read the type as `github.event.action` and the data as `github.event.client_payload`.
+    /// Starts the workflows on the default branch whose `repository_dispatch` trigger accepts this event
+    /// type. They read the type as `github.event.action` and the data as `github.event.client_payload`.
     TellRepository: POST "/v1/repos/{repo}/events" { repo: String },
     access: Submit,
     tag: "repositories",
@@ -104,7 +104,7 @@ async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<Delivery
     accept(call, &name, identity, event, String::new(), "client_payload").await
 }
 
-/// What identifies a repetition of a request.
+/// The parts of a request that identify a retry as a duplicate.
 struct RequestIdentity<'a> {
     /// The idempotency key, prefixed with the token's id; empty if there is none.
     key: String,
@@ -127,7 +127,8 @@ async fn accept(
     let repo = call.queries().resolve_repo(name)?;
     call.api.admit_new_jobs()?;
     let id = DeliveryId::from_parts(now(), rand::random());
-    // A request without a key or with a new one is never a repetition, so its digest must be unique.
+    // Include the key, or else the unique id, in the digest. Requests with equal bodies must count as
+    // duplicates only if they have the same key.
     let unique = if identity.key.is_empty() { id.to_string() } else { identity.key.clone() };
     let digest =
         Sha256::new_with_prefix(unique).chain_update([0]).chain_update(identity.body).finalize().into();

@@ -1,4 +1,4 @@
-//! Environments of repositories.
+//! Lists, stores and removes the environments of a repository.
 
 use domain::Command;
 
@@ -45,7 +45,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
     let name: String = call.request.path_param("environment")?;
     let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = call.body().await?;
     if approval.is_none() {
-        // Another node may just have turned it on.
+        // The stored `approval` is kept, so read its latest value: another node may just have turned it on.
         call.api.store.linearizable().await?;
     }
     let known = call.queries().environment(repo, &name).map(|known| known.approval);
@@ -63,7 +63,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
 }
 
 operation! {
-    /// Remove an environment and its secrets; jobs held for it start
+    /// Remove an environment and its secrets, and release the jobs that wait for it
     RemoveEnvironment: DELETE "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
     access: Admin,
     tag: "repositories",

@@ -1,7 +1,7 @@
 //! Streams the changes of runs, jobs and nodes as server-sent events.
 //!
-//! A stream is a position in the store's list of changes, and moves only when its client reads. So a slow client
-//! costs one batch of memory, and finds a gap.
+//! Each stream keeps only a position in the store's change list, and advances when its client reads. A slow
+//! client therefore holds at most one batch in memory. If it falls too far behind, it gets a `gap` event.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -28,16 +28,16 @@ const ID: Values = Values::Text { pattern: EVENT_ID, example: "1207-0" };
 
 /// Maximum number of changes that are read and sent together.
 const BATCH_SIZE: usize = 128;
-/// The position is sent after this long without an event.
+/// After this long without an event, the stream sends its current position as a keep-alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 operation! {
     /// Watch all changes of runs, jobs and nodes
     ///
-    /// Streams server-sent events. Each is named after its type, and its data is an `EventView`. IDs and
-    /// order are the same on all nodes, so a client can resume at any of them. If the node no longer has the
-    /// events that a client needs, it sends `gap`, whatever the filters. A frame with only an id gives the
-    /// position. The stream ends when the token expires or is revoked, and when the node stops.
+    /// Streams server-sent events. Each event is named after its type, and its data is an `EventView`. IDs
+    /// and order are the same on all nodes, so a client can resume on any node. If the node no longer has the
+    /// events that a client needs, it sends `gap`, regardless of the filters. A frame with only an id reports
+    /// the current position. The stream ends when the token expires or is revoked, and when the node stops.
     WatchEvents: GET "/v1/events",
     access: Read,
     tag: "events",
@@ -73,14 +73,14 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
     let resumed = resumed.transpose().map_err(|error| Problem::invalid("Last-Event-ID", error))?;
     let after = resumed.or(call.request.param("after")?);
     let filter = match EventFilter::from_request(call).await {
-        // This node may not have applied yet what the filter names.
+        // The run, repository or node in the filter may be too new for this node. Catch up and retry.
         Err(problem) if problem.code == Code::NotFound => {
             call.api.store.linearizable().await?;
             EventFilter::from_request(call).await?
         }
         filter => filter?,
     };
-    // A client that resumes may still have to learn that its run was removed.
+    // Require the run to exist only for a new stream. A resuming client may still need `run.removed`.
     if let (Some(run), None) = (filter.run, after) {
         runs::find_view(call, run).await?;
     }
@@ -100,11 +100,11 @@ async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(Chang
     let start = after.unwrap_or_else(|| store.last_change());
     let applied = store.view().current().index;
     if start.index > applied && start.index > store.linearizable().await? {
-        // No node has come that far: the id is from another cluster, or from before a restore.
+        // The id is beyond the end of the log, so it is from another cluster or from before a restore.
         let last = store.last_change();
         return Ok((last, frame(&EventView::gap(last, now()))));
     }
-    Ok((start, position(start)))
+    Ok((start, position_frame(start)))
 }
 
 fn follow(
@@ -122,7 +122,7 @@ fn follow(
             let text = frames(&Queries::new(store.state(), Some(viewer)), &filter, &changes);
             after = changes.next;
             if !text.is_empty() || due <= Instant::now() {
-                yield if text.is_empty() { position(after) } else { text };
+                yield if text.is_empty() { position_frame(after) } else { text };
                 due = Instant::now() + KEEP_ALIVE;
             }
             if changes.items.len() == BATCH_SIZE {
@@ -134,7 +134,8 @@ fn follow(
     }
 }
 
-/// A gap passes every filter, because nobody knows what is missing.
+/// Formats the changes that pass the filter as events. A gap is always sent, because the missing events might
+/// have passed the filter.
 fn frames(queries: &Queries, filter: &EventFilter, changes: &Changes) -> String {
     let gap = changes.gap.map(|until| EventView::gap(until, now()));
     let selected = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
@@ -149,14 +150,15 @@ fn frame(event: &EventView) -> String {
     format!("event:{}\ndata:{data}\nid:{}\n\n", event.kind, event.id)
 }
 
-/// Not an event. It lets a client resume from here, even if its filter has passed nothing for a long time.
-fn position(id: ChangeId) -> String {
+/// Formats a frame that has only an id. It advances the client's resume position while no events pass its
+/// filter.
+fn position_frame(id: ChangeId) -> String {
     format!("id:{id}\n\n")
 }
 
 #[derive(Default)]
 struct EventFilter {
-    /// Split at the dot. None for all types.
+    /// The selected event types, split at the dot. `None` selects all types.
     types: Option<Vec<(&'static str, &'static str)>>,
     repo: Option<RepoId>,
     run: Option<RunId>,
@@ -166,13 +168,13 @@ struct EventFilter {
 impl EventFilter {
     async fn from_request(call: &Context<'_>) -> Result<Self, Problem> {
         Ok(Self {
-            types: call.request.param::<String>("types")?.map(|text| types(&text)).transpose()?,
+            types: call.request.param::<String>("types")?.map(|text| parse_types(&text)).transpose()?,
             run: match call.request.param("run")? {
                 Some(key) => Some(call.api.resolve_run(call.caller, key).await?),
                 None => None,
             },
             repo: call.request.param("repo")?.map(|name| call.queries().resolve_repo(&name)).transpose()?,
-            node: call.request.param::<String>("node")?.map(|text| node(call, &text)).transpose()?,
+            node: call.request.param::<String>("node")?.map(|text| resolve_node(call, &text)).transpose()?,
         })
     }
 
@@ -191,14 +193,14 @@ impl EventFilter {
     }
 }
 
-/// Also finds a removed node, whose last events a client may have missed.
-fn node(call: &Context<'_>, text: &str) -> Result<NodeId, Problem> {
+/// Resolves a node name or id. Also finds removed nodes, whose last events a client may have missed.
+fn resolve_node(call: &Context<'_>, text: &str) -> Result<NodeId, Problem> {
     let queries = call.queries();
     queries.resolve_node(text).or_else(|problem| queries.resolve_removed_node(text).ok_or(problem))
 }
 
-/// Reads a list such as `run.finished,node`.
-fn types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
+/// Parses a list of event types such as `run.finished,node`.
+fn parse_types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
     let choices = [&["run", "job", "node"], EVENT_TYPES].concat();
     let selected = text.split(',').map(|name| choose("types", name.trim().trim_end_matches(".*"), &choices));
     let selected = selected.collect::<Result<Vec<_>, _>>()?;
@@ -226,7 +228,8 @@ mod tests {
         for (selected, expected) in
             [("node", "event:gap id:7-0 event:node.lost id:8-0"), ("run", "event:gap id:7-0")]
         {
-            let filter = EventFilter { types: Some(types(selected).unwrap()), ..EventFilter::default() };
+            let filter =
+                EventFilter { types: Some(parse_types(selected).unwrap()), ..EventFilter::default() };
             let text = frames(&Queries::new(Default::default(), None), &filter, &changes);
             let lines: Vec<_> = text.split_whitespace().filter(|line| !line.starts_with("data:")).collect();
             assert_eq!(lines.join(" "), expected);

@@ -27,17 +27,18 @@ const fn forge_header(name: &'static str, description: &'static str, example: &'
 /// Counts webhooks by forge and outcome.
 pub const WEBHOOKS: &str = "troupe_webhooks_total";
 
-/// Limits the memory used by webhook bodies being read. Anyone can make a node use this much, even without a
-/// secret.
+/// Limits the memory used by webhook bodies being read. Bodies are read before their signature is checked, so
+/// anyone can make a node use this much.
 const MAX_BODY_MEMORY: usize = 256 << 20;
 
-/// Limits the memory used by webhook bodies being read.
+/// Creates the semaphore that limits the memory of webhook bodies, with one permit per byte.
 #[must_use]
 pub fn hook_memory_budget() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 
-/// Limits the webhooks that are parsed at the same time. Each may take several times its size for a moment.
+/// Creates the semaphore that limits concurrent webhook parsing. Parsing may briefly need several times the
+/// body's size in memory.
 #[must_use]
 pub fn hook_readers() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(4))
@@ -58,13 +59,13 @@ fn count_webhook(forge: &'static str, outcome: &'static str) {
 operation! {
     /// Receive a webhook from a forge
     ///
-    /// Accepts webhooks from GitHub, GitLab, Gitea, Forgejo, Gogs and Bitbucket, and from anything that signs
-    /// them as Standard Webhooks defines. The signature is an HMAC with SHA-256 over the raw bytes of the
-    /// body, keyed with the repository's webhook secret; GitLab may send the secret itself instead. A body
-    /// that was already accepted within the last 24 hours is answered with the earlier delivery, even if its
-    /// id is different. There are two exceptions: a push that begins where the last one to its ref ended is
-    /// new, and Standard Webhooks are recognized by their signed id. A push to several refs becomes one
-    /// delivery for each ref.
+    /// Accepts webhooks from GitHub, GitLab, Gitea, Forgejo, Gogs and Bitbucket, and from any sender that
+    /// follows Standard Webhooks. The signature is an HMAC with SHA-256 over the raw bytes of the body, keyed
+    /// with the repository's webhook secret; GitLab may send the secret itself instead. A body that was
+    /// already accepted within the last 24 hours is answered with the earlier delivery, even if its id is
+    /// different. There are two exceptions: a push that starts at the commit where the previous push to its
+    /// ref ended counts as new, and Standard Webhooks are recognized by their signed id. A push to several
+    /// refs becomes one delivery for each ref.
     ReceiveWebhook: POST "/v1/hooks/{repo}" { repo: String },
     access: Signature,
     tag: "repositories",
@@ -112,19 +113,21 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
             }
         })?;
     let known = api.queries(None).find_repo(&name).map(|(id, record)| (id, record.clone()));
-    // Answer every unsigned request the same way, so that it does not reveal which repositories exist.
+    // Check an unknown repository against a random secret, so that the answer does not reveal which
+    // repositories exist.
     let secret = match &known {
         Some((_, record)) => webhook_secret(api, record)?,
         None => hex::encode(rand::random::<[u8; 32]>()),
     };
     let seconds = now().0 / 1000;
-    let (received, reported) = read(api, std::mem::take(&mut request.headers), body, secret, seconds)
+    let headers = std::mem::take(&mut request.headers);
+    let (received, reported) = verify_and_parse(api, headers, body, secret, seconds)
         .await?
         .inspect_err(|why| {
             tracing::debug!(repository = %name, known = known.is_some(), %why, "rejected a webhook");
             count_webhook("unknown", "rejected");
         })
-        .map_err(rejected)?;
+        .map_err(rejection_problem)?;
     let Some((repo, record)) = known else { return Err(bad_signature()) };
     let forge = received.forge.as_str();
     if !is_for_repo(&received.repository, &record) {
@@ -148,7 +151,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
     let mut ids = Vec::new();
     let mut duplicate = true;
     for (index, delivery) in deliveries.into_iter().enumerate() {
-        // The ids are in the order of the webhook, even if all are made in the same millisecond.
+        // Add the index to the time, so that ids created in the same millisecond keep the webhook's order.
         let id = DeliveryId::from_parts(Timestamp(now().0 + index as u64), rand::random());
         let (id, known) = accept(api, forge, repo, id, delivery).await?;
         ids.push(id);
@@ -159,7 +162,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
 }
 
 /// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while.
-async fn read(
+async fn verify_and_parse(
     api: &Api,
     headers: HeaderMap,
     body: Vec<u8>,
@@ -178,8 +181,8 @@ async fn read(
     read.await.map_err(|_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log"))
 }
 
-/// Leaves out the events that no workflow listens for, without writing to the log: forges send every comment of
-/// busy repositories. Also returns why no run follows, or why none follows from a part of the webhook.
+/// Drops the events that no workflow listens for, so that they never reach the Raft log: forges send a
+/// webhook for every comment. Also returns why the webhook, or a part of it, starts no run.
 async fn relevant_deliveries(
     api: &Api,
     repo: RepoId,
@@ -187,7 +190,7 @@ async fn relevant_deliveries(
 ) -> Result<(Vec<Delivery>, Option<String>), Problem> {
     let all = || reported.all.iter().chain(&reported.implied);
     if all().any(|one| ignore_reason(&api.queries(None), repo, one).is_some()) {
-        // This node may not have applied the push that brought the workflow.
+        // Catch up before dropping an event: this node may not have applied the push that added its workflow.
         api.store.linearizable().await?;
     }
     let queries = api.queries(None);
@@ -196,7 +199,8 @@ async fn relevant_deliveries(
         reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
     });
     let has_listener = |one: &Delivery| ignore_reason(&queries, repo, one).is_none();
-    // Almost every push to a new repository creates a ref, so a workflow must be known to listen for that.
+    // Keep an implied event only if a workflow is known to listen for it, except for `pull_request_target`.
+    // Otherwise almost every push to a new repository would add a `create` delivery.
     let is_subscribed = |one: &Delivery| {
         let (kind, action) = (one.event.kind, &one.action);
         let has_known_listener = || queries.listens(repo, kind, action) == Some(true);
@@ -207,7 +211,7 @@ async fn relevant_deliveries(
     Ok((deliveries, reason))
 }
 
-/// Why an event cannot start a run. None if it can, or if that is not known.
+/// Returns why an event cannot start a run, or `None` if it might start one.
 fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option<String> {
     let (kind, action) = (delivery.event.kind, &*delivery.action);
     let name =
@@ -230,7 +234,7 @@ async fn accept(
     api.admit_new_jobs().inspect_err(|refused| {
         count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
     })?;
-    // The forge's digest covers event and body; keys are per repository.
+    // The forge's digest covers only the event and the body. Add the repository to keep repositories apart.
     let mut digest = Sha256::new();
     digest.update(repo.to_string());
     digest.update(delivery.digest);
@@ -255,8 +259,8 @@ async fn accept(
     }
 }
 
-/// Opens the repository's webhook secret. If that fails, strangers learn only that signatures cannot be
-/// checked.
+/// Decrypts the repository's webhook secret. The cause of a failure is only logged, because the sender is not
+/// authenticated yet.
 fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
     let name = record.name.as_str();
     api.vault.open(name, Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
@@ -271,7 +275,7 @@ fn bad_signature() -> Problem {
     Problem::new(Code::Unauthorized, detail)
 }
 
-fn rejected(why: WebhookError) -> Problem {
+fn rejection_problem(why: WebhookError) -> Problem {
     let detail = why.to_string();
     match why {
         WebhookError::UnknownForge => Problem::invalid("headers", detail),
@@ -280,8 +284,8 @@ fn rejected(why: WebhookError) -> Problem {
     }
 }
 
-/// Whether the payload is for this repository: by its name here, or by the end of its clone URL's path. A
-/// payload that names no repository is for the one whose secret signed it.
+/// Returns whether the payload's repository matches the registered name or the end of the clone URL's path. A
+/// payload that names no repository always matches.
 fn is_for_repo(reported: &forge::Repository, repo: &domain::Repo) -> bool {
     reported.name.is_empty()
         || repo.name.as_str() == reported.name

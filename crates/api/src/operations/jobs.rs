@@ -1,4 +1,4 @@
-//! Jobs and their attempts.
+//! Lists and shows jobs and their attempts, and approves or rejects jobs that wait for a review.
 
 use domain::{Attempt, AttemptId, Command, JobId};
 use expansion::clock::now;

@@ -22,7 +22,7 @@ use crate::response::{PLAIN_TEXT, set_header};
 const OFFSET: Values = Values::Integer { min: 0, max: u64::MAX, default: Some(0) };
 const NUMBER: Values = Values::Integer { min: 0, max: u64::MAX, default: None };
 
-/// A page is held in memory, because a header says where it ends.
+/// Maximum `limit`. A page is buffered in memory, because its end offset must be sent first, in a header.
 const MAX_PAGE_BYTES: u64 = 4 << 20;
 
 struct Query {
@@ -36,7 +36,7 @@ struct Query {
 }
 
 impl Query {
-    /// Leaves out the step, which depends on the job.
+    /// Parses all parameters except `step`, which can only be resolved once the job is known.
     fn from_request(request: &Request) -> Result<Self, Problem> {
         let flag = |name| request.param::<bool>(name).map(Option::unwrap_or_default);
         let resumed = request.header("last-event-id").map(str::parse::<u64>).transpose();
@@ -127,7 +127,7 @@ async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
     let mut selection = Selection { step, ..query.selection };
     if let Some(lines) = query.tail {
         match call.api.storage.log_tail(attempt, selection, lines).await {
-            // The log may not have begun.
+            // The log may not exist yet. Follow it from the requested offset.
             Err(error) if query.follow && error.kind() == ErrorKind::NotFound => {}
             offset => selection.from = offset.map_err(Problem::unreadable_output)?,
         }
@@ -140,7 +140,7 @@ async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
         .map_err(Problem::unreadable_output)?;
     if query.events {
         let events = Events::new(steps, query.timestamps).stream(frames, query.tail.map(|_| selection.from));
-        // If the token or the node ends first, the event `end` is missing.
+        // An interrupted stream lacks the `end` event, which tells the client to reconnect.
         let events = events.take_until(call.api.stream_interrupted(call.caller));
         return Ok(Raw(response::event_stream(events.boxed())));
     }
@@ -156,19 +156,20 @@ async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
         response = response::with_content_type(Response::new(page.into()), PLAIN_TEXT);
         response.headers_mut().insert("troupe-next-offset", text.next_offset().into());
     } else {
-        // An empty piece would end the response.
+        // Skip empty chunks, which would end the response.
         let pieces = frames
             .map_ok(move |piece| text.push(&piece))
             .try_filter(|piece| future::ready(!piece.is_empty()));
         response = response::stream(pieces.boxed(), PLAIN_TEXT);
     }
     if query.download {
-        set_header(&mut response, header::CONTENT_DISPOSITION, &attachment(attempt));
+        set_header(&mut response, header::CONTENT_DISPOSITION, &content_disposition(attempt));
     }
     Ok(Raw(response))
 }
 
-/// The file's name has only ids, so it needs no escaping.
-fn attachment(AttemptId { job, number }: AttemptId) -> String {
+/// Returns the `Content-Disposition` value for a log. The file name contains only ids, so it needs no
+/// escaping.
+fn content_disposition(AttemptId { job, number }: AttemptId) -> String {
     format!("attachment; filename=\"{job}-{number}.log\"")
 }

@@ -15,8 +15,8 @@ use crate::problem::Problem;
 operation! {
     /// List the members of the cluster
     ///
-    /// The leader reports the members. Without a leader, the answering node reports those it knows; then
-    /// there is no leader in the list, and it does not say how far members are behind.
+    /// The list comes from the leader. If there is no leader, the answering node lists the members that it
+    /// knows. No member then has the role `leader`, and `behind` is null.
     ListMembers: GET "/v1/cluster/members",
     access: Read,
     tag: "cluster",
@@ -25,7 +25,6 @@ operation! {
     handler: list_members,
 }
 
-/// The members as the leader knows them or, without a leader, as this node does.
 async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, Problem> {
     let items = call.api.store.members().await.iter().map(MemberView::from_member).collect();
     Ok(Page::complete(items))
@@ -34,8 +33,8 @@ async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, 
 operation! {
     /// Remove a member permanently
     ///
-    /// The id is never used again; the name is free at once. Its running jobs are tried again on other nodes.
-    /// If the node is running, it stops. The request is refused if no safe majority would be left.
+    /// The member's id is never used again; its name is free at once. Its running jobs are retried on other
+    /// nodes. If the node is running, it stops. The request is refused if no safe majority would be left.
     RemoveMember: DELETE "/v1/cluster/members/{member}" { member: String },
     access: Admin,
     tag: "cluster",
@@ -47,7 +46,7 @@ operation! {
 }
 
 async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
-    let member = find(call, call.request.path_values.get("member")).await?;
+    let member = find_member(call, call.request.path_values.get("member")).await?;
     let storage = storage::at_risk(call, member.id).await?;
     call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await?;
     Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })
@@ -67,7 +66,7 @@ operation! {
 async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeader, Problem> {
     let dto::TransferLeader { to } = call.body().await?;
     let to = match to {
-        Some(name) => Some(find(call, &name).await?.id),
+        Some(name) => Some(find_member(call, &name).await?.id),
         None => None,
     };
     let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await?;
@@ -76,7 +75,7 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
     Ok(NewLeader { leader: leader.to_string(), name: name.unwrap_or_default() })
 }
 
-async fn find(call: &Context<'_>, text: &str) -> Result<Member, Problem> {
+async fn find_member(call: &Context<'_>, text: &str) -> Result<Member, Problem> {
     let members = call.api.store.members().await;
     // Names take precedence: a text that is one member's name and another one's id means the name.
     let by_name = members.iter().find(|member| member.name == text);

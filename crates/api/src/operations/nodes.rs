@@ -1,4 +1,4 @@
-//! Nodes and the state of the cluster.
+//! Lists and drains nodes, and reports the cluster's state and health.
 
 use std::sync::Arc;
 
@@ -53,9 +53,9 @@ async fn get_node(call: &Call<'_, GetNode>) -> Result<NodeView, Problem> {
 operation! {
     /// Stop or allow new placements on a node
     ///
-    /// Jobs that are running may finish. If there is a deadline, the node then ends those that are left, and
-    /// they go to the front of the queue; this does not count as a lost attempt. A new request replaces the
-    /// deadline.
+    /// Running jobs may finish. If there is a deadline, the node stops the jobs that still run at that time,
+    /// and they go to the front of the queue; this does not count as a lost attempt. A later request replaces
+    /// the deadline.
     DrainNode: POST "/v1/nodes/{node}/drain" { node: String },
     access: Admin,
     tag: "cluster",
@@ -96,7 +96,6 @@ operation! {
     handler: list_actors,
 }
 
-/// The actors of this node, supervised ones first.
 async fn list_actors(call: &Call<'_, ListActors>) -> Result<Page<ActorView>, Problem> {
     let runners = call.api.runners.statuses().into_iter().map(ActorView::from);
     let items: Vec<_> = call.api.actors.actors().into_iter().map(ActorView::from).chain(runners).collect();
@@ -121,9 +120,10 @@ async fn get_cluster(call: &Call<'_, GetCluster>) -> Result<ClusterView, Problem
 }
 
 operation! {
-    /// Check whether the cluster is well
+    /// Check the health of the cluster
     ///
-    /// The answering node asks all others. That needs no leader, and takes a few seconds at most.
+    /// The answering node asks all other nodes for their status. This needs no leader, and takes a few
+    /// seconds at most.
     GetHealth: GET "/v1/health",
     access: Read,
     tag: "cluster",

@@ -25,8 +25,9 @@ async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Resu
     Ok(Page::complete(call.queries().rule_views()))
 }
 
-/// The name in the path, and the target of the rule if it exists, even if another node has just stored it.
-async fn find(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
+/// Returns the rule name from the path, and the rule's target if the rule exists. Catches up with the leader
+/// first, because another node may just have stored the rule.
+async fn find_rule(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
     let name: Arc<str> = call.request.path_values.get("name").into();
     call.api.store.linearizable().await?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
@@ -49,12 +50,12 @@ operation! {
 
 async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
     let input = call.body().await?;
-    let (name, before) = find(call).await?;
+    let (name, before) = find_rule(call).await?;
     let existed = before.is_some();
     if input.url.is_some() {
         call.api.may_seal()?;
     }
-    let (target, secret) = target(&call.api.notify, &name, &input, before)?;
+    let (target, secret) = build_target(&call.api.notify, &name, &input, before)?;
     let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
     let is_on = |when| input.on.as_ref().is_none_or(|on| on.contains(&when));
     let rule = NotificationRule {
@@ -69,8 +70,8 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
     Ok(PutRuleReply { name: name.to_string(), existed, secret })
 }
 
-/// Where the messages go, and the secret if it was created here.
-fn target(
+/// Builds the rule's target. Also returns the signing secret if this call generated it.
+fn build_target(
     settings: &notify::Settings,
     name: &str,
     input: &PutRule,
@@ -89,8 +90,9 @@ fn target(
         (Some(url), None, []) => {
             let created = notify::new_secret();
             Ok(match (settings.webhook_target(name, url, &created)?, before) {
-                // With a new secret, the receiver would refuse all messages after a mere change of branches.
-                // Only a secret whose key is lost is replaced.
+                // Keep the old secret if the server is unchanged. Otherwise the receiver would refuse all
+                // messages after any edit of the rule. Replace the secret only if it can no longer be
+                // decrypted.
                 (
                     NotificationTarget::Webhook { server, url, .. },
                     Some(NotificationTarget::Webhook { server: old, secret, .. }),
@@ -127,7 +129,7 @@ async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Re
 operation! {
     /// Send a test message
     ///
-    /// The node that answers tries once, and waits up to 15 seconds for the receiver.
+    /// The answering node sends the message once, and waits up to 15 seconds for the receiver.
     TestNotificationRule: POST "/v1/notifications/{name}/test" { name: String },
     access: Admin,
     tag: "events",
@@ -137,7 +139,7 @@ operation! {
 }
 
 async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
-    let (name, target) = find(call).await?;
+    let (name, target) = find_rule(call).await?;
     let target = target.ok_or_else(|| Problem::not_found("notification rule", &name))?;
     let notify = call.queries().notify_settings(&call.api.notify);
     let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());

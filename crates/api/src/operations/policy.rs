@@ -27,7 +27,7 @@ async fn get_queue_policy(call: &Call<'_, GetQueuePolicy>) -> Result<QueuePolicy
 operation! {
     /// Replace the queue's policy
     ///
-    /// A lower limit stops no job. It holds back new ones until enough have ended.
+    /// Lowering a limit does not stop running jobs. New jobs wait until enough jobs have ended.
     PutQueuePolicy: PUT "/v1/queue/policy",
     access: Admin,
     tag: "queue",
@@ -54,7 +54,8 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
     Ok(PutPolicyReply { warnings })
 }
 
-/// Finds names that may be misspelled. They are allowed, because repositories and nodes may come later.
+/// Warns about names that match nothing and may be misspelled. They are not errors, because the repository or
+/// node may be added later.
 fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
     let repos: BTreeSet<_> = queries.repo_names().map(|(name, _)| name.as_str()).collect();
     let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
@@ -81,7 +82,7 @@ fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
     warnings
 }
 
-/// Finds sizes whose jobs would wait for a larger node.
+/// Warns about job sizes that no current node is large enough for.
 fn oversized_machines(queries: &Queries, policy: &Policy) -> Vec<String> {
     let fits = |machine: &Machine| {
         let mut all = queries.nodes().map(|(_, node)| node.capacity.resources);
@@ -94,7 +95,7 @@ fn oversized_machines(queries: &Queries, policy: &Policy) -> Vec<String> {
     tables.map(|(table, _)| format!("{table}: no node has that many CPUs and that much memory")).collect()
 }
 
-/// In many other systems, 0 means no limit.
+/// Warns about limits of 0, which allow no jobs here but mean "no limit" in many other systems.
 fn zero_limits(policy: &Policy) -> Vec<String> {
     let fixed =
         [("cluster", policy.cluster), ("defaults", policy.defaults.limits), ("ad_hoc", policy.ad_hoc.limits)];

@@ -43,7 +43,7 @@ operation! {
 
 async fn explain_job(call: &Call<'_, ExplainJob>) -> Result<WhyView, Problem> {
     let id = call.path_job()?;
-    // The job may have been submitted a moment ago.
+    // Catch up with the leader: the job may have been submitted through another node a moment ago.
     if call.queries().job(id).is_none() {
         call.api.store.linearizable().await?;
     }

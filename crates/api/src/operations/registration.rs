@@ -1,5 +1,5 @@
-//! Checks the registration of a repository, seals its secrets, and fills in omitted fields from the existing
-//! one.
+//! Validates a repository's registration, encrypts its secrets, and fills in omitted fields from the existing
+//! registration.
 
 use domain::{
     CheckSettings, CloneCredential, ForgeAccess, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings,
@@ -13,10 +13,10 @@ use crate::problem::{Code, Problem};
 use crate::services::Api;
 
 const MAX_TOKEN_BYTES: usize = 4096;
-/// Limit for a private SSH key, in bytes.
+/// Maximum size of a private SSH key.
 const MAX_KEY_BYTES: usize = 16 * 1024;
 
-/// The checked registration to propose.
+/// A validated registration, ready to be proposed.
 pub(super) struct CheckedRegistration {
     pub(super) clone_url: String,
     pub(super) webhook_secret: Sealed,
@@ -60,7 +60,8 @@ pub(super) fn merge(
             Some(status_api(input, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
         }
     };
-    // Other people may push to another repository.
+    // Inherit the security settings only if the URL still leads to the same repository. Different people may
+    // be able to push to another repository.
     let same = before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
     let approve_forks = input.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
     let docker = input.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
@@ -96,7 +97,8 @@ pub(super) fn merge(
     })
 }
 
-/// The settings of a new repository. Earlier releases cannot read them.
+/// Returns the trust settings for a new repository. They are strict only if the cluster has release 0.3
+/// (`is_third`), because earlier releases cannot read the strict settings.
 fn strict_trust(is_third: bool) -> TrustSettings {
     TrustSettings {
         submodules: is_third.then(Vec::new),
@@ -106,7 +108,7 @@ fn strict_trust(is_third: bool) -> TrustSettings {
 }
 
 fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
-    // People copy what `.gitmodules` has.
+    // Accept URLs as well as paths, because people copy them from `.gitmodules`.
     let submodule_path = |text: &String| match url.submodule(text) {
         Some(other) if other.has_same_origin(url) => Ok(other.repository()),
         Some(other) => {
@@ -127,7 +129,7 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
     })
 }
 
-/// Seals a text. Fails if this node has no key for that, or the wrong one.
+/// Encrypts a secret. Fails if this node has no key, or a key that the other nodes lack.
 pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
     api.may_seal()?;
     let sealed = api.vault.seal(repo, purpose, text);
@@ -176,8 +178,8 @@ fn clone_credential(
     }
 }
 
-/// Keeps the existing credential, unless the request removes it. It must only be sent to the server that it
-/// was given for.
+/// Keeps the existing credential, unless the request removes it. Fails if the clone URL's server has changed,
+/// because a credential must only be sent to the server that it was given for.
 fn existing_credential(
     url: &CloneUrl,
     input: &PutRepo,

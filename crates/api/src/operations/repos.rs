@@ -1,4 +1,4 @@
-//! Repositories.
+//! Lists, registers and removes repositories, and lists their workflows.
 
 use std::time::Duration;
 
@@ -55,8 +55,8 @@ async fn get_repo(call: &Call<'_, GetRepo>) -> Result<RepoView, Problem> {
 operation! {
     /// List the workflows of the default branch
     ///
-    /// The list is read at each push to that branch. If a repository named `NAME/workflows` is registered,
-    /// this path means that repository, unless `NAME` is written with `%2F`.
+    /// The list is updated on each push to the default branch. If a repository named `NAME/workflows` is
+    /// registered, this path refers to that repository instead, unless `NAME` is written with `%2F`.
     ListWorkflows: GET "/v1/repos/{repo}/workflows" { repo: String },
     access: Read,
     tag: "repositories",
@@ -95,10 +95,10 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     let input = call.body().await?;
     check_labels(input.labels.as_deref().unwrap_or_default())
         .map_err(|why| Problem::invalid("labels", why))?;
-    // Omitted fields keep their current values, even if another node changed them last. If the repository is
-    // changed in the meantime, the command is refused.
+    // Catch up first, so that omitted fields keep their latest values. The command is refused if the
+    // repository changes between this read and the commit.
     call.api.store.linearizable().await?;
-    await_first_release(call).await;
+    wait_for_agreed_release(call).await;
     let (old_id, before) = call.queries().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
     if input.renamed && before.is_none() {
         return Err(Problem::invalid(
@@ -144,9 +144,9 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     }
 }
 
-/// A new cluster agrees on its release a moment after it is ready. A repository that is registered before that would
-/// keep the open settings of the first release.
-async fn await_first_release(call: &Context<'_>) {
+/// Waits briefly until a new cluster has agreed on its release, which happens just after it becomes ready. A
+/// repository registered before that would keep the permissive defaults of release 0.1.
+async fn wait_for_agreed_release(call: &Context<'_>) {
     let is_about_to_agree = || {
         let queries = call.queries();
         let is_current =
@@ -159,7 +159,7 @@ async fn await_first_release(call: &Context<'_>) {
     }
 }
 
-/// Names of the secrets of a repository and its environments.
+/// Returns the names of a repository's secrets, with environment secrets as `ENVIRONMENT/NAME`.
 fn secret_names(call: &Context<'_>, name: &RepoName) -> Vec<String> {
     let queries = call.queries();
     let Some((repo, _)) = queries.find_repo(name) else { return Vec::new() };

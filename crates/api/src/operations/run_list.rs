@@ -14,9 +14,9 @@ use crate::problem::Problem;
 use crate::query::Queries;
 use crate::request::Request;
 
-/// Runs to examine before other tasks get a turn.
+/// Number of runs to scan before yielding to other tasks.
 const RUNS_PER_TURN: usize = 512;
-/// Limit for the words of a search. Each is looked for in every run.
+/// Bounds the cost of a search, which looks for every word in every run.
 const MAX_SEARCH_WORDS: usize = 20;
 
 operation! {
@@ -67,7 +67,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
     let queries = call.queries();
     let filter = RunFilter::from_request(&queries, call.request)?;
-    let id = prefix(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
+    let id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
     let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
     let mut found = Vec::new();
@@ -75,14 +75,15 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
         let end =
             cursor.filter(|cursor| cursor <= ids.end()).map_or(Bound::Included(*ids.end()), Bound::Excluded);
         for (seen, (id, run)) in queries.runs_until(end).rev().enumerate() {
-            // One run more than the limit shows that there is a next page.
+            // Collect one run beyond the limit to find out whether there is a next page.
             if id < ids.start() || found.len() > limit {
                 break;
             }
             if filter.passes(run) {
                 found.push((*id, queries.brief_run_view(*id, run)));
             }
-            // Unlike a scan on another thread, this one ends when the client goes away.
+            // Yield instead of scanning on a blocking thread, so that the scan stops if the client
+            // disconnects.
             if (seen + 1) % RUNS_PER_TURN == 0 {
                 tokio::task::yield_now().await;
             }
@@ -91,7 +92,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     Ok(Page::take(limit, found.into_iter()))
 }
 
-/// What a run must match. Empty texts and lists match every run.
+/// The filters of a run list. Empty strings and lists match every run.
 struct RunFilter {
     /// `Some(None)` for a repository that is not registered.
     repo: Option<Option<RepoId>>,
@@ -99,7 +100,7 @@ struct RunFilter {
     event: Option<&'static str>,
     number: Option<u64>,
     branch: String,
-    // The rest is in lower case.
+    // The remaining fields are in lower case.
     commit: String,
     workflow: String,
     senders: Vec<String>,
@@ -123,9 +124,9 @@ impl RunFilter {
             event: request.choice("event", EVENTS)?,
             number: request.param("number")?,
             branch: text("branch")?,
-            commit: prefix(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
+            commit: prefix_param(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
             workflow: text("workflow")?.to_lowercase(),
-            senders: senders(queries, &text("sender")?.to_lowercase()),
+            senders: matching_senders(queries, &text("sender")?.to_lowercase()),
             words,
         })
     }
@@ -169,8 +170,9 @@ fn file_name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
-/// The senders that a name can mean. Runs record a token by its id, but people know it by its name.
-fn senders(queries: &Queries, name: &str) -> Vec<String> {
+/// Returns the sender values that match a user or token name. Runs record a token by its id, but people
+/// search by its name.
+fn matching_senders(queries: &Queries, name: &str) -> Vec<String> {
     if name.is_empty() {
         return Vec::new();
     }
@@ -179,8 +181,8 @@ fn senders(queries: &Queries, name: &str) -> Vec<String> {
     tokens.map(|(id, _)| format!("token:{id}").to_lowercase()).chain(names.map(str::to_owned)).collect()
 }
 
-/// Reads the beginning of an id, in lower case.
-fn prefix(
+/// Reads and validates a query parameter that holds an id or commit prefix. Returns it in lower case.
+fn prefix_param(
     request: &Request,
     name: &str,
     max: usize,
@@ -194,11 +196,11 @@ fn prefix(
     Ok(text)
 }
 
-/// None if no id can begin like this.
+/// Returns the range of run ids with this prefix, or `None` if no id can have it.
 fn ids_beginning_with(prefix: &str) -> Option<RangeInclusive<RunId>> {
     match prefix.chars().next() {
         None => Some(RunId(0)..=RunId(u128::MAX)),
-        // The first character has only three bits.
+        // The first character of a ULID encodes only three bits.
         Some('0'..='7') => {
             Some(format!("{prefix:0<26}").parse().ok()?..=format!("{prefix:Z<26}").parse().ok()?)
         }

@@ -39,8 +39,8 @@ async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
     find_view(call, call.path_run().await?).await
 }
 
-/// Finds a run. It may have been created through another node a moment ago, so before answering 404, this
-/// node applies everything that was committed when the request arrived.
+/// Returns the full view of a run. Catches up with the leader before answering 404, because the run may have
+/// been created through another node a moment ago.
 pub(super) async fn find_view(call: &Context<'_>, key: RunId) -> Result<RunView, Problem> {
     let queries = call.api.queries_with(call.caller, |queries| queries.run(key).is_some()).await?;
     let run = queries.run(key).ok_or_else(|| Problem::not_found("run", &key))?;
@@ -67,7 +67,8 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Proble
     let key = call.request.idempotency_key(call.caller.token)?;
     let input = body.parse()?;
     call.api.check_disk_space()?;
-    // The image is only a hint for the planner, and must not make the submit wait for an upgrade.
+    // Omit the image hint before release 0.2. It only helps the planner, and must not delay the submit until
+    // the cluster is upgraded.
     let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
     let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
@@ -88,7 +89,7 @@ fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
     }
 }
 
-/// Checks a submit and converts it to a run of one job, with a new id.
+/// Validates an ad hoc job and converts it to a run with one job and a new id.
 pub fn new_run(input: Submit) -> Result<NewRun, Problem> {
     check_submit(&input)?;
     let requirements = input.requirements()?.stored();
@@ -176,9 +177,9 @@ fn check_submit(input: &Submit) -> Result<(), Problem> {
 operation! {
     /// Cancel a run
     ///
-    /// Jobs that have not started finish at once; running jobs are told to end. Jobs whose `if` also holds
-    /// for a cancelled run (`always()`, `cancelled()`) still run, so that they can clean up. Without `force`,
-    /// the run ends when the last of them has ended.
+    /// Jobs that have not started finish at once; running jobs are told to stop. Jobs whose `if` is true for
+    /// a cancelled run (`always()`, `cancelled()`) still run, so that they can clean up. Without `force`, the
+    /// run ends when the last of these jobs has ended.
     CancelRun: POST "/v1/runs/{run}/cancel" { run: String },
     access: Submit,
     tag: "runs",
@@ -199,8 +200,8 @@ operation! {
     /// Pause a run
     ///
     /// Jobs that have not started are held. Running containers are paused as soon as their nodes have applied
-    /// the request; `paused_at` of the job then says since when. They keep their slots, and time limits do
-    /// not count the pause. A paused run can be cancelled like any other.
+    /// the request, and each job's `paused_at` records that time. Paused jobs keep their slots, and the pause
+    /// does not count towards time limits. A paused run can be cancelled like any other.
     PauseRun: POST "/v1/runs/{run}/pause" { run: String },
     access: Submit,
     tag: "runs",
@@ -253,8 +254,8 @@ async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Proble
 operation! {
     /// Rerun a finished run as a new one
     ///
-    /// With `jobs=failed` or `job`, only the chosen jobs and all that depend on them run again. The new run
-    /// takes over the others with their outcomes, outputs and artifacts.
+    /// With `jobs=failed` or `job`, only the chosen jobs and the jobs that depend on them run again. The new
+    /// run reuses the outcomes, outputs and artifacts of the other jobs.
     RerunRun: POST "/v1/runs/{run}/rerun" { run: String },
     access: Submit,
     tag: "runs",
@@ -284,7 +285,7 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     created_run(call.change(command).await?)
 }
 
-/// None if all jobs are to run again.
+/// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.
 fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Problem> {
     let job =
         call.request.param::<String>("job")?.map(|text| call.queries().resolve_job(&text)).transpose()?;
@@ -301,10 +302,10 @@ fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Prob
 operation! {
     /// Watch a run until it ends
     ///
-    /// Streams events named `run`: the whole run as `getRun` returns it, but without annotations, at first
-    /// and after each change. Event ids are log entries. The stream ends after the event that has an outcome.
-    /// It is interrupted when the token expires or is revoked and when the node stops. After reconnecting,
-    /// the first event has the complete current state.
+    /// Streams events named `run`: one at the start, and one after each change. Each contains the whole run
+    /// as `getRun` returns it, but without annotations. Event ids are Raft log indexes. The stream ends after
+    /// the event that has an outcome. It is interrupted when the token expires or is revoked and when the
+    /// node stops. After reconnecting, the first event has the complete current state.
     WatchRun: GET "/v1/runs/{run}/events" { run: String },
     access: Read,
     tag: "runs",
@@ -313,9 +314,6 @@ operation! {
     handler: watch_run,
 }
 
-/// Sends the run's state now and after each change, until the run or the token ends. Event ids are log
-/// indices. Each event has the complete state, so a client that reconnects has missed nothing after the first
-/// one.
 async fn watch_run(call: &Call<'_, WatchRun>) -> Result<Raw, Problem> {
     let key = call.path_run().await?;
     let mut last = RunView { annotations: Vec::new(), ..find_view(call, key).await? };

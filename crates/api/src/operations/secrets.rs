@@ -1,5 +1,5 @@
-//! Secrets of repositories and of their environments. They are stored sealed, listed by name, and never
-//! shown.
+//! Lists, stores and removes the secrets of repositories and environments. Values are stored encrypted, and
+//! are never returned.
 
 use domain::{Command, PutEnvironmentSecret, PutLimitedSecret, RemoveEnvironmentSecret, RepoName};
 use secrets::Purpose;
@@ -18,7 +18,7 @@ const ENVIRONMENT: Parameter = any_text(
     "production",
 );
 
-/// Limit for the name of a secret or variable, in bytes.
+/// Maximum length of a secret or variable name.
 const MAX_NAME_BYTES: usize = 255;
 
 operation! {
@@ -39,7 +39,7 @@ async fn list_secrets(call: &Call<'_, ListSecrets>) -> Result<SecretNames, Probl
 }
 
 operation! {
-    /// Store a secret for a repository's jobs, sealed
+    /// Store an encrypted secret for a repository's jobs
     PutSecret: PUT "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
     access: Admin,
     tag: "repositories",
@@ -110,8 +110,9 @@ async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, P
     Ok(SecretRemoved { removed: name })
 }
 
-/// The name of a secret or variable from the path. The rules are GitHub's: upper-case letters, digits and
-/// `_`; the prefix `GITHUB_` is reserved, except for `GITHUB_TOKEN`, which no forge provides here.
+/// Reads and validates a secret or variable name from the path. GitHub's rules apply: upper-case letters,
+/// digits and `_`, and no `GITHUB_` prefix. A secret may be named `GITHUB_TOKEN`, because no forge supplies
+/// that token to Troupe.
 pub(super) fn setting_name(request: &Request, what: &'static str) -> Result<String, Problem> {
     let name: String = request.path_param(what)?;
     let first = |c: char| c.is_ascii_uppercase() || c == '_';

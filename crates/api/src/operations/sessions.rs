@@ -1,4 +1,4 @@
-//! Creates and finds the sessions of browsers, and one-time links that start one (docs/adr/0026).
+//! Creates and looks up browser sessions and one-time sign-in links (docs/adr/0026).
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,10 +13,10 @@ use crate::dto::SignInLink;
 use crate::problem::{Code, Problem, expect_done};
 use crate::services::Api;
 
-/// How long a link from the API can be used: one hour.
+/// How long a sign-in link from the API stays valid: one hour.
 const LINK_LIFETIME_MILLIS: u64 = 3600 * 1000;
 
-/// A valid session or link.
+/// A valid session or sign-in link, with the token that it belongs to.
 pub struct SignedIn {
     pub key: Digest,
     pub session: Session,
@@ -27,7 +27,7 @@ fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
     bytes.iter().zip(pad).map(|(byte, pad)| byte ^ pad).collect()
 }
 
-/// Finds the session or link for the code that a browser has sent.
+/// Finds the session or sign-in link for the code that a browser has sent.
 pub async fn find(api: &Api, code: &str) -> Result<Option<SignedIn>, Problem> {
     let key = auth::hash(code);
     // Another node may have created the session a moment ago.
@@ -44,7 +44,7 @@ fn authenticate(state: &ClusterState, key: Digest, code: &str) -> Option<SignedI
     Some(SignedIn { key, session, caller })
 }
 
-/// Creates a session, or a link if `link_until` is set. Returns the code for the browser.
+/// Creates a session, or a sign-in link if `link_until` is set. Returns the code for the browser.
 pub async fn open(
     api: &Api,
     caller: &Caller,
@@ -56,7 +56,8 @@ pub async fn open(
     let code = URL_SAFE_NO_PAD.encode(xor(secret, &pad));
     let command = OpenSession { key: auth::hash(&code), pad, link_until, from };
     let mut reply = api.change(caller, command.clone().into()).await;
-    // Retry once: browsers switch nodes right after a leader fails, and their link works only one time.
+    // Retry once if the outcome is unknown. Browsers switch nodes just after a leader fails, and cannot retry
+    // themselves because a sign-in link works only once.
     if reply.as_ref().is_err_and(|problem| problem.code == Code::OutcomeUnknown) {
         reply = api.change(caller, command.into()).await;
     }

@@ -1,4 +1,4 @@
-//! Shows how well logs, artifacts and caches are protected.
+//! Reports the replication status of logs, artifacts and caches, and forgets lost ones.
 
 use domain::NodeId;
 use replication::ClusterStorage;
@@ -62,7 +62,7 @@ async fn get_lost_output(call: &Call<'_, GetLostOutput>) -> Result<LostOutputVie
 operation! {
     /// Forget the logs, artifacts and caches of which no member has a copy
     ///
-    /// Their runs stay. What a lost node has is not forgotten until that node is removed.
+    /// Their runs are kept. Data on a lost node is not forgotten until that node is removed.
     ForgetLostOutput: DELETE "/v1/storage/lost",
     access: Admin,
     tag: "cluster",
@@ -82,7 +82,7 @@ async fn lost_output(call: &Context<'_>) -> Result<LostOutputView, Problem> {
     count(call, |queries, _| queries.lost_output_view(MAX_LOST_ITEMS)).await
 }
 
-/// Counting visits every blob, so it must not hold up other requests.
+/// Runs `count` on a blocking thread, because it visits every blob and must not delay other requests.
 async fn count<T: Send + 'static>(
     call: &Context<'_>,
     count: impl FnOnce(&Queries, &ClusterStorage) -> T + Send + 'static,

@@ -12,7 +12,7 @@ use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenView};
 use crate::page::Page;
 use crate::problem::Problem;
 
-/// Default lifetime of a join token, in seconds.
+/// Default lifetime of a join token.
 const JOIN_TOKEN_SECONDS: u64 = 3600;
 
 operation! {
@@ -64,7 +64,7 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
     Ok(CreatedToken { id: id.to_string(), token: secret })
 }
 
-/// Creates a token with which one node can join the cluster.
+/// Creates a token that lets one node join the cluster.
 async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken, Problem> {
     let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
     // A node that joins contacts one of these addresses. The leader comes first.

@@ -1,4 +1,5 @@
-//! Variables of repositories and of their environments: the values of `vars` in workflows. They are not secret.
+//! Lists, stores and removes the variables of repositories and environments. Workflows read them as `vars`.
+//! They are not secret.
 
 use domain::{Command, PutEnvironmentVariable, RemoveEnvironmentVariable};
 

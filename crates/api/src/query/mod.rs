@@ -15,7 +15,7 @@ use crate::problem::Problem;
 #[derive(Clone)]
 pub struct Queries {
     state: Arc<ClusterState>,
-    /// None for a request without a token, such as a webhook.
+    /// The caller's token. `None` for a request without a token, such as a webhook.
     viewer: Option<TokenId>,
 }
 
@@ -24,12 +24,13 @@ impl Queries {
         Self { state, viewer }
     }
 
-    /// Runs a search through whole tables away from the threads that answer requests.
+    /// Runs an expensive query, such as a full table scan, on a blocking thread.
     pub async fn scan<T: Send + 'static>(
         &self,
         search: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        // Anyone can ask for badges, which must not use up the threads that read logs.
+        // Limit concurrent scans. Anyone can request badges, and their scans must not use up the blocking
+        // threads that also read logs.
         static SCAN_PERMITS: Semaphore = Semaphore::const_new(2);
         let (queries, permit) = (self.clone(), SCAN_PERMITS.acquire().await.map_err(Problem::internal)?);
         let search = move || {

@@ -1,4 +1,4 @@
-//! Queries that return records of the state.
+//! Queries that return domain records from the replicated state.
 
 use std::ops::Bound;
 
@@ -12,13 +12,12 @@ use storage::artifacts::catalog::{self, ListedArtifact};
 use super::Queries;
 use crate::problem::{Code, Problem};
 
-/// The cluster.
 impl Queries {
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.state.cluster
     }
 
-    /// The time of the last applied command.
+    /// Returns the time of the last applied command.
     pub fn cluster_time(&self) -> Timestamp {
         self.state.now
     }
@@ -27,12 +26,12 @@ impl Queries {
         self.state.release
     }
 
-    /// The name of the caller's token.
+    /// Returns the name of the caller's token.
     pub fn viewer_name(&self) -> Option<&str> {
         Some(&self.state.tokens.get(&self.viewer?)?.name)
     }
 
-    /// The name of the token for `token:ID`, else the sender as it is.
+    /// Returns the token's name if `sender` is a known `token:ID`. Otherwise returns `sender` unchanged.
     pub fn sender_name<'a>(&'a self, sender: &'a str) -> &'a str {
         self.state.token_of_sender(sender).map_or(sender, |token| &token.name)
     }
@@ -46,7 +45,6 @@ impl Queries {
     }
 }
 
-/// Nodes.
 impl Queries {
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.state.nodes.get(&id)
@@ -83,7 +81,7 @@ impl Queries {
         self.state.node_properties(id)
     }
 
-    /// The resources and slots that jobs have reserved.
+    /// Returns the resources and the number of slots that jobs have reserved on a node.
     pub fn node_usage(&self, id: NodeId) -> (Resources, u16) {
         self.state.used(id)
     }
@@ -93,7 +91,6 @@ impl Queries {
     }
 }
 
-/// Repositories.
 impl Queries {
     pub fn repo(&self, id: RepoId) -> Option<&Repo> {
         self.state.repos.get(&id)
@@ -115,7 +112,8 @@ impl Queries {
         self.state.triggers.get(&repo).map(|triggers| -> &Triggers { triggers })
     }
 
-    /// Whether a workflow of the default branch runs for an event. None if that is not known.
+    /// Returns whether a workflow on the default branch is triggered by an event, or `None` if that is
+    /// unknown.
     pub(crate) fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
         self.state.has_listener(repo, kind, action)
     }
@@ -124,12 +122,12 @@ impl Queries {
         self.state.environments_of(repo)
     }
 
-    /// Ignores the case of the name.
+    /// Finds an environment by name, ignoring case.
     pub(crate) fn environment(&self, repo: RepoId, name: &str) -> Option<&Environment> {
         self.environments(repo).find(|known| known.name.to_lowercase() == name.to_lowercase())
     }
 
-    /// Fails with `NotFound` if there is a name, and no environment has it.
+    /// Fails with `NotFound` if `name` is set and the repository has no such environment.
     pub(crate) fn require_environment(&self, repo: RepoId, name: Option<&str>) -> Result<(), Problem> {
         let Some(name) = name.filter(|name| self.environment(repo, name).is_none()) else { return Ok(()) };
         let detail = format!("no environment {name:?}; register it first with `troupe environment set`");
@@ -155,7 +153,7 @@ impl Queries {
         self.state.deliveries.get(&id)
     }
 
-    /// Newest first.
+    /// Returns the delivery ids up to `end`, newest first.
     pub(crate) fn delivery_ids(
         &self,
         end: Bound<DeliveryId>,
@@ -168,7 +166,7 @@ impl Queries {
         }
     }
 
-    /// Oldest first.
+    /// Returns the deliveries that are not expanded yet, oldest first.
     pub fn pending_deliveries(&self) -> impl Iterator<Item = (DeliveryId, &Delivery)> {
         self.state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, self.delivery(*id)?)))
     }
@@ -178,13 +176,12 @@ impl Queries {
     }
 }
 
-/// Runs.
 impl Queries {
     pub fn run(&self, id: RunId) -> Option<&Run> {
         self.state.runs.get(&id)
     }
 
-    /// Oldest first.
+    /// Returns all runs, oldest first.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
         self.state.runs.iter()
     }
@@ -209,7 +206,7 @@ impl Queries {
         self.state.jobs_of(run)
     }
 
-    /// The jobs that may still run after the run is cancelled.
+    /// Returns the jobs that may still run after the run is cancelled.
     pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
         self.state.jobs_surviving_cancel(run)
     }
@@ -219,18 +216,17 @@ impl Queries {
     }
 }
 
-/// Jobs.
 impl Queries {
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.state.jobs.get(&id)
     }
 
-    /// Oldest first.
+    /// Returns all jobs, oldest first.
     pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &Job)> {
         self.state.jobs.iter()
     }
 
-    /// Parses `RUN.INDEX`, where the run may be a number.
+    /// Parses a job id, `RUN.INDEX`. `RUN` may also be the run's `github.run_id`.
     pub(crate) fn resolve_job(&self, text: &str) -> Result<JobId, Problem> {
         match text.split_once('.').map(|(run, index)| (run.parse(), index.parse())) {
             Some((Ok(key @ RunKey::Number(_)), Ok(index))) => {
@@ -261,7 +257,7 @@ impl Queries {
         Ok(self.state.check_open_limits(repo, new_jobs)?)
     }
 
-    /// The job of an earlier run whose results this one took over.
+    /// Returns the job of an earlier run whose results a partial rerun reused for this job.
     pub fn reused_from(&self, id: JobId) -> Option<JobId> {
         self.state.reused.get(&id).copied()
     }

@@ -38,7 +38,7 @@ impl Queries {
             .collect()
     }
 
-    /// This node's settings, with the values that the cluster has agreed on.
+    /// Returns this node's notification settings, overridden by the values that the cluster has agreed on.
     pub(crate) fn notify_settings(&self, own: &notify::Settings) -> notify::Settings {
         own.with_cluster_settings(&self.state)
     }
@@ -82,7 +82,7 @@ impl Queries {
         Ok(SecretNames { limits: limits.collect(), names })
     }
 
-    /// The variables of an environment, or those of the repository itself.
+    /// Returns an environment's variables, or the repository's own variables if `environment` is `None`.
     pub(crate) fn variable_views(
         &self,
         repo: RepoId,
@@ -105,12 +105,12 @@ impl Queries {
         DeliveryView::from_state(&self.state, id, delivery)
     }
 
-    /// Without jobs.
+    /// Returns the view of a run without its jobs.
     pub(crate) fn brief_run_view(&self, id: RunId, run: &Run) -> RunView {
         RunView::brief(&self.state, id, run)
     }
 
-    /// Without annotations.
+    /// Returns the view of a run with its jobs, but without annotations.
     pub(crate) fn run_view_with_jobs(&self, id: RunId, run: &Run) -> RunView {
         RunView::with_jobs(&self.state, id, run)
     }
@@ -128,7 +128,8 @@ impl Queries {
         all.map(|artifact| RunArtifactView::from_state(state, artifact)).collect()
     }
 
-    /// Returns a function that builds views of jobs. They share the work of explaining why jobs wait.
+    /// Returns a function that builds job views. All views share one `WaitExplainer`, which saves repeated
+    /// work.
     pub fn job_viewer(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
         let waits = WaitExplainer::new(&self.state, now);
         move |id, job| JobView::from_state(&self.state, &waits, id, job)
@@ -147,7 +148,7 @@ impl Queries {
         Page::take(page.limit, matching.map(|(id, job)| (*id, view(*id, job))))
     }
 
-    /// Without files, whose lists are not in the state.
+    /// Returns the view of an attempt with empty `artifacts`, because the file lists are not in the state.
     pub(crate) fn attempt_view(&self, id: AttemptId, attempt: &Attempt) -> AttemptView {
         AttemptView::from_state(&self.state, id, attempt)
     }

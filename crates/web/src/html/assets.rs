@@ -1,6 +1,6 @@
-//! The style sheets, scripts and icon that are part of the binary.
+//! The style sheets, scripts and icon that are embedded in the binary.
 
-/// A file below `/assets/`.
+/// A static file that is served under `/assets/`.
 #[derive(Debug)]
 pub struct Asset {
     pub name: &'static str,
@@ -21,13 +21,13 @@ macro_rules! asset {
     };
 }
 
-/// What every page loads.
+/// The assets that every page loads.
 pub(crate) const COMMON: &[Asset] =
     &[asset!("app.css", CSS), asset!("app.js", JAVASCRIPT), asset!("icon.svg", "image/svg+xml")];
 
-/// What the page of a job loads.
+/// The additional assets of a job's log page.
 pub const LOG: &[Asset] = &[asset!("log.css", CSS), asset!("log.js", JAVASCRIPT)];
-/// Enough for an excerpt of a log.
+/// Only the log's style sheet, for pages that show log excerpts.
 pub const LOG_STYLE: &[Asset] = LOG.split_at(1).0;
 
 #[must_use]
@@ -36,7 +36,8 @@ pub fn find(name: &str) -> Option<&'static Asset> {
 }
 
 impl Asset {
-    /// Changes with the text, so that browsers may keep each version for ever.
+    /// Returns a checksum of the content. It is part of the asset's URL, so browsers can cache the asset for
+    /// ever.
     #[must_use]
     pub fn version(&self) -> String {
         format!("{:08x}", crc32fast::hash(self.text.as_bytes()))

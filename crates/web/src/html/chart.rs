@@ -6,10 +6,9 @@ use maud::{Markup, html};
 
 use crate::html::Status;
 
-/// One column of a chart.
 #[derive(Debug, Clone)]
 pub struct Column {
-    /// Stacked from the bottom, each in the colour of its status.
+    /// The segments of the column from bottom to top. Each is drawn in the colour of its status.
     pub parts: Vec<(Status, u64)>,
     pub tooltip: String,
 }
@@ -20,12 +19,11 @@ impl Column {
     }
 }
 
-/// A chart of a period that ends now.
+/// A bar chart over a time period that ends now.
 #[derive(Debug, Clone)]
 pub struct Chart<'a> {
-    /// Says in words what the chart shows.
     pub caption: &'a str,
-    /// Label of the left end.
+    /// Label for the left end of the time axis, such as "1 hour ago".
     pub since: &'a str,
     pub unit: fn(u64) -> String,
     pub columns: &'a [Column],
@@ -60,7 +58,7 @@ impl Chart<'_> {
     }
 }
 
-/// Each part that is not empty, with the sum up to it.
+/// Returns each non-zero segment as its status, its value, and the running total including that value.
 fn stacked(parts: &[(Status, u64)]) -> impl Iterator<Item = (Status, u64, u64)> {
     parts.iter().filter(|(_, value)| *value > 0).scan(0, |sum, (status, value)| {
         *sum += value;
@@ -68,7 +66,7 @@ fn stacked(parts: &[(Status, u64)]) -> impl Iterator<Item = (Status, u64, u64)> 
     })
 }
 
-/// A part of a job's time.
+/// One segment of a job's timeline bar, such as "queued" or "running".
 #[derive(Debug, Clone)]
 pub struct Phase {
     pub name: &'static str,
@@ -76,7 +74,8 @@ pub struct Phase {
     pub time: Range<u64>,
 }
 
-/// Draws phases within the time of the whole run. Their times come from several clocks and are cut to fit.
+/// Draws a job's phases on a bar that spans the whole run. The times come from different nodes' clocks, so
+/// they are clamped to `whole`.
 #[must_use]
 pub fn timeline(whole: &Range<u64>, phases: &[Phase]) -> Markup {
     let length = whole.end.saturating_sub(whole.start);

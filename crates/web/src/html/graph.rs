@@ -1,4 +1,4 @@
-//! Draws jobs from left to right, each after those that it needs.
+//! Draws a run's dependency graph from left to right, with each job after the jobs that it needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,22 +15,22 @@ const ROW_GAP: usize = 16;
 #[derive(Debug, Clone)]
 pub struct Node {
     pub name: String,
-    /// The second line.
+    /// Text shown below the name.
     pub detail: String,
     pub status: Status,
     pub href: String,
-    /// Stands for several jobs.
+    /// True if the node represents a group of jobs, such as a matrix.
     pub is_group: bool,
-    /// Positions of other nodes, without cycles.
+    /// Indexes of the nodes that this node depends on. The dependencies must not form a cycle.
     pub needs: Vec<usize>,
 }
 
 struct Layout {
     columns: Vec<usize>,
-    /// What each node needs, without what follows from its other needs.
+    /// Each node's dependencies, without those that are implied transitively.
     needs: Vec<Vec<usize>>,
-    /// The middle of a node in its own column, and of its line in each later column that it crosses. Lines have
-    /// rows of their own, so that they never pass behind a node.
+    /// Y coordinates by (node, column): the centre of a node in its own column, and its outgoing edge in each
+    /// later column that the edge crosses. Edges get their own rows, so that they never pass behind a node.
     middles: BTreeMap<(usize, usize), usize>,
     height: usize,
 }
@@ -86,21 +86,21 @@ impl Layout {
         self.columns.iter().copied().max().unwrap_or(0)
     }
 
-    /// The heights at which the lines to a node, or its own line, leave the column before.
-    fn sources(&self, node: usize, column: usize) -> Vec<usize> {
+    /// Returns the y coordinates in the previous column of the edges that lead to (`node`, `column`).
+    fn edge_start_ys(&self, node: usize, column: usize) -> Vec<usize> {
         let from = if self.columns[node] == column { self.needs[node].clone() } else { vec![node] };
         from.into_iter().filter_map(|source| self.middles.get(&(source, column - 1)).copied()).collect()
     }
 
     fn preferred_middle(&self, node: usize, column: usize) -> usize {
-        self.sources(node, column).into_iter().min().unwrap_or(0)
+        self.edge_start_ys(node, column).into_iter().min().unwrap_or(0)
     }
 
-    fn lines(&self) -> String {
+    fn edge_path(&self) -> String {
         let lines = self.middles.iter().flat_map(|(&(node, column), &y)| {
             let across = if self.columns[node] == column { 0 } else { WIDTH };
-            self.sources(node, column).into_iter().map(move |from| {
-                let x = left(column);
+            self.edge_start_ys(node, column).into_iter().map(move |from| {
+                let x = column_x(column);
                 let (start, bend) = (x - COLUMN_GAP, x - COLUMN_GAP / 2);
                 format!("M{start} {from}C{bend} {from} {bend} {y} {x} {y}h{across}")
             })
@@ -109,7 +109,7 @@ impl Layout {
     }
 }
 
-fn left(column: usize) -> usize {
+fn column_x(column: usize) -> usize {
     ROW_GAP + column * (WIDTH + COLUMN_GAP)
 }
 
@@ -118,11 +118,12 @@ pub fn draw(nodes: &[Node]) -> Markup {
     let layout = Layout::from_nodes(nodes);
     html! {
         div.scroll.graph {
-            svg width=(left(layout.last_column()) + WIDTH + ROW_GAP) height=(layout.height) {
-                path.edges d=(layout.lines()) {}
+            svg width=(column_x(layout.last_column()) + WIDTH + ROW_GAP) height=(layout.height) {
+                path.edges d=(layout.edge_path()) {}
                 @for (at, (node, column)) in nodes.iter().zip(&layout.columns).enumerate() {
                     @let top = layout.middles[&(at, *column)] - HEIGHT / 2;
-                    a.(node.status.class()) href=(node.href) transform={ "translate(" (left(*column)) " " (top) ")" } {
+                    a.(node.status.class()) href=(node.href)
+                        transform={ "translate(" (column_x(*column)) " " (top) ")" } {
                         title {
                             (node.name) ": " (node.status.label())
                             @for need in &layout.needs[at] { ", needs " (nodes[*need].name) }
@@ -130,7 +131,7 @@ pub fn draw(nodes: &[Node]) -> Markup {
                         @if node.is_group { rect x="4" y="4" width=(WIDTH) height=(HEIGHT) rx="8" {} }
                         rect width=(WIDTH) height=(HEIGHT) rx="8" {}
                         use href={ "#icon-" (node.status.class()) } x="12" y="18" width="18" height="18" {}
-                        // A nested svg clips names with wide letters.
+                        // The nested `svg` element clips names that are too wide for the box.
                         svg x="40" width=(WIDTH - 46) height=(HEIGHT) {
                             text y="23" { (shorten(&node.name, 20)) }
                             text.detail y="41" { (node.detail) }
@@ -162,7 +163,7 @@ mod tests {
     fn jobs_follow_their_needs_in_any_order_and_implied_lines_are_left_out() {
         let layout = layout(&[&[1, 2], &[2], &[]]);
         assert_eq!(layout.columns, [2, 1, 0]);
-        assert_eq!(layout.lines().matches('M').count(), 2);
+        assert_eq!(layout.edge_path().matches('M').count(), 2);
     }
 
     #[test]

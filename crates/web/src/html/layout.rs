@@ -1,4 +1,4 @@
-//! The frame around every page.
+//! The layout that all pages share: head, navigation and health banner.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -25,13 +25,13 @@ const NAVIGATION: [(Section, &str, &str); 6] = [
     (Section::Cluster, "/cluster", "Cluster"),
 ];
 
-/// Somebody who is signed in.
+/// The signed-in user, and the data that the layout shows only to signed-in users.
 #[derive(Debug, Clone)]
 pub struct Viewer {
     pub name: String,
     /// Every form must send this as the field `csrf`.
     pub csrf: String,
-    /// Origins of the nodes that the browser may move to when this one stops answering.
+    /// Origins of other nodes that the browser may switch to if this node stops answering.
     pub peers: Vec<String>,
     pub health: Banner,
 }
@@ -68,7 +68,7 @@ pub struct Page {
     pub body: Markup,
     /// If true, app.js keeps the body up to date.
     pub is_live: bool,
-    /// What this page loads besides the common assets.
+    /// The assets that this page loads in addition to the common ones.
     pub assets: &'static [Asset],
 }
 

@@ -1,11 +1,11 @@
-//! Renders the Markdown of step summaries. Anybody who can run a job writes it, so no tag or attribute is ever
-//! copied: known tags are written anew, and all others are shown as text.
+//! Renders the Markdown of step summaries. The input is untrusted, because anyone who can run a job can write
+//! it. Raw HTML is therefore never copied: allowed tags are rebuilt, and all other tags are shown as text.
 
 use maud::{Markup, PreEscaped, html};
 use pulldown_cmark::{Alignment, CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
-/// The tags that `core.summary` of GitHub's toolkit writes, and other usual ones. None can end the `article`
-/// around a summary.
+/// The allowed HTML tags that need a closing tag: the tags that `core.summary` of GitHub's toolkit writes,
+/// and other common ones. None of them can close the `article` around a summary.
 const PAIRED_TAGS: [&str; 30] = [
     "a",
     "b",
@@ -48,7 +48,7 @@ pub fn render(markdown: &str) -> Markup {
     let parser = Parser::new_ext(markdown.trim_start_matches('\u{feff}'), options);
     let events = parser.filter_map(|event| {
         Some(match event {
-            // A block comes line by line, and a tag may span lines.
+            // Collect the whole HTML block first: it arrives line by line, and a tag may span lines.
             Event::Html(line) => {
                 block.push_str(&line);
                 return None;
@@ -62,7 +62,8 @@ pub fn render(markdown: &str) -> Markup {
     html! { article.markdown tabindex="0" { (PreEscaped(out)) (PreEscaped(tags.close_from(0))) } }
 }
 
-/// The parser fills short rows with empty cells, so a few KB could become millions of cells.
+/// Returns an upper bound for the number of table cells. The parser pads short rows with empty cells, so a
+/// few KB of input could become millions of cells.
 fn max_cells(markdown: &str) -> usize {
     let mut columns = 0;
     let cells = |line: &str| {
@@ -79,9 +80,9 @@ fn restrict(event: Event<'_>) -> Event<'_> {
             Event::Html(anchor(&dest_url).into())
         }
         Event::End(TagEnd::Image) => Event::End(TagEnd::Link),
-        // Alignment needs a style attribute.
+        // Drop column alignment, which needs an inline `style` attribute.
         Event::Start(Tag::Table(columns)) => Event::Start(Tag::Table(vec![Alignment::None; columns.len()])),
-        // The language would become a class.
+        // Drop the code block's language, which would become a CSS class.
         Event::Start(Tag::CodeBlock(_)) => Event::Start(Tag::CodeBlock(CodeBlockKind::Indented)),
         Event::Start(Tag::Heading { level, .. }) => Event::Html(format!("<{}>", heading(level)).into()),
         Event::End(TagEnd::Heading(level)) => Event::Html(format!("</{}>", heading(level)).into()),
@@ -94,7 +95,7 @@ fn heading(level: HeadingLevel) -> String {
     demote_heading(&level.to_string()).to_owned()
 }
 
-/// The page has the two highest levels of headings.
+/// Lowers a heading's level, because the page itself uses `h1` and `h2`.
 fn demote_heading(tag: &str) -> &str {
     match tag {
         "h1" | "h2" => "h3",
@@ -115,12 +116,13 @@ fn anchor(url: &str) -> String {
 struct OpenTags(Vec<&'static str>);
 
 impl OpenTags {
-    /// Character references stay as they are: outside of tags they can only stand for text.
+    /// Sanitizes raw HTML: rebuilds allowed tags and escapes all others. Character references are kept,
+    /// because outside of tags they can only produce text.
     fn rewrite(&mut self, html: &str) -> String {
         let mut pieces = html.split('<');
         let mut out = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
-            match piece.split_once('>').and_then(|(tag, text)| Some((self.tag(tag)?, text))) {
+            match piece.split_once('>').and_then(|(tag, text)| Some((self.sanitize_tag(tag)?, text))) {
                 Some((tag, text)) => out.extend([tag.as_str(), text]),
                 None => out.extend(["&lt;", piece]),
             }
@@ -128,8 +130,9 @@ impl OpenTags {
         out
     }
 
-    /// What to write for the text between `<` and `>`. None if it is to be shown as text.
-    fn tag(&mut self, tag: &str) -> Option<String> {
+    /// Returns the safe replacement for a tag, given the text between `<` and `>`. Returns `None` if the tag
+    /// must be shown as text.
+    fn sanitize_tag(&mut self, tag: &str) -> Option<String> {
         if tag.starts_with("!--") && tag.ends_with("--") {
             return Some(String::new());
         }

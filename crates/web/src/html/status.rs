@@ -1,4 +1,5 @@
-//! The status of a run, job or step. Each status has a shape and a word, so that colour is never the only sign.
+//! The status of a run, job or step. Each status has an icon and a label, so that pages never rely on colour
+//! alone.
 
 use maud::{Markup, html};
 
@@ -35,7 +36,7 @@ impl Status {
         }
     }
 
-    /// Names both the CSS class that sets `--tone` and the symbol in symbols.svg.
+    /// Returns the CSS class that sets `--tone`. The same name selects the icon in symbols.svg.
     #[must_use]
     pub fn class(self) -> &'static str {
         match self {
@@ -67,7 +68,7 @@ impl Status {
         self.pill_with(self.label())
     }
 
-    /// Other words in the colour of this status.
+    /// Renders a pill with custom text in this status's colour.
     #[must_use]
     pub fn pill_with(self, words: &str) -> Markup {
         html! { span.pill.(self.class()) { (words) } }

@@ -3,25 +3,25 @@
 use common::text::{relative, rfc3339};
 use maud::{Markup, html};
 
-/// A box with a heading.
+/// Renders a box with a heading.
 #[must_use]
 pub fn card(title: &str, body: Markup) -> Markup {
     html! { section.card { h2 { (title) } (body) } }
 }
 
-/// The placeholder for an empty list.
+/// Renders the placeholder text for an empty list.
 #[must_use]
 pub fn empty(words: &str) -> Markup {
     html! { p.empty { (words) } }
 }
 
-/// Says how many entries of a list are left out, if any are.
+/// Renders "and N more" if a list shows fewer than `total` entries.
 #[must_use]
 pub fn more(total: usize, shown: usize) -> Markup {
     html! { @if total > shown { p.more { "and " (total - shown) " more" } } }
 }
 
-/// A table that scrolls sideways on a narrow screen. Shows `if_empty` if there are no rows.
+/// Renders a table that scrolls sideways on a narrow screen. Shows `if_empty` if there are no rows.
 #[must_use]
 pub fn table(name: &str, columns: &[&str], if_empty: &str, rows: Markup) -> Markup {
     if rows.0.is_empty() {
@@ -37,13 +37,12 @@ pub fn table(name: &str, columns: &[&str], if_empty: &str, rows: Markup) -> Mark
     }
 }
 
-/// A card that has only a table.
 #[must_use]
 pub fn table_card(title: &str, columns: &[&str], if_empty: &str, rows: Markup) -> Markup {
     card(title, table(title, columns, if_empty, rows))
 }
 
-/// One entry of a `dl.facts`.
+/// Renders one name and value pair of a `dl.facts` list.
 #[must_use]
 pub fn fact(name: &str, value: impl maud::Render) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
@@ -54,13 +53,13 @@ pub fn tags<'a>(all: impl IntoIterator<Item = &'a str>) -> Markup {
     html! { @for tag in all { span.tag { (tag) } " " } }
 }
 
-/// The options of a `select`, each as value and label.
+/// Renders the options of a `select` from value and label pairs, with `chosen` selected.
 #[must_use]
 pub fn options<'a>(all: impl IntoIterator<Item = (&'a str, &'a str)>, chosen: &str) -> Markup {
     html! { @for (value, label) in all { option value=(value) selected[value == chosen] { (label) } } }
 }
 
-/// A square for each slot of a node. A square stands for several slots if there are very many.
+/// Renders a node's slots as squares. With more than 48 slots, each square represents several.
 #[must_use]
 pub fn slots(busy: u16, total: u16) -> Markup {
     let each = total.div_ceil(48).max(1);
@@ -73,7 +72,7 @@ pub fn slots(busy: u16, total: u16) -> Markup {
     }
 }
 
-/// "5 minutes ago" or "in 2 hours", with the exact time as a tooltip.
+/// Renders a relative time such as "5 minutes ago" or "in 2 hours", with the exact time as a tooltip.
 #[must_use]
 pub fn time(at: u64, now: u64) -> Markup {
     html! { time datetime=(rfc3339(at)) title=(rfc3339(at)) { (relative(at, now)) } }

@@ -1,4 +1,4 @@
-//! What surrounds a log: the job's heading and attempts, and the other jobs of its run.
+//! The parts of a job's page around the log: heading, attempt buttons, and the list of the run's other jobs.
 
 use api::dto::WhyView;
 use api::query::Queries;
@@ -14,7 +14,7 @@ use crate::html::{Page, Section, Status, assets};
 use crate::visit::Visit;
 use crate::why;
 
-/// Jobs that are listed beside the log.
+/// Maximum number of jobs in the list beside the log.
 const MAX_NEIGHBOURS: usize = 100;
 
 pub(super) struct JobPage<'a> {
@@ -22,9 +22,9 @@ pub(super) struct JobPage<'a> {
     pub(super) queries: &'a Queries,
     pub(super) run: &'a Run,
     pub(super) job: &'a Job,
-    /// The attempt to show. It has the number 0 if the job has none.
+    /// The attempt to show. Its number is 0 if the job has no attempts.
     pub(super) shown: AttemptId,
-    /// Only for a queued job.
+    /// Why the job is waiting. `None` unless the job is queued.
     pub(super) why: Option<WhyView>,
 }
 
@@ -33,7 +33,8 @@ impl JobPage<'_> {
         self.queries.attempt(self.shown)
     }
 
-    /// The job's status and reason, or those of an earlier attempt if one is shown.
+    /// Returns the job's status and reason. If the page shows an earlier attempt, returns that attempt's
+    /// instead.
     fn status_and_reason(&self) -> (Status, Option<String>) {
         let Self { queries, job, shown, .. } = *self;
         match self.attempt().filter(|_| shown.number < job.attempts) {
@@ -108,7 +109,7 @@ impl JobPage<'_> {
         let here = self.shown.job;
         let mut jobs = Vec::from_iter(self.queries.jobs_of(here.run));
         jobs.retain(|(_, job)| !matches!(job.form, JobForm::Group { .. }));
-        // Members take the place of their group, as on the run's page.
+        // Sort each job at the position of its outermost group, as on the run's page.
         let group_of = |index: &u16| self.queries.job(JobId { index: *index, ..here })?.group;
         jobs.sort_by_cached_key(|(id, _)| std::iter::successors(Some(id.index), group_of).last());
         let first =
@@ -125,7 +126,7 @@ impl JobPage<'_> {
         }
     }
 
-    /// Says why a job without attempts has no log.
+    /// Renders the placeholder that explains why a job without attempts has no log.
     pub(super) fn without_log(&self) -> Markup {
         let id = self.shown.job;
         html! {

@@ -1,5 +1,5 @@
-//! The page of a job, with a window of its log. The log's outline says where each line is, so the work for a page
-//! does not grow with the log.
+//! A job's page, which shows a range of lines from its log. The log's outline is an index of line offsets, so
+//! the cost of a page does not grow with the log.
 
 mod job;
 mod position;
@@ -23,11 +23,11 @@ use crate::visit::Visit;
 use job::JobPage;
 use position::Position;
 
-/// How long the log's page waits for nodes that do not answer, and how long the run's page does.
+/// How long a job's page waits for its log. The run's page waits only `EXCERPT_TIMEOUT` for an excerpt.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const EXCERPT_TIMEOUT: Duration = Duration::from_secs(2);
 const EXCERPT_LINES: u64 = 12;
-/// The explanation of an error usually follows it.
+/// An excerpt shows more lines after the error than before it, because the explanation usually follows.
 const LINES_BEFORE_ERROR: u64 = 4;
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
@@ -47,7 +47,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         (None, Some(_)) => return Err(Problem::not_found("attempt", &shown)),
         (None, None) => return Ok(page.render(page.without_log(), run.outcome.is_none())),
     }
-    // log.js says which attempt its lines are from, because another may have begun since.
+    // log.js sends its attempt number as `of`. Ignore the requested position if a newer attempt is shown.
     let is_current = request.param::<u16>("of")?.is_none_or(|of| of == shown.number);
     let (position, step) =
         (Position::from_request(request)?.filter(|_| is_current), request.param::<usize>("step")?);
@@ -75,7 +75,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     })
 }
 
-/// The lines around the failing line. Empty if there are none, or if they cannot be read quickly.
+/// Renders the log lines around an attempt's failure. Empty if there are none, or if reading them times out.
 pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Markup {
     let queries = visit.queries();
     let read = async {
@@ -92,7 +92,7 @@ pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Markup {
 struct Log<'a> {
     visit: &'a Visit,
     attempt: &'a Attempt,
-    /// The attempt itself, or the one that it was reused from.
+    /// The attempt id under which the log is stored. For a reused job, this may be the original attempt.
     stored_as: AttemptId,
     specs: Vec<StepSpec>,
     outline: Outline,
@@ -101,7 +101,7 @@ struct Log<'a> {
 impl<'a> Log<'a> {
     async fn open(visit: &'a Visit, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
         let attempt = queries.attempt(id).ok_or(ErrorKind::NotFound)?;
-        // A rerun takes over only the logs that are sealed.
+        // A rerun takes over only sealed logs. An unsealed log must be read under the original job's id.
         let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
         let stored_as = AttemptId { job: original.unwrap_or(id.job), ..id };
         let outline = match visit.api.storage.log_outline(stored_as).await {
@@ -111,12 +111,13 @@ impl<'a> Log<'a> {
         Ok(Self { visit, attempt, stored_as, specs: queries.step_specs(id.job), outline })
     }
 
-    /// Relative to the job's page. It names the attempt, so that a link to a line outlasts a retry.
+    /// Returns the log's URL relative to the job's page. It names the attempt, so that links to a line stay
+    /// valid after a retry.
     fn url(&self) -> String {
         format!("?attempt={}", self.stored_as.number)
     }
 
-    /// `number` counts from 1.
+    /// Returns the position of a step's first error, or else of its first line. `number` counts from 1.
     fn position_of_step(&self, number: usize) -> Option<Position> {
         let section = self.section(number.checked_sub(1)?)?;
         section.first_error().or(section.lines.clone().next()).map(Position::Around)

@@ -1,4 +1,4 @@
-//! Chooses the lines that a page shows.
+//! Chooses which log lines a job's page shows.
 
 use std::ops::Range;
 
@@ -6,7 +6,8 @@ use api::Problem;
 use api::request::Request;
 
 const WINDOW_LINES: u64 = 400;
-/// A smaller window for a jump to one line, because layout takes most of the time.
+/// Number of lines shown when jumping to one line. It is less than `WINDOW_LINES`, because the browser's
+/// layout takes most of the load time.
 const LINES_AROUND: u64 = 120;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +15,7 @@ pub(super) enum Position {
     Around(u64),
     From(u64),
     To(u64),
-    /// The end of the log, without the lines up to this one.
+    /// The end of the log, but only the lines after the given line.
     After(u64),
 }
 
@@ -29,7 +30,7 @@ impl Position {
         Ok(positions.into_iter().flatten().next())
     }
 
-    /// The line that must be shown, in a log with this many lines.
+    /// Returns the line that must be visible, given the log's total number of `lines`.
     pub(super) fn anchor(self, lines: u64) -> u64 {
         match self {
             Self::Around(line) | Self::From(line) | Self::To(line) => line.min(lines).max(1),

@@ -13,16 +13,16 @@ use workflow::steps::commands::{self, Command};
 use super::Log;
 use crate::html::log::{Line, Mark};
 
-/// A window has fewer lines than were asked for if they are long.
+/// Limits the log text on one page. If lines are long, the page shows fewer lines than requested.
 const WINDOW_BYTES: usize = 128 * 1024;
 
 pub(super) trait Collector: Send + 'static {
-    /// Returns whether it wants the next line too.
+    /// Receives one line. Returns false to stop reading.
     fn take(&mut self, line: logs::Line<'_>) -> bool;
 }
 
 impl Log<'_> {
-    /// Passes on a range of lines, away from the threads that answer requests.
+    /// Feeds a range of log lines to `collector`. The lines are split and collected on a blocking thread.
     pub(super) async fn collect<C: Collector>(&self, range: Range<u64>, mut collector: C) -> io::Result<C> {
         if range.is_empty() {
             return Ok(collector);
@@ -50,7 +50,7 @@ impl Log<'_> {
         Ok(collector)
     }
 
-    /// As many of the wanted lines around `anchor` as a page may have.
+    /// Reads the lines in `range`. If they exceed `WINDOW_BYTES`, keeps only the lines around `anchor`.
     pub(super) async fn window(&self, range: Range<u64>, anchor: u64) -> io::Result<Vec<Line>> {
         Ok(self.collect(range, Window { anchor, lines: VecDeque::new(), bytes: 0 }).await?.lines.into())
     }
@@ -94,7 +94,7 @@ pub(super) fn display_line(line: logs::Line<'_>) -> Line {
     Line { number: line.start.number, at: line.at.0, mark, bytes }
 }
 
-/// Like the message of a compiler.
+/// Formats an annotation like a compiler message: `file:line:column: level: title: message`.
 fn format_annotation(Annotation { level, message, title, file, line, column, .. }: &Annotation) -> String {
     let numbers = [line, column].into_iter().take_while(|number| **number > 0 && !file.is_empty());
     let location = numbers.fold(file.clone(), |location, number| format!("{location}:{number}"));

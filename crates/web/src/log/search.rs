@@ -1,4 +1,4 @@
-//! Searches a whole log for text as the page shows it, in any case.
+//! Searches a whole log, ignoring case. Matches the displayed text, without escape sequences.
 
 use std::borrow::Cow;
 use std::io;
@@ -16,7 +16,7 @@ use super::read::{Collector, display_line};
 use crate::visit::encode;
 
 pub(super) const MAX_CHARACTERS: usize = 200;
-/// A search stops at these limits, with a link that continues it.
+/// A search stops after `MAX_RESULTS` matches or `TIME_LIMIT`. The page then shows a link to continue it.
 const MAX_RESULTS: usize = 200;
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
@@ -49,7 +49,8 @@ impl Collector for Search {
             self.results
                 .push((self.last, crate::html::log::result(&self.page, self.last, &text, found.range())));
         }
-        // Reading the clock takes as long as searching a line.
+        // Check the deadline only every 256 lines, because reading the clock takes as long as searching a
+        // line.
         self.results.len() < MAX_RESULTS && (!self.last.is_multiple_of(256) || Instant::now() < self.deadline)
     }
 }

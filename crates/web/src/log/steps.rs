@@ -1,4 +1,4 @@
-//! Joins the sections of a log with what the cluster knows about its steps, and finds where an attempt failed.
+//! Combines a log's sections with the step results from the cluster state, and finds where an attempt failed.
 
 use common::text::shorten;
 use domain::{Outcome, StepResult};
@@ -14,24 +14,27 @@ const NO_LINES: std::ops::Range<u64> = 1..1;
 
 impl Log<'_> {
     pub(super) fn section(&self, step: usize) -> Option<&Section> {
-        // A step that waits has one section before the output of the background steps, and one after it.
+        // A step that waits for background steps has two sections, before and after their output. Prefer the
+        // first section that has lines.
         let mut all =
             self.outline.sections.iter().filter(|section| section.step.map(usize::from) == Some(step));
         all.clone().find(|section| !section.lines.is_empty()).or_else(|| all.next_back())
     }
 
-    /// The section in which the attempt failed, and the line that most likely says why. None if it has no lines.
+    /// Returns the section in which the attempt failed, and the line that most likely explains the failure.
+    /// Returns `None` if the attempt did not fail or the section has no lines.
     pub(super) fn failure(&self) -> Option<(&Section, u64)> {
         let outcome = self.attempt.outcome.filter(|outcome| outcome_status(*outcome).is_failure())?;
         let failed = || (0..self.specs.len()).filter(|step| self.status(*step).is_failure());
         let may_fail = |step: &usize| self.specs[*step].continue_on_error.as_str();
-        // The state does not have the value of an expression.
+        // Prefer a step that is never allowed to fail. If `continue-on-error` is an expression, its value is
+        // unknown here.
         let step = failed()
             .find(|step| matches!(may_fail(step), "" | "false"))
             .or_else(|| failed().rfind(|step| may_fail(step) != "true"));
         let last = || self.outline.sections.iter().rfind(|section| !section.lines.is_empty());
         let section = step.and_then(|step| self.section(step)).or_else(last)?;
-        // For an attempt that was stopped, the last line is more useful than the first error.
+        // If the attempt timed out or was lost, the last line is more useful than the first error.
         let error = section.first_error().filter(|_| outcome == Outcome::Failed);
         Some((section, error.or(section.lines.clone().next_back())?))
     }
@@ -41,7 +44,7 @@ impl Log<'_> {
         self.failure().map(|(_, line)| line).or_else(anywhere)
     }
 
-    /// The sections of the log, and then the steps that have not begun.
+    /// Returns the steps to show: the log's sections in order, followed by the steps that have not begun.
     pub(super) fn steps(&self) -> Vec<Step> {
         let sections = &self.outline.sections;
         let is_repeated = |section: &Section| {
@@ -72,7 +75,8 @@ impl Log<'_> {
         begun.chain(others.map(|step| self.step(step))).collect()
     }
 
-    /// A lost node has not reported how its last steps ended.
+    /// Returns a step's status. A step that began but has no reported outcome, as on a lost node, gets the
+    /// attempt's outcome.
     fn status(&self, step: usize) -> Status {
         let result = self.attempt.steps.get(step);
         let has_begun =

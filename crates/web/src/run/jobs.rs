@@ -1,4 +1,5 @@
-//! The jobs of a run, as a graph and as a timeline. Matrices and called workflows are folded.
+//! Renders a run's jobs as a graph and as a timeline. Matrices and called workflows are collapsed into
+//! groups.
 
 use common::text::count;
 use domain::{Job, JobForm, JobId, JobState, Timestamp};
@@ -15,12 +16,12 @@ fn is_group(job: &Job) -> bool {
 }
 
 impl RunPage<'_> {
-    /// The members of a group, or the jobs outside of all groups.
+    /// Returns the direct members of a group, or the top-level jobs if `group` is `None`.
     fn members(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
         self.queries.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
     }
 
-    /// The job itself, or for a group all jobs in it that can run.
+    /// Expands a group recursively into the jobs that actually run. Any other job is returned as it is.
     fn leaves<'a>(&'a self, id: JobId, job: &'a Job) -> Vec<(JobId, &'a Job)> {
         if !is_group(job) {
             return vec![(id, job)];
@@ -38,7 +39,8 @@ impl RunPage<'_> {
         }
     }
 
-    /// From the first placement to the end. Empty for a job that has not run in this run.
+    /// Formats the time from the job's first placement to its end. Empty if the job was never placed or was
+    /// reused.
     fn duration(&self, id: JobId, job: &Job) -> String {
         let leaves =
             self.leaves(id, job).into_iter().filter(|(id, _)| self.queries.reused_from(*id).is_none());

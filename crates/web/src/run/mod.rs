@@ -1,4 +1,4 @@
-//! The page of a run. What went wrong comes first.
+//! The page of a run. Errors and failed jobs are shown at the top.
 
 mod jobs;
 mod results;
@@ -18,7 +18,7 @@ use crate::visit::{Visit, url};
 use crate::{actions, log};
 use source::SourceLinks;
 
-/// Failed jobs that are listed at the top, and those of them whose logs are quoted.
+/// Maximum number of failed jobs listed at the top. The first `MAX_EXCERPTS` of them get a log excerpt.
 const MAX_FAILURES: usize = 10;
 const MAX_EXCERPTS: usize = 3;
 
@@ -141,7 +141,7 @@ impl RunPage<'_> {
         }
     }
 
-    /// The first failure comes first, because the others often follow from it.
+    /// Renders the failed jobs, earliest first, because the first failure often causes the others.
     async fn failures(&self) -> Markup {
         let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
         let only_through_members = |id: JobId, job: &Job| {

@@ -21,10 +21,10 @@ use crate::html::{Status, markdown};
 use crate::visit::url;
 
 const MAX_ANNOTATIONS: usize = 100;
-/// Summaries beyond these limits are shown one job at a time, on request.
+/// Limits the total size and the number of job summaries on a page. Further summaries are shown as links.
 const MAX_SUMMARY_BYTES: u64 = 256 * 1024;
 const MAX_SUMMARY_JOBS: usize = 20;
-/// The page does not wait longer for a node that is away.
+/// How long the page waits for a summary, whose node may be unreachable.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RunPage<'_> {
@@ -94,7 +94,7 @@ impl RunPage<'_> {
         html! { div id={ "summary-" (id.index) } { (card(&format!("Summary of {}", job_name(job)), body)) } }
     }
 
-    /// Each step's file is a document of its own, so that a mistake in one does not spoil the next.
+    /// Renders each step's summary file separately, so that broken markup in one file cannot affect the next.
     async fn render(&self, files: Vec<&Artifact>) -> io::Result<Markup> {
         let mut texts = Vec::new();
         for file in files {

@@ -8,14 +8,15 @@ use crate::visit::encode;
 
 pub(super) struct SourceLinks {
     pub(super) commit: String,
-    /// A file's path follows this.
+    /// URL prefix for the files at the commit.
     files: String,
-    /// A line's number follows this.
+    /// URL fragment prefix for a line number, such as `#L`.
     anchor: &'static str,
 }
 
 impl SourceLinks {
-    /// None unless the kind of forge is known, which it is for repositories that get commit statuses.
+    /// Returns `None` if the kind of forge is unknown. It is known only for repositories that report commit
+    /// statuses.
     pub(super) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
         let repo = queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty())?;
         Self::on_forge(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
@@ -37,7 +38,7 @@ impl SourceLinks {
         })
     }
 
-    /// None for a path outside of the repository.
+    /// Returns the URL of a file, optionally at a line. Returns `None` for a path outside the repository.
     pub(super) fn line(&self, file: &str, line: Option<u32>) -> Option<String> {
         let parts: Vec<_> = file.split('/').filter(|part| *part != ".").map(encode).collect();
         let anchor = line.map(|line| format!("{}{line}", self.anchor)).unwrap_or_default();
@@ -46,7 +47,7 @@ impl SourceLinks {
     }
 }
 
-/// The repository's own page, without credentials.
+/// Derives the URL of the repository's web page from its clone URL, without credentials.
 fn repo_url(clone_url: &str) -> Option<String> {
     let full = if clone_url.contains("://") {
         clone_url.to_owned()

@@ -1,13 +1,13 @@
-//! Turns a line of terminal output into text with classes for its colours.
+//! Converts a line of terminal output with ANSI escape sequences to HTML with CSS classes.
 //!
-//! Each line starts without a style, so that it looks the same in every window of a log.
+//! Styles do not carry over between lines, so a line looks the same whichever part of the log is shown.
 
 use common::ansi::{Params, Scanner, Token};
 use maud::{Markup, html};
 
-/// Shades are lost, because the style sheet has one readable colour for each hue.
+/// All terminal colours are mapped to these hues. The style sheet has one readable colour for each.
 const HUES: [&str; 8] = ["grey", "red", "green", "yellow", "blue", "magenta", "cyan", "white"];
-/// Later changes of style in a line are ignored, because each makes the page larger.
+/// Maximum number of styled spans per line, to limit the page size. Further style changes are ignored.
 const MAX_SPANS: usize = 200;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ struct Style {
 
 impl Style {
     fn classes(self) -> String {
-        // On a background, text has the colour of the page. Any other pair may lack contrast.
+        // Text with a background always gets the page's colour, because other combinations may lack contrast.
         let fill =
             if self.inverse { self.colour.or(Some(7)) } else { self.background.filter(|hue| *hue > 0) };
         let hue = fill.or(self.colour).or(self.dim.then_some(0)).map(|hue| HUES[hue]);
@@ -58,7 +58,7 @@ impl Style {
                 40..=47 | 100..=107 => self.background = Some(usize::from(code % 10)),
                 38 => self.colour = extended(),
                 48 => self.background = extended(),
-                // The arguments of an underline's colour must not be taken for codes.
+                // Consume the arguments of an underline colour, so that they are not read as style codes.
                 58 => _ = extended(),
                 39 => self.colour = None,
                 49 => self.background = None,
@@ -68,7 +68,7 @@ impl Style {
     }
 }
 
-/// Reads `5;INDEX` or `2;RED;GREEN;BLUE`.
+/// Parses an extended colour, `5;INDEX` or `2;RED;GREEN;BLUE`, and returns the nearest hue.
 fn extended_hue(mut values: impl Iterator<Item = u16>) -> Option<usize> {
     Some(match (values.next()?, values.next()?) {
         (2, red) => nearest_hue([red, values.next()?, values.next()?]),
@@ -79,7 +79,8 @@ fn extended_hue(mut values: impl Iterator<Item = u16>) -> Option<usize> {
     })
 }
 
-/// The bits of a hue's number stand for red, green and blue.
+/// Returns the index in `HUES` that is closest to a colour. Bits 0, 1 and 2 of the index mean red, green and
+/// blue.
 fn nearest_hue([red, green, blue]: [u16; 3]) -> usize {
     let (low, high) = (red.min(green).min(blue), red.max(green).max(blue));
     if high - low < 40 {
@@ -93,7 +94,8 @@ fn nearest_hue([red, green, blue]: [u16; 3]) -> usize {
 struct Screen {
     spans: Vec<(Style, String)>,
     style: Style,
-    /// The next character replaces the line, as the next state of a progress bar does.
+    /// True after a carriage return. The next character then replaces the whole line, as progress bars
+    /// expect.
     returned: bool,
 }
 
@@ -107,7 +109,7 @@ impl Screen {
     fn apply(&mut self, token: Token<'_>) {
         match token {
             Token::Char('\r') => self.returned = true,
-            // Only the message of an annotation has newlines.
+            // A line contains newlines only if it is an annotation with a multi-line message.
             Token::Char('\n') => {
                 self.returned = false;
                 self.put('\n');
@@ -142,7 +144,7 @@ pub(super) fn coloured(line: &[u8]) -> Markup {
     }
 }
 
-/// The text that a page shows for a line.
+/// Returns a line's text as the page shows it, without escape sequences or overwritten text.
 #[must_use]
 pub fn plain(line: &[u8]) -> String {
     Screen::from_line(line).spans.into_iter().map(|(_, text)| text).collect()

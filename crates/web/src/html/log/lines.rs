@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::ansi::{coloured, plain};
 use common::text::shorten;
 
-/// An excerpt cuts longer lines.
+/// Lines in an excerpt are truncated to this length.
 const EXCERPT_CHARACTERS: usize = 400;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,22 +22,22 @@ pub struct Line {
     /// Milliseconds since 1970.
     pub at: u64,
     pub mark: Option<Mark>,
-    /// With escape sequences, and not always UTF-8.
+    /// The raw text, which may contain escape sequences and invalid UTF-8.
     pub bytes: Vec<u8>,
 }
 
 impl Line {
-    fn after(&self, command: &[u8]) -> Option<&[u8]> {
+    fn strip_command(&self, command: &[u8]) -> Option<&[u8]> {
         let (head, rest) = self.bytes.trim_ascii_start().split_at_checked(command.len())?;
         head.eq_ignore_ascii_case(command).then_some(rest)
     }
 
     fn group_title(&self) -> Option<&[u8]> {
-        self.after(b"::group::").or_else(|| self.after(b"##[group]"))
+        self.strip_command(b"::group::").or_else(|| self.strip_command(b"##[group]"))
     }
 
     fn ends_group(&self) -> bool {
-        self.after(b"::endgroup::").or_else(|| self.after(b"##[endgroup]")).is_some()
+        self.strip_command(b"::endgroup::").or_else(|| self.strip_command(b"##[endgroup]")).is_some()
     }
 
     fn classes(&self, focus: Option<u64>) -> String {
@@ -51,7 +51,8 @@ impl Line {
         format!("line{kind}{}", if focus == Some(self.number) { " chosen" } else { "" })
     }
 
-    /// Most line numbers are not tab stops. Otherwise it would take hundreds of key presses to get past a step.
+    /// Renders one line. `is_tab_stop` is false for most lines; otherwise keyboard users would need hundreds
+    /// of key presses to get past a step.
     fn draw(&self, page: &str, focus: Option<u64>, is_tab_stop: bool) -> Markup {
         let (id, has_focus) = (format!("L{}", self.number), focus == Some(self.number));
         let time = DateTime::from_timestamp_millis(self.at as i64).unwrap_or_default();
@@ -73,15 +74,17 @@ impl Line {
     }
 }
 
-/// The end of a group is not shown, so the line before it takes the focus.
-fn visible(lines: &[Line], focus: u64) -> Option<u64> {
+/// Returns the number of the line to focus. `::endgroup::` lines are hidden, so their focus moves to the
+/// preceding visible line.
+fn visible_focus(lines: &[Line], focus: u64) -> Option<u64> {
     let at = lines.iter().position(|line| line.number == focus)?;
     lines[..=at].iter().rfind(|line| !line.ends_group()).map(|line| line.number)
 }
 
-/// Groups do not nest. One is unfolded if it has the focus or an error, or goes on after these lines.
+/// Renders lines with collapsible groups, which do not nest. A group starts expanded if it contains the
+/// focused line or an error, or if it continues beyond `lines`.
 pub(super) fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
-    let focus = focus.and_then(|focus| visible(lines, focus));
+    let focus = focus.and_then(|focus| visible_focus(lines, focus));
     let matters = |line: &Line| focus == Some(line.number) || line.mark == Some(Mark::Error);
     let unfinished = lines.last().filter(|last| !last.ends_group()).map(|last| last.number);
     html! {
@@ -95,7 +98,7 @@ pub(super) fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup 
     }
 }
 
-/// A few lines for another page. Each is a link into the log.
+/// Renders a few log lines for the run's page. Each line links to its place in the full log.
 #[must_use]
 pub fn excerpt(page: &str, lines: &[Line], focus: u64) -> Markup {
     html! {
@@ -103,7 +106,7 @@ pub fn excerpt(page: &str, lines: &[Line], focus: u64) -> Markup {
             @for line in lines.iter().filter(|line| !line.ends_group()) {
                 @let bytes = line.group_title().unwrap_or(&line.bytes);
                 @let is_long = plain(bytes).chars().count() > EXCERPT_CHARACTERS;
-                a class=(line.classes(visible(lines, focus))) href={ (page) "&line=" (line.number) } {
+                a class=(line.classes(visible_focus(lines, focus))) href={ (page) "&line=" (line.number) } {
                     span { (line.number) }
                     samp { @if is_long { (shorten(&plain(bytes), EXCERPT_CHARACTERS)) } @else { (coloured(bytes)) } }
                 }

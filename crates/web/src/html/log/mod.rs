@@ -1,6 +1,7 @@
-//! Draws a log: steps and groups that fold, numbered lines, and the results of a search.
+//! Renders a log: collapsible steps and groups, numbered lines, and search results.
 //!
-//! log.js relies on this structure. `page` is always the log's URL with a query, to which links add a position.
+//! log.js relies on this HTML structure. In all functions, `page` is the log's URL including a query, so
+//! links can append a parameter such as `&line=`.
 
 mod ansi;
 mod lines;
@@ -13,26 +14,27 @@ use crate::html::Status;
 pub use ansi::plain;
 pub use lines::{Line, Mark, excerpt};
 
-/// Bytes that a result shows on each side of its match.
+/// Number of bytes that a search result shows on each side of the match.
 const CONTEXT_BYTES: usize = 150;
 
 /// A step, or the output before or after the steps.
 #[derive(Debug)]
 pub struct Step {
-    /// Stays the same while the log grows.
+    /// The HTML id, which stays the same while the log grows.
     pub id: String,
     pub name: String,
     pub status: Option<Status>,
-    /// Such as "exit code 1".
+    /// How the step ended, such as "exit code 1". Empty for a successful or unfinished step.
     pub ending: String,
     pub duration: String,
-    /// The numbers of all its lines.
+    /// The range of the step's line numbers in the whole log.
     pub lines: Range<u64>,
     pub is_open: bool,
 }
 
 impl Step {
-    /// Shows the step's part of a window of the log, with links to the rest. `focus` is the line to scroll to.
+    /// Renders the step with those of its lines that are in `window`, and links to its other lines. `focus`
+    /// is the line to scroll to.
     #[must_use]
     pub fn draw(&self, page: &str, window: &[Line], focus: Option<u64>) -> Markup {
         let at = |number| window.partition_point(|line| line.number < number);
@@ -64,7 +66,7 @@ impl Step {
     }
 }
 
-/// A result of a search. `found` is the match in the line's [`plain`] text.
+/// Renders one search result. `found` is the byte range of the match in the line's [`plain`] text.
 #[must_use]
 pub fn result(page: &str, number: u64, text: &str, found: Range<usize>) -> Markup {
     let start = text.floor_char_boundary(found.start.saturating_sub(CONTEXT_BYTES));
