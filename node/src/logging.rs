@@ -1,4 +1,4 @@
-//! Sets up the log of the process: its format, and which lines it keeps.
+//! Sets up the process's logging: the output format and the level filter.
 
 use std::io::IsTerminal as _;
 
@@ -7,19 +7,19 @@ use tracing_subscriber::EnvFilter;
 use crate::config;
 use crate::telemetry::Error;
 
-/// Target of the lines of the access log.
+/// The tracing target of access log lines.
 pub(crate) const ACCESS_TARGET: &str = "access";
 
-/// At info, openraft logs each step of an election and dumps its state, and ractor identifies actors only by
-/// number. If a member is unreachable, openraft warns several times a second; raft-store logs it once.
-/// `log.level` overrides these.
+/// Default levels for noisy libraries; `log.level` can override them. At info level, openraft logs every
+/// election step with a state dump, and ractor logs actors only by number. openraft also warns several times
+/// a second about an unreachable member, which raft-store already logs once.
 const LIBRARY_DEFAULTS: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,\
                                 openraft::engine::handler=error,ractor=warn";
 
-/// Below info, ractor_cluster logs whole payloads, so `log.level` cannot override this.
+/// Levels that `log.level` cannot override, because `ractor_cluster` logs whole payloads at debug level.
 const LIBRARY_LIMITS: &str = "ractor_cluster=warn";
 
-/// Crates and modules of release 0.2 that `log.level` may still name, and where their code is now.
+/// Maps log targets of release 0.2 to their current names, so that existing `log.level` values keep working.
 const MOVED_TARGETS: [(&str, &str); 20] = [
     ("actors", "expansion"),
     ("actors::app", "attempt::github_app"),
@@ -64,11 +64,12 @@ pub fn start(log: &config::Log) -> Result<(), Error> {
     Ok(())
 }
 
-/// The targets below a moved one, each with the new name of that one. They match only if their own name has stayed.
+/// Finds the targets in `level` that are submodules of a renamed module, each with that module's current
+/// name. Such a target may match nothing, because the submodule may have been renamed too.
 fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
     let targets = level.split(',').filter_map(|directive| directive.trim().split(['[', '=']).next());
     let moved_to = |target| {
-        // The first row is for the whole of `actors`, most of which has not moved.
+        // Skip the first entry, `actors`, because most of that crate has not moved.
         let mut rows = MOVED_TARGETS[1..].iter();
         rows.find(|(old, _)| path_below(target, old).is_some_and(|rest| !rest.is_empty()))
             .map(|(_, new)| *new)
@@ -76,20 +77,20 @@ fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
     targets.filter_map(|target| Some((target, moved_to(target)?))).collect()
 }
 
-/// Of two directives for the same target, the later one wins.
+/// Builds the log filter. The order matters: of two directives for the same target, the later one wins.
 fn filter(level: &str) -> Result<EnvFilter, Error> {
     let moved = directives_for_moved_targets(level).join(",");
-    // `log.access` decides whether the access log is written, whatever the default level is.
+    // Always enable the access log's target, so that `log.access` works at any default level.
     let directives = format!("{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS}");
     EnvFilter::try_new(directives)
         .map_err(|why| Error::InvalidLevel { level: level.to_owned(), why: why.to_string() })
 }
 
-/// Repeats each directive that covers a moved target, with the target's present name.
+/// For each directive in `level` that covers a renamed target, returns a copy with the target's current name.
 fn directives_for_moved_targets(level: &str) -> Vec<String> {
     let split = |directive: &str| directive.find(['[', '=']).unwrap_or(directive.len());
     let mut directives: Vec<_> = level.split(',').map(str::trim).map(|it| it.split_at(split(it))).collect();
-    // `actors::attempt` must win over `actors`, although both become `attempt`.
+    // Put specific targets last, so that `actors::attempt` overrides `actors` when both map to `attempt`.
     directives.sort_by_key(|(target, _)| target.len());
     let mut repeated = Vec::new();
     for (target, rest) in directives {
@@ -104,7 +105,8 @@ fn directives_for_moved_targets(level: &str) -> Vec<String> {
     repeated
 }
 
-/// Returns what `module` adds to the path `parent`, such as `::b` for `a::b` and `a`. None if it is outside.
+/// Strips `parent` from a module path: `a::b` and `a` give `::b`. Returns `None` if `module` is not in
+/// `parent`.
 fn path_below<'a>(module: &'a str, parent: &str) -> Option<&'a str> {
     module.strip_prefix(parent).filter(|rest| rest.is_empty() || rest.starts_with("::"))
 }

@@ -1,4 +1,4 @@
-//! `troupe`: the node and its client.
+//! The `troupe` binary, which is both the node and the command-line client.
 
 use std::process::ExitCode;
 

@@ -1,15 +1,15 @@
-//! Adjusts HTTP connections to the limit of open files, which they share with logs, links and jobs.
+//! Caps the number of HTTP connections to fit the process's open file limit.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config;
 
-/// Open files reserved for everything except HTTP connections: the log, links to other nodes, git, and
-/// following containers.
+/// File descriptors reserved for everything except HTTP connections: the Raft log, connections to other
+/// nodes, git, and container output.
 const RESERVED_FILES: u64 = 1024;
 
-/// Raises the limit of open files as far as the system allows. If that is not enough, lowers the limit of
-/// HTTP connections: unauthenticated clients must not be able to use up the files that the log needs.
+/// Raises the open file limit to the hard limit, and lowers `http.max_connections` if it still does not fit.
+/// Otherwise unauthenticated clients could use up the file descriptors that the Raft log needs.
 pub fn fit_connection_limit(http: &mut config::Http) {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum
@@ -32,7 +32,8 @@ pub fn fit_connection_limit(http: &mut config::Http) {
     }
 }
 
-/// The number of HTTP connections that fit; at least half of the files.
+/// Returns how many HTTP connections an open file limit allows: the limit minus `RESERVED_FILES`, but at
+/// least half the limit.
 fn max_connections(files: Option<u64>) -> usize {
     let room = |files: u64| files.saturating_sub(RESERVED_FILES).max(files / 2);
     files.map_or(usize::MAX, |files| usize::try_from(room(files)).unwrap_or(usize::MAX))

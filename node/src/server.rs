@@ -24,12 +24,12 @@ use crate::wiring::{self, RunningActors};
 use api::Api;
 use api::health::{LocalNode, Monitor};
 
-/// How long running requests may take when the node stops.
+/// How long in-flight requests may take to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
-/// Interval for checking the files with certificates and secret keys for changes.
+/// How often to check the certificate and key files for changes.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why a node does not start or stops by itself.
+/// An error that prevents a node from starting or forces it to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -71,10 +71,10 @@ pub enum Error {
     /// The actors were restarted too often.
     #[error("stopping this node, because its actors keep failing: {why}; see its log")]
     ActorsFailed {
-        /// The actor and its last error.
+        /// The failing actor's name and its last error.
         why: String,
     },
-    /// Raft has stopped for good.
+    /// Raft has stopped with a fatal error.
     #[error(
         "this node can no longer take part in its cluster: {why} (check the disk of {}, then start it again)",
         data_dir.display()
@@ -85,7 +85,6 @@ pub enum Error {
          cluster.ca_key empty on nodes without this key"
     )]
     CaKey(#[source] transport::Error),
-    /// This node was removed from its cluster.
     #[error(
         "this node ({name}, id {node}) was removed from its cluster, and its id is never \
          used again; to let this machine join again, run `troupe cluster reseed --config FILE` here. Or run `troupe \
@@ -110,7 +109,7 @@ pub struct Server {
     links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
     identity: transport::Identity,
     https: Option<HttpsCertificate>,
-    /// One for each task that watches files.
+    /// Wakes the file watchers for the cluster certificates, the secret keys and the HTTPS certificate.
     reloads: [Arc<Notify>; 3],
     shutdown: CancellationToken,
     tasks: TaskTracker,
@@ -123,17 +122,18 @@ impl Server {
     /// Starts a node.
     ///
     /// # Errors
-    /// [`Error`]. Everything started before the error stops when it is dropped.
+    /// Fails if a configured file, the data directory or a port cannot be used, or if the store or the actors
+    /// do not start.
     pub async fn start(config: &Config) -> Result<Self, Error> {
-        // Unlike the binary's path, this still points to the running release after an upgrade replaces the file.
+        // `/proc/self/exe` still refers to the running binary after an upgrade has replaced the file on disk.
         Self::start_with(config, Path::new("/proc/self/exe")).await
     }
 
-    /// Starts a node in a process that is not `troupe`. `program` is the `troupe` of this build, which the node
-    /// starts to read workflow files.
+    /// Starts a node inside another program, such as a test. `program` is the path of this build's `troupe`
+    /// binary, which the node runs as a child process to parse workflow files.
     ///
     /// # Errors
-    /// As [`Server::start`].
+    /// Fails for the same reasons as [`Server::start`].
     pub async fn start_with(config: &Config, program: &Path) -> Result<Self, Error> {
         let name: NodeName = config.node.name.parse()?;
         let files = transport::Files {
@@ -149,7 +149,7 @@ impl Server {
         let (vault, https, mailer) =
             (load_vault(config)?, load_https_certificate(config)?, build_mailer(config)?);
         let lock = lock_data_dir(&config.node.data_dir)?;
-        // Must happen before the store applies anything.
+        // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
         let node = raft_store::identity::load_or_create(&LocalDisk, &config.node.data_dir)?;
         // Bind before opening the store, so that a busy port is reported before anything has started.
@@ -276,10 +276,10 @@ impl Server {
         })
     }
 
-    /// Serves `/metrics` on a listener of its own.
+    /// Serves `/metrics` on a separate listener.
     ///
     /// # Errors
-    /// [`Error::Bind`].
+    /// Returns [`Error::Bind`] if the address cannot be bound.
     pub async fn serve_metrics(
         &self,
         listen: &str,
@@ -297,13 +297,14 @@ impl Server {
         Ok(())
     }
 
-    /// Reads the node's certificates and keys, the CA's certificates and the secret keys again. Invalid files
-    /// are ignored with a log message.
+    /// Reloads the node's certificates, the CA's certificates and the keys for secrets. An invalid file is
+    /// logged and ignored.
     pub fn reload_files(&self) {
         self.reloads.iter().for_each(|reload| reload.notify_one());
     }
 
-    /// Resolves when the node must exit, because the actors or Raft failed for good or the node was removed.
+    /// Waits until the node must exit: its actors or Raft failed permanently, or it was removed from the
+    /// cluster.
     pub async fn failed(&mut self) -> Error {
         tokio::select! {
             why = self.actors.failed() => Error::ActorsFailed { why },
@@ -316,16 +317,16 @@ impl Server {
         }
     }
 
-    /// Ends the attempts on this node after it was removed from the cluster. Waits for `SHUTDOWN_GRACE` at most.
+    /// Stops this node's attempts after its removal from the cluster. Waits at most `SHUTDOWN_GRACE`.
     pub async fn end_attempts(&self) {
         if tokio::time::timeout(SHUTDOWN_GRACE, self.actors.runners().end_all()).await.is_err() {
             tracing::warn!("timed out ending attempts; their containers may still be running");
         }
     }
 
-    /// Handles running attempts before a planned stop, as `runner.on_stop` says, while the node still serves.
-    /// A leader first hands over. This can take as long as the jobs do. If the future is dropped, the
-    /// remaining attempts are left for the next start.
+    /// Prepares a planned stop according to `runner.on_stop`, while the node keeps serving. Unless the jobs
+    /// are left running, it hands over leadership and waits until they have finished or been requeued. If the
+    /// future is dropped, the remaining attempts keep running and the next start adopts them.
     pub fn leave(&self) -> impl Future<Output = ()> + Send + use<> {
         let (store, on_stop) = (self.store.clone(), self.on_stop);
         let jobs_ended = self.actors.leave(on_stop == OnStop::Requeue);
@@ -344,8 +345,8 @@ impl Server {
         }
     }
 
-    /// Stops the node: hands over if it leads, while it still serves, then ends streams and requests, the
-    /// actors and the store. Containers keep running.
+    /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.
+    /// Containers keep running.
     pub async fn stop(self) {
         self.store.hand_over().await;
         self.shutdown.cancel();
@@ -373,7 +374,7 @@ fn load_https_certificate(config: &Config) -> Result<Option<HttpsCertificate>, E
     http.is_tls().then(|| HttpsCertificate::load(&http.cert, &http.key)).transpose().map_err(Error::Https)
 }
 
-/// Watches the files of the certificate for a renewal. Notify the returned handle to read them at once.
+/// Watches the HTTPS certificate's files for a renewal. Notifying the returned handle forces a reload.
 fn watch_https_certificate(
     https: Option<HttpsCertificate>,
     tasks: &TaskTracker,
@@ -387,7 +388,7 @@ fn watch_https_certificate(
     reload
 }
 
-/// Reads the keys that seal secrets, if a key file is configured.
+/// Loads the keys that encrypt secrets. Returns an empty vault if no key file is configured.
 fn load_vault(config: &Config) -> Result<Vault, Error> {
     let file = &config.secrets.key_file;
     if file.as_os_str().is_empty() {
@@ -397,8 +398,8 @@ fn load_vault(config: &Config) -> Result<Vault, Error> {
     Ok(Vault::read(file)?)
 }
 
-/// Watches the key file for changes and tells the cluster which keys and settings this node has. Notify the returned
-/// handle to read the file at once.
+/// Watches the secrets key file, and keeps announcing this node's keys and shared settings to the cluster.
+/// Notifying the returned handle forces a reload.
 fn watch_secret_keys(
     config: &Config,
     vault: &Vault,
@@ -424,7 +425,7 @@ fn voting_options(config: &Config) -> Voting {
     Voting { max_voters: config.cluster.max_voters, dead_after }
 }
 
-/// Signs the certificates of nodes that join, if this node has the CA's key.
+/// Loads the signer for the certificates of joining nodes. Returns `None` if `cluster.ca_key` is not set.
 fn load_signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> {
     let (ca, key) = (&config.cluster.ca, &config.cluster.ca_key);
     if key.as_os_str().is_empty() {
@@ -445,7 +446,8 @@ async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(addr).await.map_err(|source| Error::Bind { field, addr: addr.to_owned(), source })
 }
 
-/// Keeps other users out of the data directory. The files in it cannot: their modes must suit containers.
+/// Removes group and other permissions from the data directory. The files inside cannot be protected
+/// individually, because containers need access to them.
 fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
     let mode = std::fs::metadata(path)?.permissions().mode();
     if mode & 0o1000 != 0 {
@@ -457,7 +459,7 @@ fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode & !0o077))
 }
 
-/// Ensures that only one process uses the data directory, and no other user.
+/// Creates the data directory, restricts it to its owner and locks it. Fails if another process has the lock.
 pub(crate) fn lock_data_dir(path: &std::path::Path) -> Result<File, Error> {
     let failed = |source| Error::DataDir { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Sets up the metrics of the process, describes those of this crate, and serves them on their own listener.
+//! Sets up the Prometheus recorder, describes this crate's metrics, and serves `/metrics`.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,39 +9,38 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use warp::Filter;
 
-/// HTTP requests by class of status.
+/// Counts HTTP requests by status class, such as `2xx`.
 pub const HTTP_REQUESTS: &str = "troupe_http_requests_total";
 /// Seconds until the headers of an HTTP response are ready.
 pub const HTTP_SECONDS: &str = "troupe_http_request_duration_seconds";
 /// HTTP connections refused because of the connection limits.
 pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
-/// Always 1. The labels say which build runs: `version` and `commit`.
+/// A gauge that is always 1. Its `version` and `commit` labels identify the running build.
 pub const BUILD_INFO: &str = "troupe_build_info";
 pub const LINKS: &str = "troupe_links_total";
-/// When this node's certificate or that of its CA expires, whichever comes first, in seconds since 1970.
+/// The earlier of the expiry times of the node's certificate and its CA's certificate, in Unix seconds.
 pub const CERTIFICATE_EXPIRY: &str = "troupe_certificate_expiry_timestamp_seconds";
 pub const CA_EXPIRY: &str = "troupe_ca_expiry_timestamp_seconds";
 
-/// In seconds: from a sync on a fast disk to a whole job.
+/// Histogram buckets in seconds. They range from an fsync on a fast disk to a long job.
 const BUCKETS: [f64; 22] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0,
     60.0, 180.0, 600.0, 1800.0, 3600.0, 21600.0,
 ];
-/// Suffix of histograms that count things instead of measuring time.
+/// Histograms with this name suffix hold counts instead of durations, and use `COUNT_BUCKETS`.
 const COUNT_SUFFIX: &str = "_entries";
 const COUNT_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
 
-/// Why telemetry cannot be set up.
+/// An error in setting up logging or metrics.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid log.level {level:?}: {why}")]
     InvalidLevel { level: String, why: String },
-    /// Telemetry was already set up in this process.
     #[error("telemetry is already set up: {why}")]
     AlreadySetUp { why: String },
 }
 
-/// Starts collecting metrics.
+/// Installs the global Prometheus recorder. Fails if a recorder is already installed.
 pub fn start_metrics() -> Result<PrometheusHandle, Error> {
     let already_set_up =
         |why: metrics_exporter_prometheus::BuildError| Error::AlreadySetUp { why: why.to_string() };
@@ -51,13 +50,13 @@ pub fn start_metrics() -> Result<PrometheusHandle, Error> {
         .and_then(PrometheusBuilder::install_recorder)
         .map_err(already_set_up)?;
     describe();
-    start_counters();
+    zero_counters();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "commit" => env!("TROUPE_COMMIT")).set(1.0);
     Ok(handle)
 }
 
 /// Exports this crate's counters at 0, so that monitoring sees the first event as an increase.
-fn start_counters() {
+fn zero_counters() {
     counter!(HTTP_REFUSED).increment(0);
     for class in ["2xx", "3xx", "4xx", "5xx"] {
         counter!(HTTP_REQUESTS, "class" => class).increment(0);
@@ -82,7 +81,7 @@ fn start_counters() {
     }
 }
 
-/// Describes all metrics of a node to the recorder.
+/// Registers the help texts of all of a node's metrics.
 pub fn describe() {
     describe_counter!(HTTP_REQUESTS, "HTTP requests by class of status.");
     describe_histogram!(HTTP_SECONDS, "Seconds until the headers of an HTTP response are ready.");
@@ -105,15 +104,15 @@ pub fn describe() {
     metrics_process::Collector::default().describe();
 }
 
-/// All metrics in Prometheus' text format.
+/// Collects the process metrics and renders all metrics in the Prometheus text format.
 #[must_use]
 pub fn render(handle: &PrometheusHandle) -> String {
     metrics_process::Collector::default().collect();
     handle.render()
 }
 
-/// Records the connections to the cluster port by outcome, and when this node's certificates expire. The
-/// crate `transport` counts them itself, so that it need not depend on `metrics`.
+/// Records the cluster port's connection counts and the certificates' expiry times. `transport` keeps its own
+/// counters, so that it does not have to depend on the `metrics` crate.
 pub fn record_links(links: &transport::Counters, expiry: transport::Expiry) {
     for (name, time) in [(CERTIFICATE_EXPIRY, expiry.earliest()), (CA_EXPIRY, expiry.ca)] {
         gauge!(name).set(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
@@ -132,7 +131,7 @@ pub fn record_links(links: &transport::Counters, expiry: transport::Expiry) {
     }
 }
 
-/// Serves `/metrics` until `shutdown`; calls `collect` before each answer.
+/// Serves `/metrics` until `shutdown`. Calls `collect` before each scrape.
 pub async fn serve(
     listener: TcpListener,
     handle: PrometheusHandle,

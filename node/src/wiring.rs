@@ -36,19 +36,19 @@ use transport::{Dialer, Link};
 use crate::config::{self, Config};
 use api::health::obstacles;
 
-/// Limit for one git command, including the fetch of a large repository.
+/// Timeout for one git command. Long enough to fetch a large repository.
 const GIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time limit for another node to answer a request for a blob or log.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit for the download of one Node.js.
+/// Timeout for downloading one Node.js release.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Limit for the files, directories and links in one cache.
+/// Maximum number of files, directories and links in one cache.
 const MAX_CACHE_ENTRIES: u64 = 500_000;
-/// How many times larger than its archive a cache may be. Zeros compress that well, but so do archive bombs.
+/// Maximum ratio of a cache's unpacked size to its archive size. Guards against decompression bombs.
 const MAX_CACHE_RATIO: u64 = 1000;
 
-/// Why the actors of a node do not start.
+/// An error that prevents a node's actors from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("cannot install the init for containers below {}: {source} (see node.data_dir)", path.display())]
@@ -67,7 +67,7 @@ pub enum Error {
     Start(#[from] root::StartError),
 }
 
-/// Identifies the node and holds its connections to others.
+/// The node's identity, cluster connections, keys and notification settings, which the actors need to start.
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) name: NodeName,
@@ -85,7 +85,7 @@ pub(crate) struct RunningActors {
     pub(crate) actors: Handle,
     pub(crate) storage: ClusterStorage,
     pub(crate) fitness: Fitness,
-    /// Keeps the firewall rules for jobs in place while it runs.
+    /// A background task that keeps the jobs' firewall rules in place. The caller must spawn it.
     pub(crate) guard: BoxFuture<'static, ()>,
 }
 
@@ -148,7 +148,8 @@ pub(crate) async fn start(
             lease,
             retention: Duration::from_secs(config.queue.retention_hours * 3600),
             outbox: notify,
-            // Separate child processes, so that decisions do not wait for expansions.
+            // Use a separate set of child processes, so that job decisions do not queue behind workflow
+            // expansions.
             isolation: Isolation::in_children(program),
             ..queue::Options::default()
         },
@@ -191,14 +192,14 @@ fn cluster_storage(
     }))
 }
 
-/// Selects the secrets that a job gets from its repository.
+/// Returns the callback that selects and decrypts the secrets for a job.
 fn secret_selector(vault: Vault) -> attempt::SecretSource {
     Arc::new(move |state, repo, job, event| {
         expansion::job_secrets::open_for_job(&vault, state, repo, job, event)
     })
 }
 
-/// The GitHub App that makes tokens for jobs, if one is configured.
+/// Creates the client for the GitHub App that issues job tokens. Returns `None` if no app is configured.
 fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
     if config.id.is_empty() {
         return Ok(None);
@@ -207,7 +208,7 @@ fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
     Ok(Some(App::new(config.api_url.clone(), config.id.clone(), key)?))
 }
 
-/// What jobs need for actions of other repositories.
+/// Sets up the rules and Node.js runtimes for running actions from other repositories.
 fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> PublishedActions {
     let rules = ActionRules {
         source: config.source.clone(),
@@ -230,7 +231,8 @@ fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> P
     }
 }
 
-/// Frequent enough that several heartbeats can be lost before the lease expires.
+/// Returns the runner's heartbeat interval: a tenth of the lease, within 50 ms to 2 s. Several heartbeats can
+/// then be lost before the lease expires.
 fn heartbeat_interval(config: &Config) -> Duration {
     Duration::from_millis((config.leases.node_ms / 10).clamp(50, 2000))
 }
@@ -267,7 +269,7 @@ fn attempt_options(
 
 fn docker_options(config: &Config, data: &Path) -> DockerOptions {
     let user = &config.runner.user;
-    // Unreadable values were already refused when the configuration was checked.
+    // Skipping parse errors is safe here, because `Config::load` has already rejected invalid values.
     let reachable: Vec<Reachable> =
         config.runner.reachable.iter().filter_map(|text| text.parse().ok()).collect();
     let registries = config.runner.registries.clone().into_iter().map(|(host, one)| {
@@ -291,7 +293,7 @@ fn disk_budget(config: &Config) -> Budget {
     Budget {
         bytes: Some(config.runner.disk_budget_mib << 20).filter(|bytes| *bytes > 0),
         low: Some(config.runner.disk_low_mib << 20).filter(|bytes| *bytes > 0),
-        // Below this, the node takes no copies from others.
+        // Start evicting well before free space drops to `raft.min_free_mib`, where the node refuses blobs.
         reserve: 4 * (config.raft.min_free_mib << 20),
         ..Budget::default()
     }
@@ -300,7 +302,7 @@ fn disk_budget(config: &Config) -> Budget {
 fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeProperties, Error> {
     let mut traits = node.traits();
     if traits.disk_mib == 0 {
-        // The workspaces may have a disk of their own. Otherwise their directory may not exist yet.
+        // The attempts directory may be on a separate disk. If it does not exist yet, use the data directory.
         let disk = DiskSpace::measure(attempts).or_else(|_| DiskSpace::measure(&node.data_dir));
         let total_mib = disk.map_err(|source| Error::Disk { path: attempts.to_owned(), source })?.total >> 20;
         traits.disk_mib = u32::try_from(total_mib / 4 * 3).unwrap_or(u32::MAX);
@@ -308,7 +310,8 @@ fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeProperties, E
     Ok(traits)
 }
 
-/// What the node offers to jobs: the configured values or, if they are 0, those of the machine.
+/// Returns the CPU, memory and slots that the node offers to jobs. A setting of 0 means all CPUs, or three
+/// quarters of the memory.
 pub(crate) fn capacity(node: &config::Node) -> Capacity {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let info = rustix::system::sysinfo();

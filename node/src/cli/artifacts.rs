@@ -34,13 +34,13 @@ pub struct Args {
     /// Save one artifact as this zip file.
     #[arg(long, value_name = "FILE", group = "destination", conflicts_with = "paths")]
     zip: Option<PathBuf>,
-    /// Download into this folder; it is created if it does not exist. Name the job if several kept artifacts.
+    /// Download into this folder, creating it if needed. Name a job if several jobs have artifacts.
     #[arg(long, value_name = "DIR", group = "destination")]
     download: Option<PathBuf>,
     /// Overwrite existing files.
     #[arg(long, requires = "destination")]
     force: bool,
-    /// Download only these paths; NAME/PATH for an artifact with a name.
+    /// Download only these paths; use NAME/PATH for a file in a named artifact.
     #[arg(value_name = "PATH", requires = "download")]
     paths: Vec<String>,
 }
@@ -61,7 +61,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     let mut all = Vec::<AttemptArtifacts>::new();
     for (id, job) in &jobs {
         let attempt = match target::select_attempt(*id, job, attempt) {
-            // One job that was never placed must not hide the artifacts of the others.
+            // Skip a job that has no attempt, so that the other jobs' artifacts are still listed.
             Err(_) if jobs.len() > 1 => continue,
             attempt => attempt?,
         };
@@ -78,7 +78,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
         output::notice("no artifacts");
     }
     let Some(dir) = &args.download else { return list(&all, json) };
-    // Files of several jobs could have the same names, so only one job can be downloaded.
+    // Only one job can be downloaded at a time, because file names may collide between jobs.
     if jobs.len() > 1 {
         all.retain(|(_, artifacts)| !artifacts.is_empty());
     }
@@ -196,7 +196,7 @@ async fn print_summary(
     Ok(0)
 }
 
-/// Fetches the list of an attempt's files, or of those in the artifact with this name.
+/// Fetches the full list of an attempt's artifact files. With `name`, lists only that artifact's files.
 pub async fn fetch_list(
     client: &Client,
     attempt: AttemptId,
@@ -215,7 +215,7 @@ pub async fn fetch_list(
     }
 }
 
-/// Returns the path in the folder. An artifact with a name goes into a subfolder of that name.
+/// Returns a file's path within the download folder. A named artifact gets its own subfolder.
 fn local_path(artifact: &ArtifactView) -> String {
     match artifact.name.as_str() {
         "" => artifact.path.clone(),
@@ -223,7 +223,7 @@ fn local_path(artifact: &ArtifactView) -> String {
     }
 }
 
-/// Selects the files with these paths, or all if there are none.
+/// Selects the files with the given paths, or all files if `paths` is empty. Fails on an unknown path.
 fn select_files(
     all: Vec<ArtifactView>,
     paths: &[String],

@@ -1,7 +1,7 @@
 //! `troupe cluster backup`: saves the state of a running cluster to a file, optionally with logs, artifacts
 //! and caches. With `--verify`, checks such a file offline.
 //!
-//! The backup is checked while it is written. The file gets its name only when it is complete.
+//! The backup is verified while it is written, and the file gets its final name only once it is complete.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -34,12 +34,12 @@ pub struct Args {
     /// Overwrite an existing file.
     #[arg(long)]
     force: bool,
-    /// Write nothing; check every byte of the file, and say what it lacks. Needs no cluster.
+    /// Verify the file and report what is missing from it, instead of writing a backup. Needs no cluster.
     #[arg(long, conflicts_with_all = ["blobs", "force"])]
     verify: bool,
 }
 
-/// Returns the exit code. If this fails, an existing file stays as it was.
+/// Writes or verifies a backup and returns the exit code. A failed download leaves an existing file intact.
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let path = &args.file;
     if args.verify {
@@ -55,7 +55,8 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
         copy_checked(client, response, io::stdout()).await?.1
     } else {
         let in_folder = |source| Failure::WriteFolder { path: parent_dir(path).to_owned(), source };
-        // Readable by this user only: it holds sealed secrets and the hashes of tokens.
+        // Only this user can read the temporary file. That matters because a backup holds encrypted secrets
+        // and token hashes.
         let file =
             tempfile::Builder::new().prefix(".troupe-").tempfile_in(parent_dir(path)).map_err(in_folder)?;
         let (file, contents) = copy_checked(client, response, file).await?;
@@ -74,10 +75,10 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     } else {
         table::print_fields(&to_fields(&contents, blobs.as_ref()))?;
     }
-    Ok(report_missing(blobs))
+    Ok(report_missing_blobs(blobs))
 }
 
-/// Reads the file as a restore would, and checks each blob against its digest.
+/// Reads a backup file as a restore would, and checks each blob against its digest.
 fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
     let failed = |source| Failure::VerifyBackup { path: path.to_owned(), source };
     let backup = Backup::open(path).map_err(failed)?;
@@ -94,11 +95,11 @@ fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
         table::print_fields(&all)?;
         output::notice(&format!("{} is intact, and this release can restore it", path.display()));
     }
-    Ok(report_missing(blobs))
+    Ok(report_missing_blobs(blobs))
 }
 
-/// Names the nodes whose files could not be fetched. Returns the exit code.
-fn report_missing(blobs: Option<BackupBlobs>) -> u8 {
+/// Prints a notice for each node whose logs or files are missing from the backup. Returns the exit code.
+fn report_missing_blobs(blobs: Option<BackupBlobs>) -> u8 {
     let missing = blobs.map(|blobs| blobs.missing).unwrap_or_default();
     for gap in &missing {
         let (logs, files) = (gap.logs, gap.files);
@@ -107,7 +108,6 @@ fn report_missing(blobs: Option<BackupBlobs>) -> u8 {
     if missing.is_empty() { 0 } else { EXIT_INCOMPLETE }
 }
 
-/// Describes a backup as JSON.
 pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&BackupBlobs>) -> Value {
     let about = &contents.about;
     json!({
@@ -116,7 +116,7 @@ pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&BackupBlobs>) ->
     })
 }
 
-/// Describes a backup as fields of text.
+/// Returns a backup's summary as name and value pairs for `table::print_fields`.
 pub fn to_fields(contents: &Contents, blobs: Option<&BackupBlobs>) -> Vec<(&'static str, String)> {
     let about = &contents.about;
     let at = UNIX_EPOCH + Duration::from_millis(about.at.0);
@@ -135,7 +135,7 @@ fn parent_dir(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Checks the target before anything is downloaded.
+/// Fails if the path is not a regular file, or exists without `force`. Called before the download starts.
 fn check_destination(path: &Path, force: bool) -> Result<(), Failure> {
     match fs::metadata(path) {
         Ok(found) if !found.is_file() => {
@@ -147,7 +147,7 @@ fn check_destination(path: &Path, force: bool) -> Result<(), Failure> {
     }
 }
 
-/// Moves a complete file to its path and syncs both.
+/// Syncs the file, renames it to `path`, and syncs the parent directory.
 fn persist_synced(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
     let failed = |source| Failure::WriteFolder { path: parent_dir(path).to_owned(), source };
     file.as_file().sync_all().map_err(failed)?;
@@ -163,7 +163,7 @@ fn persist_synced(file: NamedTempFile, path: &Path, force: bool) -> Result<(), F
     }
 }
 
-/// Copies the backup from a response and checks it on the way.
+/// Copies the response body to `to` while verifying that it is a complete, valid backup.
 async fn copy_checked<W: Write + Send + 'static>(
     client: &Client,
     response: Response,
@@ -189,7 +189,7 @@ async fn copy_checked<W: Write + Send + 'static>(
     }
 }
 
-/// Writes everything that is read through it to `to`.
+/// A reader that also writes every byte it reads to `to`.
 struct TeeReader<R, W> {
     from: R,
     to: W,

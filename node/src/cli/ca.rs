@@ -1,4 +1,4 @@
-//! `troupe ca`.
+//! `troupe ca`: creates the cluster's certificate authority and issues node certificates.
 
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! `troupe cache`.
+//! `troupe cache`: lists or removes a repository's caches.
 
 use clap::Subcommand;
 use domain::RepoName;

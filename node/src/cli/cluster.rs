@@ -1,4 +1,4 @@
-//! `troupe cluster`.
+//! `troupe cluster`: manages the cluster's members, backups and recovery.
 
 use std::path::PathBuf;
 
@@ -52,9 +52,9 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Forget the logs, artifacts and caches of which no member has a copy. Without --yes, only list them.
+    /// Forget the logs, artifacts and caches that no member has a copy of. Without --yes, only list them.
     ForgetLost {
-        /// Forget them; their runs stay.
+        /// Forget the lost logs, artifacts and caches; their runs are kept.
         #[arg(long)]
         yes: bool,
     },

@@ -1,10 +1,10 @@
-//! Colours of states and outcomes. The word is always shown, too, so nothing depends on seeing them.
+//! Colours states and outcomes on a terminal. The state is always spelled out too, so colour is optional.
 
 use std::io::IsTerminal as _;
 
 use clap::builder::styling::{AnsiColor, Style};
 
-/// False if the user wants no colours (<https://no-color.org>), or the terminal has none.
+/// Returns false if `NO_COLOR` is set (<https://no-color.org>) or `TERM` is `dumb`.
 #[must_use]
 pub fn is_allowed() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
@@ -26,13 +26,13 @@ pub fn for_state(text: &str) -> Option<AnsiColor> {
     }
 }
 
-/// Colours a state for the standard output.
+/// Wraps a state in its colour codes if stdout is a terminal and colours are allowed.
 #[must_use]
 pub fn paint_state(text: &str) -> String {
     paint(text, Style::new().fg_color(for_state(text).map(Into::into)))
 }
 
-/// Makes a heading bold for the standard output.
+/// Makes a heading bold if stdout is a terminal and colours are allowed.
 #[must_use]
 pub fn paint_heading(text: &str) -> String {
     paint(text, Style::new().bold())

@@ -1,4 +1,4 @@
-//! `troupe config`.
+//! `troupe config`: prints the effective configuration, or the reference of all settings.
 
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Asks before a repository or a member is removed, and lists what is removed with it.
+//! Asks for confirmation before removing a repository or a cluster member, and lists what would be lost.
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -12,8 +12,7 @@ use api::operations::repos::GetRepo;
 use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
 
-/// Asks on a terminal whether to remove the repository. Without a terminal, returns true: a program asked for
-/// it.
+/// Asks the user to confirm removing a repository. Returns true without asking if there is no terminal.
 pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<bool, Failure> {
     if !is_interactive() {
         return Ok(true);
@@ -23,7 +22,7 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
     let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
     for environment in &environments {
         let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
-        // A node of release 0.1 has no secrets of environments.
+        // Ignore errors here, because release 0.1 does not support environment secrets.
         secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
     }
     let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
@@ -47,12 +46,13 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
     confirm()
 }
 
-/// Asks on a terminal before a clone URL of another source replaces a repository.
+/// Asks the user to confirm a new clone URL that points to a different repository, because the change removes
+/// the existing secrets, variables and caches. Returns true without asking if there is no terminal.
 pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str) -> Result<bool, Failure> {
     if !is_interactive() {
         return Ok(true);
     }
-    // The request that follows reports what is wrong with a URL or with the cluster.
+    // Ignore errors here. The caller's next request reports a bad URL or an unavailable cluster.
     let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get(&GetRepo { repo: name.to_string() }).await)
     else {
         return Ok(true);
@@ -68,7 +68,8 @@ pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str)
     confirm()
 }
 
-/// Asks on a terminal before a member is removed that has the only copy of something.
+/// Asks the user to confirm removing a member that holds the only copy of a log, artifact or cache. Returns
+/// true without asking if nothing would be lost or there is no terminal.
 pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool, Failure> {
     if !is_interactive() {
         return Ok(true);

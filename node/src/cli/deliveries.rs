@@ -1,4 +1,4 @@
-//! `troupe delivery`.
+//! `troupe delivery`: lists, shows or cancels deliveries (accepted webhooks, dispatches and schedule ticks).
 
 use clap::Subcommand;
 use domain::{DeliveryId, RepoName};

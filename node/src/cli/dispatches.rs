@@ -1,4 +1,4 @@
-//! `troupe dispatch` and `troupe event`: start workflows by hand, or by an event of another system.
+//! `troupe dispatch` and `troupe event`: start workflows manually or on an external event.
 
 use domain::RepoName;
 use serde_json::{Map, Value};
@@ -41,7 +41,6 @@ pub fn parse_assignment(text: &str) -> Result<(String, String), String> {
         .ok_or_else(|| "expected NAME=VALUE".to_owned())
 }
 
-/// Parses a JSON object.
 pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
     serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
 }

@@ -1,4 +1,4 @@
-//! `troupe drain`.
+//! `troupe drain`: stops placing jobs on a node, and optionally waits until the node can be removed.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +9,10 @@ use api::dto::Drain;
 use api::operations::nodes::{DrainNode, GetNode};
 use api::{Code, Problem};
 
-/// Interval between checks of what still runs.
+/// How often `--wait` checks the node's remaining jobs and blobs.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The wait fails if no blob is copied for this long.
+/// `--wait` fails if copying the node's blobs makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, clap::Args)]
@@ -22,11 +22,11 @@ pub struct Args {
     /// End the drain: place jobs on the node again.
     #[arg(long, conflicts_with_all = ["deadline", "now", "wait"])]
     off: bool,
-    /// End what still runs after this time and queue its jobs again: seconds, or a value such as 90s, 30m,
-    /// 12h or 7d; at most 7 days [default: jobs may finish].
+    /// Stop the jobs that still run after this time, and queue them again: seconds, or a value such as 90s,
+    /// 30m, 12h or 7d; at most 7 days [default: jobs may finish].
     #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>, conflicts_with = "now")]
     deadline: Option<u32>,
-    /// End what runs on the node now, and queue its jobs again.
+    /// Stop the node's jobs now, and queue them again.
     #[arg(long)]
     now: bool,
     /// Wait until nothing runs on the node, and other nodes have its logs, artifacts and caches.
@@ -60,13 +60,13 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     Ok(0)
 }
 
-/// Waits until the node has no job and no blob that others need. Prints what is left whenever it changes.
+/// Waits until the node runs no jobs and its blobs have been copied to other nodes. Prints the progress.
 async fn wait_until_idle(client: &Client, node: &str) -> Result<(), Failure> {
     let (mut last_message, mut last_progress) = (String::new(), Instant::now());
     loop {
         let view = client.get(&GetNode { node: node.to_owned() }).await?;
         let left = match view.busy {
-            // A lost node can give nothing away.
+            // Blobs cannot be copied from a lost node, so there is nothing to wait for.
             0 if view.lost => return Ok(()),
             0 => match storage::fetch_node(client, node).await?.to_copy {
                 0 => return Ok(()),

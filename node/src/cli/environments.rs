@@ -1,4 +1,4 @@
-//! `troupe environment`.
+//! `troupe environment`: manages a repository's deployment environments and their protection rules.
 
 use clap::Subcommand;
 use common::duration;
@@ -19,16 +19,17 @@ pub enum Command {
         /// Hold its jobs until somebody approves them (troupe job approve).
         #[arg(long)]
         approval: bool,
-        /// Need no approval from now on. Without any option, that is the default.
+        /// Stop requiring approval. This is the default if no option is given.
         #[arg(long, conflicts_with = "approval")]
         no_approval: bool,
         /// Refuse approval with the token that started the run; unchanged if omitted.
         #[arg(long, requires = "approval", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
         prevent_self_review: Option<bool>,
-        /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and replaces the list.
+        /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and
+        /// replaces the list.
         #[arg(long = "ref", value_name = "PATTERN")]
         refs: Vec<String>,
-        /// Let every ref use it, as a new environment does.
+        /// Let every ref use the environment, which is the default for a new one.
         #[arg(long, conflicts_with = "refs")]
         any_ref: bool,
         /// Hold its jobs for this long, such as 30m or 2h; 0 for no timer.
@@ -53,7 +54,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Set { repo, name, approval, no_approval, prevent_self_review, refs, any_ref, wait } => {
             let refs = (any_ref || !refs.is_empty()).then_some(refs);
-            // Setting only refs or a timer must not remove the approval.
+            // Leave the approval setting unchanged if the user set only the refs or the wait timer.
             let approval = (approval || no_approval || refs.is_none() && wait.is_none()).then_some(approval);
             let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
             let answer = client
@@ -98,7 +99,8 @@ fn wait_timer(environment: &EnvironmentView) -> Option<String> {
     (environment.wait_seconds > 0).then(|| duration::format(u64::from(environment.wait_seconds) * 1000))
 }
 
-/// Returns the end of a sentence that begins with "jobs for the environment".
+/// Describes an environment's protection rules. The text completes the sentence "jobs for the environment
+/// NAME of REPO ...".
 fn describe_rules(environment: &EnvironmentView) -> String {
     let approval = match (environment.approval, environment.prevent_self_review) {
         (true, true) => "wait for approval by somebody else",

@@ -1,4 +1,4 @@
-//! Reads an event from a file: a forge's payload of a push or pull request, or a few fields written by hand.
+//! Reads an event file: either a forge's push or pull request payload, or a short hand-written JSON object.
 
 use std::path::Path;
 
@@ -10,13 +10,13 @@ use super::{Failure, input};
 
 #[derive(Debug)]
 pub struct EventFile {
-    /// Its ref is empty if the file names none.
+    /// The parsed event. Its `git_ref` is empty if the file gives no ref.
     pub event: Event,
     /// The changed paths, if the file lists them.
     pub changed: Option<Vec<String>>,
 }
 
-/// Reads a file; `-` is the standard input.
+/// Reads and parses an event file. The path `-` means stdin.
 pub fn read(path: &Path) -> Result<EventFile, Failure> {
     parse(&input::read_bytes(path)?).map_err(|why| {
         let source = std::io::Error::new(std::io::ErrorKind::InvalidData, why);
@@ -24,7 +24,7 @@ pub fn read(path: &Path) -> Result<EventFile, Failure> {
     })
 }
 
-/// The fields of both forms.
+/// The fields that are read from either a forge's payload or a hand-written event file.
 #[derive(Debug, Default, Deserialize)]
 struct File {
     event: Option<String>,

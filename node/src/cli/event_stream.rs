@@ -1,4 +1,4 @@
-//! Event streams that survive broken connections: they resume where they were, for a bounded time.
+//! Reads server-sent events. After a broken connection it reconnects and resumes, up to a retry limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use super::sse::{Event, Parser};
 use super::{Client, Failure, output};
 use api::{Operation, Raw};
 
-/// Prints messages for people.
+/// A callback that shows a status message, such as a retry notice, to the user.
 pub type Notifier = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Prints messages on the standard error.
+/// Returns a notifier that prints to stderr.
 #[must_use]
 pub fn to_stderr() -> Notifier {
     Arc::new(output::notice)
 }
 
-/// How long to wait between retries, and how many to make in a row.
+/// The backoff between retries, and the maximum number of consecutive retries.
 #[derive(Debug, Clone, Copy)]
 pub struct ReconnectPolicy {
     pub delays: common::Backoff,
@@ -29,13 +29,13 @@ pub struct ReconnectPolicy {
 }
 
 impl Default for ReconnectPolicy {
-    /// About half a minute in total: longer than a node takes to restart, or a cluster to elect a leader.
+    /// Retries for about half a minute in total, which outlasts a node restart or a leader election.
     fn default() -> Self {
         Self { delays: common::Backoff::new(Duration::from_millis(250), Duration::from_secs(5)), tries: 10 }
     }
 }
 
-/// Counts consecutive failures and waits after each.
+/// Counts consecutive failures and applies the policy's backoff after each.
 pub struct Retries {
     policy: ReconnectPolicy,
     failures: u32,
@@ -49,20 +49,20 @@ impl Retries {
         Self { policy, failures: 0, last_message: String::new(), notify }
     }
 
-    /// Resets the count after a success.
+    /// Resets the failure count. Call this after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
         self.last_message.clear();
     }
 
-    /// Allows at least one more failure, for callers that decide themselves when to give up. The waits stay
-    /// long.
+    /// Allows at least one more retry without resetting the backoff. For callers that decide for themselves
+    /// when to give up.
     pub fn allow_another_retry(&mut self) {
         self.failures = self.failures.min(self.policy.tries.saturating_sub(1));
     }
 
-    /// Waits before the next try, or returns the failure if it is one too many. Repeats of a message are not
-    /// printed.
+    /// Prints the failure and waits before the next retry, or returns the failure if no retries are left. A
+    /// message that equals the previous one is not printed again.
     pub async fn wait(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.failures < self.policy.tries {
             let message = format!("{failure}; trying again");
@@ -74,7 +74,7 @@ impl Retries {
         self.wait_silently(failure).await
     }
 
-    /// Like [`Retries::wait`], without a message.
+    /// Like [`Retries::wait`], but prints nothing.
     pub async fn wait_silently(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.failures >= self.policy.tries {
             return Err(failure);
@@ -123,14 +123,16 @@ impl EventStream {
         self
     }
 
-    /// Retries if the thing does not exist yet, because it was just created through another node.
+    /// Retries on "not found" until the first event arrives. Use this for a resource that was just created,
+    /// which this node may not have replicated yet.
     #[must_use]
     pub fn retry_if_not_found(mut self) -> Self {
         self.retry_if_not_found = true;
         self
     }
 
-    /// Returns [`Failure::is_output_unreachable`] failures at once, so that the caller decides how long to wait.
+    /// Disables retries for [`Failure::is_output_unreachable`] failures, so that the caller can decide how
+    /// long to wait.
     #[must_use]
     pub fn fail_if_output_unreachable(mut self) -> Self {
         self.fail_if_output_unreachable = true;
@@ -151,7 +153,7 @@ impl EventStream {
                     if event.id.is_some() {
                         self.last_event_id.clone_from(&event.id);
                     }
-                    // An id alone only says where to resume.
+                    // An event with only an id just advances the resume position, so do not return it.
                     if !event.kind.is_empty() || !event.data.is_empty() {
                         return Ok(event);
                     }
@@ -161,8 +163,8 @@ impl EventStream {
         }
     }
 
-    /// Drops the connection because of a failure, and waits before the next one. Returns the failure if
-    /// retrying cannot help or it is one too many.
+    /// Drops the connection after a failure and waits for the backoff; the next read reconnects. Returns the
+    /// failure if it is permanent or no retries are left.
     pub async fn reconnect(&mut self, failure: Failure) -> Result<(), Failure> {
         self.connection = None;
         if failure.is_temporary() {
@@ -171,7 +173,7 @@ impl EventStream {
                 return Err(failure);
             }
         } else if self.retry_if_not_found && failure.is_not_found() {
-            // The node is probably just behind, which needs no message.
+            // The node is probably just lagging behind the leader, so retry without a message.
             return self.backoff.wait_silently(failure).await;
         } else {
             return Err(failure);

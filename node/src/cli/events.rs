@@ -1,4 +1,4 @@
-//! `troupe events`: follows the changes of the whole cluster.
+//! `troupe events`: prints the cluster's run, job and node events as they happen.
 
 use domain::RepoName;
 
@@ -23,7 +23,7 @@ pub struct Args {
     /// Print only events of this node and its jobs.
     #[arg(long)]
     node: Option<String>,
-    /// Start after the event with this id instead of now; 0-0 replays all that the node has.
+    /// Start after the event with this id instead of now; 0-0 replays all events that the node still has.
     #[arg(long, value_name = "ID")]
     after: Option<String>,
     /// Exit after this many events.

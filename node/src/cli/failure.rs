@@ -1,4 +1,4 @@
-//! Why a command fails, and the exit code for it .
+//! The errors of all commands, and the exit code for each error.
 
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ use api::Code;
 pub(super) const EXIT_UNAVAILABLE: u8 = 5;
 /// The exit code when an action is not allowed, or the user declined it.
 pub(super) const EXIT_REFUSED: u8 = 4;
-/// The exit code of a node that was removed: starting it again does not help.
+/// The exit code of a node that was removed from its cluster. Restarting the node does not help.
 const EXIT_REMOVED: u8 = 7;
 
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +145,7 @@ pub enum Failure {
     NoRun { file: String, why: String },
     #[error("cannot create the run: {why}")]
     RunNotCreated { why: String },
-    /// An option or the workflow file prevents the run.
+    /// The run cannot be created because of a mistake in the options or the workflow file.
     #[error("cannot create the run: {why}")]
     WrongInput { why: String },
     #[error("{file} has no job {job:?}; it has: {jobs}")]
@@ -247,7 +247,7 @@ impl Failure {
         self.exit_code() == EXIT_UNAVAILABLE
     }
 
-    /// True when the output's node cannot be reached, or the connection broke.
+    /// Returns true if the node that holds a job's output is unreachable, or the connection broke.
     #[must_use]
     pub fn is_output_unreachable(&self) -> bool {
         match self {
@@ -256,13 +256,13 @@ impl Failure {
         }
     }
 
-    /// True when the thing does not exist, or not yet.
+    /// Returns true if the API responded with "not found".
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Problem(problem) if problem.code == Code::NotFound)
     }
 
-    /// True when the reader of our output has closed the pipe.
+    /// Returns true if the process reading our output, such as `head`, has closed the pipe.
     #[must_use]
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == std::io::ErrorKind::BrokenPipe)

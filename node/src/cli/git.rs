@@ -6,7 +6,8 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-/// Variables that a calling git sets, for example in a hook. They would redirect our commands.
+/// Variables that git sets for child processes such as hooks. They are removed, because they would point our
+/// git commands at the wrong repository or index.
 const INHERITED_VARIABLES: [&str; 8] = [
     "GIT_DIR",
     "GIT_WORK_TREE",
@@ -18,7 +19,8 @@ const INHERITED_VARIABLES: [&str; 8] = [
     "GIT_PREFIX",
 ];
 
-/// Overrides of the user's configuration. A copy of the index must be self-contained and must not rely on fsmonitor.
+/// Overrides for the user's git configuration. Split index and fsmonitor are off because local runs work on a
+/// copy of the index, which must be self-contained.
 const CONFIG_OVERRIDES: [&str; 4] = [
     "core.hooksPath=/dev/null",
     "advice.addEmbeddedRepo=false",
@@ -48,14 +50,13 @@ impl Git {
         Self { dir: dir.to_owned(), env: Vec::new() }
     }
 
-    /// Sets an environment variable.
     #[must_use]
     pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
         self.env.push((name, value.into()));
         self
     }
 
-    /// Runs `git ARGS` and returns its standard output without the newlines at the end.
+    /// Runs `git ARGS` and returns its stdout without trailing newlines.
     pub async fn run(&self, args: &[&str]) -> Result<String, Error> {
         let action = args.first().copied().unwrap_or_default().to_owned();
         let mut command = Command::new("git");
@@ -80,7 +81,7 @@ impl Git {
         Ok(text.trim_end_matches('\n').to_owned())
     }
 
-    /// Like [`Git::run`], but returns `None` if git fails, as it does when the thing does not exist.
+    /// Like [`Git::run`], but returns `None` if git fails or prints nothing, for example for a missing ref.
     pub async fn try_run(&self, args: &[&str]) -> Result<Option<String>, Error> {
         match self.run(args).await {
             Ok(text) => Ok(Some(text).filter(|text| !text.is_empty())),

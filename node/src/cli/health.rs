@@ -1,4 +1,4 @@
-//! `troupe health`.
+//! `troupe health`: prints the cluster's health summary and findings. Exits with 1 if it is unhealthy.
 
 use super::{Client, Failure, output, table};
 use api::Code;
@@ -17,7 +17,7 @@ pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
     Ok(u8::from(!health.well))
 }
 
-/// Prints what makes the cluster unwell, if the node's release can tell.
+/// Prints the health findings, except notices. Prints nothing if the node's release has no health endpoint.
 pub async fn print_problems(client: &Client) -> Result<(), Failure> {
     match client.get(&GetHealth {}).await {
         Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => Ok(()),
@@ -28,7 +28,7 @@ pub async fn print_problems(client: &Client) -> Result<(), Failure> {
 fn print_findings<'a>(findings: impl Iterator<Item = &'a FindingView>) -> Result<(), Failure> {
     for FindingView { check, severity, problem, advice, .. } in findings {
         output::print("")?;
-        // It may quote a program, such as git.
+        // The problem may quote multi-line output from a program such as git, so join its lines.
         output::print(&format!("{severity} ({check}): {}", table::one_line(problem)))?;
         output::print(&format!("  to do: {advice}"))?;
     }

@@ -1,13 +1,13 @@
-//! What to try after a failure.
+//! Suggests what the user can try after a command fails.
 //!
-//! Some hints depend on the wording of a message. If that changes, only the hint is lost.
+//! Some hints match on the text of an error message. If the text changes, the hint silently disappears.
 
 use super::Failure;
 use super::reference::RunName;
 use api::dto::JobView;
 use api::{Code, Problem};
 
-/// The command that lists each kind of thing.
+/// Maps the resource named in a "not found" error to the subcommand that lists such resources.
 const LIST_COMMANDS: [(&str, &str); 11] = [
     ("run", "runs"),
     ("job", "run show RUN"),
@@ -22,14 +22,14 @@ const LIST_COMMANDS: [(&str, &str); 11] = [
     ("notification", "notify list"),
 ];
 
-/// Points to `troupe why` once, while a command waits for queued jobs.
+/// Suggests `troupe why`, at most once, while a command waits for queued jobs.
 #[derive(Debug, Default)]
 pub struct WhyHint {
     was_shown: bool,
 }
 
 impl WhyHint {
-    /// Returns the hint if one of these jobs is the first that cannot start at once.
+    /// Returns the hint the first time that a queued job has a reason to wait, and `None` otherwise.
     pub fn next<'a>(&mut self, jobs: impl IntoIterator<Item = &'a JobView>) -> Option<String> {
         let job = jobs.into_iter().find(|job| job.state == "queued" && job.reason.is_some())?;
         let is_first = !std::mem::replace(&mut self.was_shown, true);

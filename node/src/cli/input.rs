@@ -1,4 +1,4 @@
-//! Reads the files that options name.
+//! Reads and decodes the input files given on the command line.
 
 use std::io::Read;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use super::Failure;
 use api::dto::MAX_SECRET_BYTES;
 
-/// Decodes UTF-8, or UTF-16 with a byte-order mark, which PowerShell's `>` writes. Drops the mark.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark (as PowerShell's `>` writes it). Strips the mark.
 pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
     let units = |unit: fn([u8; 2]) -> u16| {
         bytes[2..].chunks(2).map(move |pair| unit([pair[0], *pair.get(1).unwrap_or(&0)]))
@@ -21,7 +21,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
     text.ok_or_else(|| "expected UTF-8, or UTF-16 with a byte-order mark".to_owned())
 }
 
-/// Reads a file; `-` is the standard input.
+/// Reads a file, or stdin if the path is `-`.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let read = || {
         if path != Path::new("-") {
@@ -40,16 +40,16 @@ pub fn read_text(path: &Path) -> Result<String, Failure> {
     })
 }
 
-/// Reads a file without the byte order mark and the last newlines, which editors add.
+/// Reads a secret from a file. Strips the byte-order mark and trailing newlines that editors add.
 pub fn read_secret_file(path: &Path) -> Result<String, Failure> {
     let file = std::fs::File::open(path);
     read_secret(file.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?, path)
 }
 
-/// `path` names the source in errors.
+/// Reads a secret and strips its byte-order mark and trailing newlines. `path` is used only in errors.
 pub fn read_secret(from: impl Read, path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
-    // Read slightly more than the limit, so that the API can refuse the value and name the limit.
+    // Read slightly past the size limit, so that the API rejects an oversized value and reports the limit.
     let limit = MAX_SECRET_BYTES as u64 + 6;
     let read = from.take(limit).read_to_string(&mut text);
     read.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?;

@@ -1,10 +1,10 @@
-//! Counts interrupts. The first asks for an orderly end, the second for an immediate one.
+//! Counts stop signals. Commands shut down gracefully on the first signal and immediately on the second.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Signals that ask for an end: from a key, from another process, or from a terminal that closes.
+/// Signals that count as an interrupt. SIGHUP is included because a closing terminal sends it.
 const STOP_SIGNALS: [fn() -> SignalKind; 4] =
     [SignalKind::interrupt, SignalKind::terminate, SignalKind::hangup, SignalKind::quit];
 
@@ -19,7 +19,7 @@ impl Interrupts {
     pub fn listen() -> std::io::Result<Self> {
         let (sender, count) = watch::channel(0);
         let mut listener = JoinSet::new();
-        let kinds = STOP_SIGNALS.into_iter().map(|kind| kind()).filter(|kind| !stays_ignored(*kind));
+        let kinds = STOP_SIGNALS.into_iter().map(|kind| kind()).filter(|kind| !is_ignored_hangup(*kind));
         for kind in kinds {
             let (mut signals, sender) = (signal(kind)?, sender.clone());
             listener.spawn(async move {
@@ -31,22 +31,22 @@ impl Interrupts {
         Ok(Self { count, _listener: listener })
     }
 
-    /// Resolves once there were `number` interrupts.
+    /// Waits until at least `number` interrupts have been received in total.
     pub async fn wait_for(&self, number: u32) {
         if self.count.clone().wait_for(|count| *count >= number).await.is_err() {
-            // The listener has ended, so none will come.
+            // The listener has stopped, so no more interrupts will arrive.
             std::future::pending::<()>().await;
         }
     }
 }
 
-/// True for a hangup that must stay ignored, as under `nohup`.
-fn stays_ignored(kind: SignalKind) -> bool {
+/// Returns true for SIGHUP if the process already ignores it, as under `nohup`.
+fn is_ignored_hangup(kind: SignalKind) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     kind == SignalKind::hangup() && is_ignored(&status, kind.as_raw_value())
 }
 
-/// Reads the signal's bit in `/proc/PID/status`; the lowest bit is signal 1.
+/// Checks the signal's bit in the `SigIgn` mask of `/proc/PID/status`. The lowest bit is signal 1.
 fn is_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = mask.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default();

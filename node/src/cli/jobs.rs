@@ -56,7 +56,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-/// Returns a job's cells for [`COLUMNS`].
+/// Returns a job's table row, with one cell for each of the [`COLUMNS`].
 #[must_use]
 pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
     vec![
@@ -70,20 +70,20 @@ pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
     ]
 }
 
-/// Returns the state or outcome, and whether a cancel is under way.
+/// Formats the job's state or outcome, and appends ", cancelling" while a cancel is in progress.
 #[must_use]
 pub fn format_state(job: &JobView) -> String {
     let cancelling = job.cancel_requested && job.outcome.is_none();
     format!("{}{}", job_status(job), if cancelling { ", cancelling" } else { "" })
 }
 
-/// Returns the node that has the job or had it at the end. A job that waits again is on no node.
+/// Returns the node that the job is placed on or finished on. Returns `None` for a requeued job.
 #[must_use]
 pub fn current_node(job: &JobView) -> Option<&str> {
     job.node.as_deref().filter(|_| matches!(job.state.as_str(), "placed" | "running" | "finished"))
 }
 
-/// Says why the job waits or failed, or which job ran in its place.
+/// Returns why the job is waiting or failed or, in a partial rerun, which job's results it reuses.
 #[must_use]
 pub fn reason(job: &JobView) -> Option<String> {
     job.reused_from.as_ref().map(|source| format!("reused from {source}")).or_else(|| job.reason.clone())

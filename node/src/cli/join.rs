@@ -1,7 +1,7 @@
 //! `troupe node --join TOKEN`: gets a certificate for a new machine and makes it a member of the cluster.
 //!
-//! Every step can be interrupted and the command run again. Key and request stay in the data directory until
-//! everything is written, and the cluster answers the same request with the same result.
+//! An interrupted join can simply be run again. The private key and certificate request stay in the data
+//! directory until the join is complete, and the cluster gives the same reply to a repeated request.
 
 use std::fs;
 use std::io::{self, Write};
@@ -40,8 +40,7 @@ pub enum Error {
     File { action: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Joins the cluster, unless this machine already has. After a failure, running it again continues where it
-/// was.
+/// Joins the cluster, unless this machine has already joined. Resumes an interrupted join.
 pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
     let data = &config.node.data_dir;
     let _lock = server::lock_data_dir(data)?;
@@ -60,14 +59,15 @@ pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
     let name = config.node.name.parse().map_err(server::Error::from)?;
     let papers = ticket.join(&JoiningNode { node, name, cluster_addr, csr_pem }).await?;
-    // Write the mark first: from here on this machine never starts a cluster of its own, even if interrupted.
+    // Write the joined marker first. It stops this machine from bootstrapping its own cluster, even if the
+    // remaining steps are interrupted.
     mark_joined(data, papers.cluster).map_err(file_error("write the joined mark in", data))?;
     pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");
     Ok(())
 }
 
-/// Returns the address at which other nodes reach this one.
+/// Returns `cluster.advertise`, or else `cluster.listen` if that names a specific address and port.
 pub(super) fn advertised_address(config: &Config) -> Result<String, Error> {
     if !config.cluster.advertise.is_empty() {
         return Ok(config.cluster.advertise.clone());
@@ -79,7 +79,7 @@ pub(super) fn advertised_address(config: &Config) -> Result<String, Error> {
     if reachable { Ok(listen.clone()) } else { Err(Error::Address { listen: listen.clone() }) }
 }
 
-/// Fails if there is a certificate, a key or a log: then this machine is already a node.
+/// Fails if a certificate, key or Raft log exists, which means that this machine is or was a node.
 fn ensure_not_a_node(config: &Config) -> Result<(), Error> {
     let log = config.node.data_dir.join("log");
     for path in [&config.cluster.cert, &config.cluster.key, &log] {
@@ -90,7 +90,7 @@ fn ensure_not_a_node(config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// The files of an unfinished join, in the directory `join` of the data directory.
+/// The key and certificate request of an unfinished join, kept in the data directory under `join/`.
 struct PendingJoin {
     dir: PathBuf,
 }
@@ -112,8 +112,8 @@ impl PendingJoin {
         self.dir.join("key.pem")
     }
 
-    /// Returns the certificate request and creates it once. The key is written first, so that an existing
-    /// request always has its key.
+    /// Returns the certificate request, creating it and its key on the first call. The key is written first,
+    /// so a stored request always has its key.
     fn request(&self, name: &transport::PeerName) -> Result<String, Error> {
         if self.has_started() {
             return fs::read_to_string(self.csr_path()).map_err(file_error("read", &self.csr_path()));
@@ -149,13 +149,13 @@ fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
     move |source| Error::File { action, path, source }
 }
 
-/// Writes a file atomically: to a temporary path first, then synced and renamed.
+/// Writes a file atomically by syncing a temporary file and renaming it.
 fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     let temporary = path.with_extension("new");
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let write = || {
         fs::create_dir_all(dir)?;
-        // Remove a leftover: it keeps the mode that it was created with.
+        // Remove a leftover temporary file first. Reusing it would keep its old permissions.
         match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

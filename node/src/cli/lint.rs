@@ -1,4 +1,4 @@
-//! `troupe workflow lint`: finds what a node would refuse in workflow files, without a node.
+//! `troupe workflow lint`: checks workflow files offline for problems that would make a node reject them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write as _;
@@ -24,13 +24,13 @@ pub enum Format {
     Sarif,
 }
 
-/// The root of a checkout, from which workflows call other workflows and actions.
+/// The root directory of a checkout. Local actions and reusable workflows are resolved against it.
 #[derive(Debug, Clone)]
 pub struct Checkout(pub PathBuf);
 
 impl Checkout {
-    /// Finds the checkout around a workflow file: the nearest directory above it with `.git`, or else three
-    /// levels up.
+    /// Finds the checkout that contains a workflow file: the nearest parent directory with `.git`. Falls back
+    /// to three levels up, as for `ROOT/.github/workflows/FILE`.
     #[must_use]
     pub fn around(file: &Path) -> Self {
         let full = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
@@ -46,7 +46,7 @@ impl workflow::model::Files for Checkout {
     }
 }
 
-/// Prints the findings. Returns the exit code: 2 if a node would refuse a file.
+/// Lints the files and the local workflows that they call. Returns exit code 2 if a node would reject any.
 pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
     let mut found = Vec::new();
     let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -56,7 +56,7 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
         let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
         let mut findings = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
         findings.extend(workflow::warnings(&bytes, &checkout));
-        let too_large = workflow::size_problem("", &bytes, &checkout, &super::plan::mint());
+        let too_large = workflow::size_problem("", &bytes, &checkout, &super::plan::current_run_factory());
         findings.extend(too_large.map(|why| finding(Position::START, Kind::Unsupported, why)));
         if let Some(workflow) = workflow::read(&bytes).0 {
             let container_findings = all_containers(&workflow).flat_map(check_container);
@@ -81,7 +81,7 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
     Ok(if found.iter().all(|(_, one)| one.kind == Kind::Warning) { 0 } else { 2 })
 }
 
-/// The files of this checkout that a workflow calls.
+/// Returns the paths of the local reusable workflows that a workflow calls.
 fn called_files(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item = PathBuf> {
     let here = std::env::current_dir().unwrap_or_default();
     let root = checkout.0.strip_prefix(here).unwrap_or(&checkout.0).to_owned();
@@ -99,7 +99,8 @@ fn all_containers(workflow: &Workflow) -> impl Iterator<Item = &Container> {
     with_steps.flat_map(|work| work.container.iter().chain(work.services.iter().map(|one| &one.container)))
 }
 
-/// What a node would refuse when it creates the container. Values with expressions are known only then.
+/// Checks a container's options, ports and volumes as a node would. Skips values that contain expressions,
+/// because those are evaluated only at run time.
 fn check_container(container: &Container) -> Vec<Diagnostic> {
     let check = |texts: &[Located<Dynamic<String>>], parse: fn(&str) -> Result<(), containers::Error>| {
         let refusal = |text: &Located<Dynamic<String>>| {
@@ -125,7 +126,7 @@ fn finding(Position { line, column }: Position, kind: Kind, message: String) -> 
     Diagnostic { line, column, kind, message }
 }
 
-/// Prints the warnings of a file: what runs, but probably not as intended.
+/// Prints a workflow file's warnings to stderr. Warnings do not stop the workflow from running.
 pub fn print_warnings(file: &Path, bytes: &[u8], checkout: &Checkout) {
     for one in workflow::warnings(bytes, checkout) {
         let _unread = writeln!(std::io::stderr(), "{}", format_line(&(file.display().to_string(), one)));
@@ -149,7 +150,7 @@ fn to_json((file, diagnostic): &(String, Diagnostic)) -> Value {
         "message": diagnostic.message })
 }
 
-/// Follows SARIF 2.1.0, sections 3.13 to 3.30.
+/// Converts the findings to a SARIF 2.1.0 log (sections 3.13 to 3.30 of the standard).
 fn to_sarif(found: &[(String, Diagnostic)]) -> Value {
     let rules = [
         ("invalid", "Not allowed in the workflow language"),
@@ -178,7 +179,7 @@ fn to_uri(path: &str) -> String {
     path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
 }
 
-/// Escapes one segment of a path.
+/// Percent-encodes all bytes of a path segment except the unreserved URI characters.
 fn percent_encode(part: &str) -> String {
     let mut text = String::with_capacity(part.len());
     for byte in part.bytes() {

@@ -18,7 +18,7 @@ use super::target::job_status;
 use super::{Client, Failure, colour, jobs, table, times};
 use api::dto::{JobView, RunView};
 
-/// Interval between redraws while nothing changes.
+/// How often to redraw between events, to keep the spinners and elapsed times moving.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct LiveView {
@@ -35,11 +35,11 @@ impl LiveView {
         Self { client: client.clone(), terminal, lines: BTreeMap::new(), names: NodeNames::default() }
     }
 
-    /// Draws until the run is finished. The lines stay on the terminal.
+    /// Redraws the view until the run finishes, and leaves the final lines on the terminal.
     pub async fn follow(mut self, id: RunId) -> Result<RunView, Failure> {
         let terminal = self.terminal.clone();
         let notify: Notifier = Arc::new(move |text: &str| {
-            // Ignore the error: without the terminal, nobody can read the message.
+            // Ignore write errors: if the terminal is gone, there is nowhere to report them.
             drop(terminal.println(format!("troupe: {}", table::sanitize(text))));
         });
         let mut events = RunStream::new(&self.client, id, ReconnectPolicy::default(), Arc::clone(&notify));
@@ -92,13 +92,13 @@ impl LiveView {
     }
 }
 
-/// An invalid template falls back to the default style.
+/// Builds a progress bar style, falling back to the default spinner if the template is invalid.
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner())
 }
 
-/// Formats a job's key, state, node, time in that state (or total time once finished), and why it waits or
-/// failed.
+/// Formats one job's line: key, state, node, elapsed time, and the reason for waiting or failing. The time is
+/// that spent in the current state or, for a finished job, its run time.
 fn job_line(job: &JobView, names: &NodeNames, width: usize, now: u64, paint: fn(&str) -> String) -> String {
     let since = match job.state.as_str() {
         "running" | "finished" => job.started_at,

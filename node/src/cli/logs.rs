@@ -1,5 +1,4 @@
-//! `troupe logs`: prints the output of jobs byte for byte on the standard output, and everything else on the
-//! standard error.
+//! `troupe logs`: prints job output to stdout, and headings and notices to stderr.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -46,19 +45,20 @@ pub struct Args {
     /// --follow, the exit code is 1 if no line matches.
     #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
     grep: Option<Regex>,
-    /// Write output to a terminal unfiltered; it may clear the screen, or worse.
+    /// Do not filter control sequences when writing to a terminal; a job's output can then control the
+    /// terminal.
     #[arg(long)]
     raw: bool,
 }
 
-/// Prints jobs one after another.
+/// Prints the logs of one or more jobs in sequence, and tracks whether `--grep` and `--step` matched.
 struct Printer {
     reader: LogReader,
     is_search: bool,
-    /// Comes before each line that a search finds.
+    /// Prefix for each line that `--grep` matches. Holds the current job's key when there are several jobs.
     label: Rc<RefCell<String>>,
     found_line: Rc<Cell<bool>>,
-    /// Whether some job had the wanted step, and the error of the last job that lacked it.
+    /// True once any job had the step that `--step` selects. Until then, `no_step` holds the error to report.
     found_step: Cell<bool>,
     no_step: Cell<Option<Failure>>,
 }
@@ -74,7 +74,7 @@ impl Printer {
         Self { reader, is_search, label, found_line, found_step: Cell::default(), no_step: Cell::default() }
     }
 
-    /// Says which of several jobs comes next, with the job's state if given.
+    /// Prints a heading before a job's output. With `--grep`, sets the line prefix to the job's key instead.
     fn print_job_header(&self, job: &JobView, job_status: Option<&str>) {
         if self.is_search {
             self.label.replace(table::sanitize(&format!("{} | ", job.key)));
@@ -84,7 +84,8 @@ impl Printer {
         }
     }
 
-    /// Skips one of several jobs if it lacks the wanted step. `printed` tells whether it had an attempt.
+    /// Handles the result of printing one job. With several jobs, a job that lacks the `--step` step causes a
+    /// notice instead of an error. `printed` is `Ok(true)` if the job ran.
     fn skip_if_step_missing(&self, printed: Result<bool, Failure>, several: bool) -> Result<(), Failure> {
         match printed {
             Err(Failure::Problem(mut problem)) if several && problem.field.as_deref() == Some("step") => {
@@ -97,8 +98,8 @@ impl Printer {
         Ok(())
     }
 
-    /// Fails if no job had the wanted step.
-    fn check_step(&self) -> Result<(), Failure> {
+    /// Fails if `--step` matched no step in any job.
+    fn ensure_step_found(&self) -> Result<(), Failure> {
         self.no_step.take().filter(|_| !self.found_step.get()).map_or(Ok(()), Err)
     }
 }
@@ -136,7 +137,7 @@ fn report_reuse(job: &JobView) {
     }
 }
 
-/// Prints the output so far. Returns the exit code.
+/// Prints the jobs' existing output without following it. Returns the exit code.
 async fn print_jobs(
     printer: &Printer,
     jobs: Vec<(JobId, &JobView)>,
@@ -151,14 +152,14 @@ async fn print_jobs(
         report_reuse(job);
         match target::select_attempt(id, job, attempt) {
             Ok(attempt) => match printer.reader.print(attempt, from).await {
-                // Go on with the other jobs, but let the exit code say that output is missing.
+                // Continue with the other jobs, but report the missing output in the exit code.
                 Err(failure) if several && (failure.is_output_unreachable() || failure.is_not_found()) => {
                     output::notice(&format!("attempt {attempt}: {failure}"));
                     code = Some(failure.exit_code());
                 }
                 printed => printer.skip_if_step_missing(printed.map(|()| true), several)?,
             },
-            // One job that was never placed must not hide the output of the others.
+            // Skip a job that has no attempt, so that the other jobs' output is still printed.
             Err(_) if several && printer.is_search => {}
             Err(failure) if several => output::notice(&failure.to_string()),
             Err(failure) => return Err(failure),
@@ -166,7 +167,7 @@ async fn print_jobs(
         printer.reader.end()?;
     }
     code.map_or_else(
-        || printer.check_step().map(|()| u8::from(printer.is_search && !printer.found_line.get())),
+        || printer.ensure_step_found().map(|()| u8::from(printer.is_search && !printer.found_line.get())),
         Ok,
     )
 }
@@ -191,7 +192,7 @@ async fn follow_jobs(
     from: u64,
 ) -> Result<u8, Failure> {
     let (id, mut run, mut followed) = (target.run(), run.clone(), BTreeSet::new());
-    // New jobs may appear while others are followed: an undecided job can expand into several.
+    // Repeat until no more jobs appear. A job can expand into several once its dependencies have finished.
     loop {
         let mut has_new_jobs = false;
         for (job, view) in target.jobs(&run)? {
@@ -211,7 +212,7 @@ async fn follow_jobs(
         }
         run = run_view::fetch(client, id).await?;
     }
-    printer.check_step()?;
+    printer.ensure_step_found()?;
     if let Target::Job(group) = target {
         let run =
             RunStream::new(client, id, ReconnectPolicy::default(), to_stderr()).job_finished(group).await?;
@@ -236,7 +237,8 @@ impl From<AttemptView> for FinalOutcome {
 }
 
 impl FinalOutcome {
-    /// Prints how it ended, unless it succeeded: the output alone does not tell.
+    /// Prints the outcome and its reason unless it is a success, because the log alone does not show a
+    /// failure.
     fn report(self, what: impl std::fmt::Display) -> Self {
         if let Some(outcome) = self.outcome.as_deref().filter(|outcome| *outcome != "succeeded") {
             let colon = if self.reason.is_empty() { "" } else { ": " };
@@ -251,7 +253,7 @@ enum JobProgress {
     Finished(FinalOutcome),
 }
 
-/// Waits until a job has an attempt after number `seen`, or is finished. Prints why the job waits.
+/// Waits until the job starts an attempt numbered above `seen`, or finishes. Meanwhile prints why it waits.
 async fn wait_for_progress(client: &Client, job: JobId, seen: u16) -> Result<JobProgress, Failure> {
     let mut events = RunStream::new(client, job.run, ReconnectPolicy::default(), to_stderr());
     let (mut last_reason, mut hint) = (None, WhyHint::default());
@@ -259,11 +261,11 @@ async fn wait_for_progress(client: &Client, job: JobId, seen: u16) -> Result<Job
         let run = events.next().await?;
         let view = target::find_job(job, &run)?;
         if view.attempts > seen {
-            // Start with the latest attempt; after that, skip none.
+            // Begin with the latest attempt. From then on, follow every attempt in order.
             let number = if seen == 0 { view.attempts } else { seen + 1 };
             return Ok(JobProgress::Attempt(AttemptId { job, number }));
         }
-        // An undecided job may have become a group. Its members are followed next.
+        // The job may have expanded into a group, such as a matrix. The caller then follows its members.
         if view.outcome.is_some() || view.form == "group" {
             let reason = view.reason.clone().unwrap_or_default();
             return Ok(JobProgress::Finished(FinalOutcome { outcome: view.outcome.clone(), reason }));
@@ -279,7 +281,7 @@ async fn wait_for_progress(client: &Client, job: JobId, seen: u16) -> Result<Job
     }
 }
 
-/// Follows a job until it ends, or only the attempt `only`.
+/// Follows a job's output across attempts until the job ends. With `only`, follows just that attempt.
 async fn follow_job(
     client: &Client,
     reader: &LogReader,

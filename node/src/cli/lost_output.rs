@@ -5,10 +5,11 @@ use super::{Client, Failure, output, storage, table};
 use api::dto::{LostItem, LostOutputView};
 use api::operations::storage::{ForgetLostOutput, GetLostOutput};
 
-/// A table lists at most this many logs and artifacts.
+/// Maximum number of lost logs and artifacts to list in a table.
 const MAX_ROWS: usize = 20;
 
-/// Lists what has no copy any more. With `yes`, forgets it.
+/// Lists the logs, artifacts and caches that no member has a copy of. With `yes`, makes the cluster forget
+/// them.
 pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Failure> {
     let answer =
         if yes { client.call(&ForgetLostOutput {}).await? } else { client.call(&GetLostOutput {}).await? };
@@ -29,12 +30,12 @@ pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Fa
     Ok(EXIT_REFUSED)
 }
 
-/// Counts what is lost in words. None if nothing is.
+/// Formats the lost counts, such as "2 logs, 1 cache". Returns `None` if nothing is lost.
 pub(super) fn summary(lost: &LostOutputView) -> Option<String> {
     storage::describe_output_counts(lost.logs, lost.artifacts, lost.caches)
 }
 
-/// Prints the newest logs and artifacts that are lost.
+/// Prints a table of the most recent lost logs and artifacts.
 pub(super) fn list(lost: &LostOutputView) -> Result<(), Failure> {
     if lost.items.is_empty() {
         return Ok(());
@@ -54,8 +55,8 @@ pub(super) fn list(lost: &LostOutputView) -> Result<(), Failure> {
     }
 }
 
-/// Says what a new cluster lacks, and what to do about it.
-pub(super) fn print_advice(lost: &LostOutputView) {
+/// Warns which logs, artifacts and caches a restored or recovered cluster will lack, and what to do about it.
+pub(super) fn warn_of_lost_output(lost: &LostOutputView) {
     if let Some(summary) = summary(lost) {
         output::notice(&format!(
             "the new cluster will lack {summary}. To get them from another disk that has survived, run `troupe \

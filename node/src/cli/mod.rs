@@ -1,6 +1,8 @@
-//! The command line, one file per family of commands.  `failure` maps errors to exit codes.
+//! The command line, with one module per group of commands. `failure` maps errors to exit codes.
 //!
-//! Only `node`, `config`, `ca`, `workflow run`, `cluster recover`, `cluster restore` and `cluster backup --verify` bypass the HTTP API.
+//! Commands use the HTTP API, except for `node`, `config`, `ca`, `completions`, the offline `workflow`
+//! commands, `cluster recover`, `cluster restore`, `cluster backup --verify`, and benchmarks of the cluster
+//! port.
 
 mod artifacts;
 mod backup;
@@ -79,7 +81,7 @@ pub use failure::Failure;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TROUPE_COMMIT"), ")");
 
-/// Heading of the options that every command takes; the help lists them after the command's own.
+/// Help heading for the options that every command accepts. They are listed after the command's own options.
 const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Run builds on a cluster of identical nodes.
@@ -99,7 +101,7 @@ pub struct Cli {
         display_order = 900
     )]
     addr: Vec<String>,
-    /// API token; set TROUPE_TOKEN instead to keep it out of the list of processes.
+    /// API token; set TROUPE_TOKEN instead to keep it out of the process list.
     #[arg(
         long,
         env = "TROUPE_TOKEN",
@@ -113,7 +115,7 @@ pub struct Cli {
     token: String,
     /// PEM file with the certificate authorities to trust for HTTPS, instead of the system's.
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, env = "TROUPE_CA_CERT", hide_env_values = true, global = true, help_heading = GLOBAL_OPTIONS, display_order = 902)]
-    // Unlike a path, this may be empty, as variables often are.
+    // An `OsString`, because clap rejects an empty `PathBuf` and `TROUPE_CA_CERT` may be set but empty.
     ca_cert: Option<OsString>,
     /// Print JSON instead of tables and sentences.
     #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, display_order = 903)]
@@ -131,7 +133,7 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
         /// Join a cluster first, with a token from `troupe token create NAME --right join`; set TROUPE_JOIN
-        /// instead to keep it out of the list of processes.
+        /// instead to keep it out of the process list.
         #[arg(long, value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
         join: Option<raft_store::JoinTicket>,
         #[command(subcommand)]
@@ -172,7 +174,8 @@ enum RemoteCommand {
     Job(jobs::Command),
     /// Explain what a job waits for, or the unfinished jobs of a run.
     Why(resolve::TargetArgs),
-    /// Explain what would happen to a job, without submitting it; the exit code is 1 if it could not start now.
+    /// Explain what would happen to a job, without submitting it; the exit code is 1 if it could not start
+    /// now.
     Plan(why::PlanArgs),
     /// Show the queue's shares, limits and next jobs, or manage its policy.
     Queue(queue::Args),
@@ -182,14 +185,14 @@ enum RemoteCommand {
     Artifacts(artifacts::Args),
     /// Show nodes, queue and runs live on the terminal.
     Top,
-    /// Print a link that signs a browser in, once.
+    /// Print a one-time link that signs a browser in.
     Ui {
         /// Run or job whose page the link opens [default: the overview].
         target: Option<reference::Reference>,
     },
     /// Follow the changes of runs, jobs and nodes, one per line.
     Events(events::Args),
-    /// Manage the rules that tell people about runs, by webhook or mail.
+    /// Manage the rules that send notifications about runs, by webhook or mail.
     #[command(subcommand)]
     Notify(notify::Command),
     /// List nodes with their state and load.
@@ -220,9 +223,9 @@ enum RemoteCommand {
     /// Manage API tokens.
     #[command(subcommand)]
     Token(tokens::Command),
-    /// Say whether the cluster is well, and what to do if not; the exit code is 1 if it is unwell.
+    /// Check the cluster's health and suggest fixes; the exit code is 1 if it is unhealthy.
     Health,
-    /// Show the cluster as the node that answers sees it; the exit code is 5 if it has no leader.
+    /// Show the cluster's state as seen by the responding node; the exit code is 5 if there is no leader.
     Status,
     /// Manage the members of the cluster, or back it up, restore it and recover it.
     #[command(subcommand)]
@@ -232,7 +235,7 @@ enum RemoteCommand {
     Bench(bench::Command),
 }
 
-/// Time limit for background tasks to finish after the command has.
+/// How long background tasks may keep running after the command has finished.
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Parses this process's arguments and runs the command.
@@ -255,7 +258,7 @@ pub fn main() -> ExitCode {
     match ended {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            // A closed pipe is no error to report: the reader chose to stop.
+            // Do not report a closed pipe: the reader, such as `head`, stopped on purpose.
             if !failure.is_closed_pipe() {
                 output::notice(&format!("{failure}\n{}", hints::for_failure(&failure).unwrap_or_default()));
             }
@@ -264,7 +267,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs as the child process in which a node reads workflow files.
+/// Runs this process as a node's expander, the child process that parses workflow files.
 fn serve_expansions() -> ExitCode {
     match expansion::isolation::serve() {
         Ok(()) => ExitCode::SUCCESS,
@@ -287,14 +290,14 @@ fn parse() -> Cli {
     })
 }
 
-/// Makes errors show the usage line of the help. The library's own lists every option that has a value, even
-/// from the environment, as if it were required.
+/// Makes argument errors show the same usage line as `--help`. By default, clap lists every option that was
+/// given, even through an environment variable, as if it were required.
 fn with_fixed_usage(mut command: clap::Command) -> clap::Command {
     let usage = command.render_usage().to_string();
     command.override_usage(usage.trim_start_matches("Usage: ").to_owned()).mut_subcommands(with_fixed_usage)
 }
 
-/// Runs a command. Like the `run` of each command, it returns the exit code.
+/// Dispatches to the selected command and returns its exit code.
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let ca = cli.ca_cert.as_deref().filter(|path| !path.is_empty()).map(Path::new);
     let client = || Client::with_ca(&cli.addr, &cli.token, ca);
@@ -306,7 +309,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Config(command) => config::run(&command, cli.json)?,
         Command::Ca(command) => ca::run(&command, cli.json)?,
         Command::Completions { shell } => {
-            // The library panics if the reader has gone, so write its text ourselves.
+            // Generate into a buffer, because `clap_complete` panics when it writes to a closed pipe.
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "troupe", &mut text);
             std::io::stdout().write_all(&text)?;

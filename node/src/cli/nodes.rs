@@ -1,4 +1,4 @@
-//! `troupe nodes` and `troupe status`.
+//! `troupe nodes`, `troupe node show`, `troupe node actors` and `troupe status`.
 
 use std::collections::BTreeMap;
 
@@ -143,7 +143,7 @@ pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
         member_rows(&cluster, &nodes.items, &names).into_iter(),
     )?;
     let keys = &cluster.secret_keys;
-    // Show keys only while they are being rotated, or while a node lacks one.
+    // Show the secret encryption keys only during a key rotation, or if a node lacks a key.
     if keys.iter().any(|key| key.current) && (keys.len() > 1 || !keys[0].missing_on.is_empty()) {
         output::print("")?;
         let columns = ["key for secrets", "secrets", "first on", "missing on", "still needed by"];
@@ -186,7 +186,7 @@ fn member_rows(cluster: &ClusterView, nodes: &[NodeView], names: &NodeNames) -> 
     all.map(row).collect()
 }
 
-/// Names of nodes, by id as the API writes it.
+/// Maps node ids, as the API formats them, to node names.
 #[derive(Debug, Default)]
 pub struct NodeNames(BTreeMap<String, String>);
 
@@ -201,16 +201,16 @@ impl NodeNames {
         Self(nodes.iter().map(|node| (node.id.clone(), node.name.clone())).collect())
     }
 
-    /// Returns a node's name, or its id if the node joined after the names were fetched; `-` for no node.
+    /// Returns a node's name, its id if the name is unknown, or `-` for `None`.
     #[must_use]
     pub fn display<'a>(&'a self, id: Option<&'a str>) -> &'a str {
         id.map_or("-", |id| self.0.get(id).map_or(id, String::as_str))
     }
 
-    /// True when the names of all these nodes are known.
+    /// Returns true if all the given nodes have a known name, so that the names need not be fetched again.
     #[must_use]
     pub fn contains_all<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> bool {
-        // Ignore what is not a node id: fetching again would not help.
+        // Ignore strings that are not valid node ids, because fetching again would not resolve them.
         ids.all(|id| self.0.contains_key(id) || id.parse::<NodeId>().is_err())
     }
 }

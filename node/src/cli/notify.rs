@@ -40,7 +40,7 @@ pub struct AddArgs {
     /// Send mail to this address; can be repeated.
     #[arg(long, value_name = "ADDRESS", group = "receiver")]
     mail: Vec<String>,
-    /// File with the secret that signs the webhooks: whsec_ and base64.
+    /// File with the secret that signs the webhooks, in the form whsec_BASE64.
     #[arg(long, value_name = "FILE", conflicts_with = "mail")]
     secret_file: Option<PathBuf>,
     /// Report only runs of these repositories, separated by commas.

@@ -1,4 +1,4 @@
-//! Prints results on the standard output, and notices for people on the standard error.
+//! Prints results to stdout and notices to stderr.
 
 use std::io::Write as _;
 
@@ -6,13 +6,13 @@ use serde::Serialize;
 
 use super::{Failure, table};
 
-/// Prints one line: a sentence, or an id for scripts.
+/// Prints one line to stdout, with terminal control characters replaced.
 pub fn print(text: &str) -> Result<(), Failure> {
     writeln!(std::io::stdout(), "{}", table::sanitize(text))?;
     Ok(())
 }
 
-/// Prints JSON on several lines.
+/// Pretty-prints a value as JSON.
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     serde_json::to_writer_pretty(&mut out, value).map_err(std::io::Error::from)?;
@@ -20,7 +20,7 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints JSON on one line.
+/// Prints a value as one line of JSON and flushes stdout.
 pub fn print_json_line(value: &impl Serialize) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     serde_json::to_writer(&mut out, value).map_err(std::io::Error::from)?;
@@ -29,8 +29,8 @@ pub fn print_json_line(value: &impl Serialize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints a message on the standard error. Further lines are indented. Write errors are ignored: after the
-/// terminal is gone, nobody reads it.
+/// Prints a message to stderr with the prefix `troupe: `, and indents its further lines. Ignores write
+/// errors, because there is nowhere to report them.
 pub fn notice(text: &str) {
     let mut stderr = std::io::stderr();
     for (at, line) in text.lines().enumerate() {
@@ -39,7 +39,7 @@ pub fn notice(text: &str) {
     }
 }
 
-/// Prints the result of a change: as JSON, or as a sentence.
+/// Prints `result` as JSON if `json` is set, and `sentence` otherwise.
 pub fn print_result(result: &impl Serialize, sentence: &str, json: bool) -> Result<(), Failure> {
     if json { print_json(result) } else { print(sentence) }
 }

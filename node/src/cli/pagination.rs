@@ -21,7 +21,8 @@ impl Default for Limit {
     }
 }
 
-/// Fetches the first entries of a list as one page. `page_request` makes the operation for a limit and a cursor.
+/// Fetches up to `limit` entries and merges them into one page. `page_request` builds each request from a
+/// page size and a cursor.
 pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
     client: &Client,
     Limit { limit }: Limit,
@@ -41,17 +42,17 @@ pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
     }
 }
 
-/// How to show a list.
+/// Describes how to print a list of API objects as a table.
 pub struct ListFormat<'a, T> {
     /// Plural name of the entries, as in "no runs".
     pub noun: &'a str,
     pub columns: &'a [&'a str],
-    /// Returns an entry's cells.
+    /// Converts an entry to a table row.
     pub row: &'a dyn Fn(T) -> Vec<String>,
 }
 
 impl<T: DeserializeOwned> ListFormat<'_, T> {
-    /// Prints a list. Says on the standard error if it is empty, or if there are more entries.
+    /// Prints the list as a table or as JSON. Adds a notice on stderr if the table is empty or truncated.
     pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
         let Page { items, next } = list.raw_page()?;
         if json {

@@ -14,12 +14,12 @@ use super::event_file::{self, EventFile};
 use super::lint::{self, Checkout};
 use super::{Failure, input, output, table};
 
-/// Encodes as a cluster of this release does, so that sizes are the same.
-pub fn mint() -> RunFactory {
+/// Returns a run factory for the current release, so that encoded sizes match those in a real cluster.
+pub fn current_run_factory() -> RunFactory {
     RunFactory { release: Release::current() }
 }
 
-/// Prints the plan. Returns the exit code: 2 if the file is wrong.
+/// Prints which jobs the event would run. Returns exit code 2 if the workflow file is invalid.
 pub fn run(
     file: &Path,
     event: Option<&Path>,
@@ -55,7 +55,7 @@ pub fn run(
     }
 }
 
-/// Expands a workflow file  for an event. Without a run, returns the reason in words.
+/// Expands a workflow file into a run. If the event triggers no run, returns the reason as the error.
 pub fn expand(
     name: &str,
     bytes: &[u8],
@@ -68,7 +68,7 @@ pub fn expand(
     let facts = RunFacts { repository, run_number: 1, variables, ..RunFacts::default() };
     let changed = || changed.clone();
     let occasion = ExpansionInput { event, only_path: "", facts: &facts, files, changed: &changed };
-    let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut mint()).pop();
+    let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut current_run_factory()).pop();
     run.ok_or_else(|| {
         let why = workflow::read(bytes).0.and_then(|workflow| workflow::skip_reason(&workflow, &occasion));
         why.unwrap_or_default()
@@ -94,7 +94,7 @@ fn skipped_dependency<'a>(jobs: &'a [NewJob], needs: &[Vec<usize>], index: usize
     })
 }
 
-/// Says in words what will happen to a job.
+/// Describes whether and when a job would run, for the table's `plan` column.
 fn describe_outcome(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: Option<&Workflow>) -> String {
     if let Some(skipped) = skipped_dependency(jobs, needs, index) {
         return format!("skipped: it needs {}, which is skipped", skipped.key);

@@ -1,4 +1,4 @@
-//! Reads the queue's policy from a TOML or JSON file, and says where it is wrong.
+//! Reads the queue policy from a TOML or JSON file. Errors point to the offending line.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -11,7 +11,7 @@ use api::dto::QueuePolicy;
 
 const MAX_BYTES: u64 = 1 << 20;
 
-/// `-` is the standard input.
+/// Reads and validates a policy file of at most 1 MiB. The path `-` means stdin.
 pub fn read(path: &Path) -> Result<QueuePolicy, Failure> {
     let read = || {
         let file: Box<dyn Read> =
@@ -27,7 +27,7 @@ pub fn read(path: &Path) -> Result<QueuePolicy, Failure> {
 
 fn parse(text: &str) -> Result<QueuePolicy, String> {
     let text = &text.replace("\r\n", "\n").replace('\r', "\n");
-    // A command that fails in a pipeline must not remove all limits.
+    // Reject empty input. Otherwise a failed command earlier in a shell pipeline would reset all limits.
     if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
         return Err(
             "it has no settings; to restore the defaults: echo '{}' | troupe queue policy set -".to_owned()
@@ -48,12 +48,13 @@ fn parse(text: &str) -> Result<QueuePolicy, String> {
     Ok(policy)
 }
 
-/// Counts from 1.
+/// Returns the 1-based line number of a byte offset.
 fn line_at(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// Most messages begin with their key as TOML writes it. For the others, only the line is lost.
+/// Finds the line of the TOML key that a validation message starts with. Returns `None` if the message does
+/// not start with a key in the file.
 fn line_of_key(text: &str, message: &str) -> Option<usize> {
     let assignment = format!("{} = 0", message.split([' ', ':']).next()?);
     let (path, file) = (DeTable::parse(&assignment).ok()?, DeTable::parse(text).ok()?);
@@ -66,7 +67,7 @@ fn line_of_key(text: &str, message: &str) -> Option<usize> {
     }
 }
 
-/// Adds the line's number and text, which shows the key.
+/// Adds the line's number and text to an error message, plus a hint for common mistakes.
 fn with_location(text: &str, number: Option<usize>, why: &str) -> String {
     let why = shorten(&why.replace("expected u32", "expected a whole number, 0 to 4294967295"), 500);
     let Some(number) = number else { return why };

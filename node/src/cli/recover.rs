@@ -1,4 +1,5 @@
-//! `troupe cluster recover`: makes a new cluster of one stopped node. Runs offline, on that node's machine.
+//! `troupe cluster recover`: creates a new cluster from one stopped node's data. Runs offline, on that node's
+//! machine.
 
 use std::path::Path;
 
@@ -14,11 +15,11 @@ use crate::server::{self, Error};
 use api::dto::LostOutputView;
 use api::surviving::AvailableOutput;
 
-/// Shows what a stopped node has. With `yes`, makes a new cluster of it.
+/// Prints the cluster state that a stopped node has stored. With `yes`, creates a new cluster from it.
 pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     let config = Config::load(Some(path))?;
     let data = &config.node.data_dir;
-    // Taking the lock would create the directory, and hide a wrong path.
+    // Check that the directory exists first. Locking would create it and so hide a mistyped path.
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let _lock = server::lock_data_dir(data)?;
     let recovery = Recovery::open(data).await?;
@@ -29,7 +30,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     if let Some(doubt) = found.doubt {
         output::notice(&format!("{doubt}; prefer a node that has those entries"));
     }
-    lost_output::print_advice(&lost);
+    lost_output::warn_of_lost_output(&lost);
     if !yes {
         show(&found, node, None, &lost, json)?;
         output::notice(

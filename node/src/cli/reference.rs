@@ -1,4 +1,4 @@
-//! Parses the ways in which people name runs, jobs and attempts.
+//! Parses command-line references to runs, jobs and attempts, such as `demo#12/test`, an id or a page URL.
 
 use std::fmt;
 use std::str::FromStr;
@@ -30,9 +30,9 @@ pub enum Error {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunName {
     Id(RunId),
-    /// What its jobs see as `github.run_id`.
+    /// The numeric run id that jobs see as `github.run_id`.
     Numeric(u64),
-    /// The beginning of an id, in upper case.
+    /// A prefix of a run id, in upper case.
     Prefix(String),
     Number(RepoName, u64),
 }
@@ -40,7 +40,8 @@ pub enum RunName {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JobName {
     Index(u16),
-    /// A key or a display name. Both can contain `/`, so only the run tells whether an attempt follows.
+    /// A job's key or display name, possibly followed by `/ATTEMPT`. Names can contain `/` too, so the text
+    /// is split only once the run's jobs are known.
     Text(String),
 }
 
@@ -86,7 +87,8 @@ impl fmt::Display for RunName {
     }
 }
 
-/// Ignores the host: a pasted link must not decide where the token is sent.
+/// Parses the URL of a run's or job's page. Ignores the host, so that a pasted link cannot redirect the API
+/// token to another server.
 fn from_url(url: &url::Url) -> Result<Reference, Error> {
     let segments: Vec<_> = url.path().split('/').collect();
     let mut pairs = segments.windows(2).filter(|pair| matches!(pair[0], "runs" | "jobs"));
@@ -112,7 +114,7 @@ fn from_name(text: &str) -> Result<Reference, Error> {
     Ok(Reference { run, job, attempt })
 }
 
-/// Returns the run and what follows it, which is empty or starts with `.` or `/`.
+/// Splits off the run's name. The remainder is empty or starts with `.` or `/`.
 fn split_run(text: &str) -> Result<(RunName, &str), Error> {
     fn first_part(text: &str) -> (&str, &str) {
         text.split_at(text.find(['.', '/']).unwrap_or(text.len()))
@@ -128,17 +130,17 @@ fn split_run(text: &str) -> Result<(RunName, &str), Error> {
         Some((Ok(repo), (number, rest))) => {
             Ok((RunName::Number(repo, number.parse().map_err(|_| Error::Number)?), rest))
         }
-        _ if is_prefix(id) => Ok((RunName::Prefix(id.to_ascii_uppercase()), rest)),
+        _ if is_run_id_prefix(id) => Ok((RunName::Prefix(id.to_ascii_uppercase()), rest)),
         Some((Err(error), _)) => Err(error.into()),
         None => Err(Error::Run),
     }
 }
 
-fn is_prefix(text: &str) -> bool {
+fn is_run_id_prefix(text: &str) -> bool {
     text.starts_with(|c| matches!(c, '0'..='7')) && format!("{text:0<ID_LENGTH$}").parse::<RunId>().is_ok()
 }
 
-/// Parses the number of an attempt.
+/// Parses an attempt number. Attempts are numbered from 1.
 pub fn attempt(text: &str) -> Result<u16, Error> {
     text.parse().ok().filter(|number| *number > 0).ok_or(Error::Attempt)
 }

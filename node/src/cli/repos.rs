@@ -1,4 +1,4 @@
-//! `troupe repo`.
+//! `troupe repo`: adds, shows, lists and removes repositories.
 
 use std::path::PathBuf;
 
@@ -43,7 +43,7 @@ pub struct AddArgs {
     /// URL to clone it from: https, http, ssh or git.
     clone_url: String,
     /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository. Set
-    /// TROUPE_WEBHOOK_SECRET instead to keep it out of the list of processes.
+    /// TROUPE_WEBHOOK_SECRET instead to keep it out of the process list.
     #[arg(long, env = "TROUPE_WEBHOOK_SECRET", hide_env_values = true)]
     secret: Option<String>,
     /// Label to add to each of its jobs; can be repeated.
@@ -76,38 +76,39 @@ pub struct AddArgs {
     /// Hold runs for commits from forks until somebody approves them.
     #[arg(long, value_name = "true|false")]
     approve_forks: Option<bool>,
-    /// Give each of its jobs a Docker engine of its own, to build images. This lets everybody who can push to the
-    /// repository become root on the nodes; forks and outside events never get one.
+    /// Give each of its jobs its own Docker engine, to build images. This lets everybody who can push to the
+    /// repository become root on the nodes; runs for forks and outside events never get an engine.
     #[arg(long, value_name = "true|false")]
     docker: Option<bool>,
-    /// Let other repositories use its actions and workflows, even if it is private: those of --share-with, or else
-    /// those of the same owner.
+    /// Let other repositories use its actions and workflows, even if it is private. Applies to the
+    /// repositories in --share-with, or else to all with the same owner.
     #[arg(long, value_name = "true|false")]
     share_actions: Option<bool>,
-    /// Repository that may use its actions, such as acme/web or 'acme/*'; can be repeated, and replaces the list.
+    /// Repository that may use its actions, such as acme/web or 'acme/*'; can be repeated, and replaces the
+    /// list.
     #[arg(long, value_name = "NAME")]
     share_with: Vec<String>,
-    /// Branch or full ref to trust like the default branch, such as 'release/*' or 'refs/tags/v*'; can be repeated, and
-    /// replaces the list.
+    /// Branch or full ref to trust like the default branch, such as 'release/*' or 'refs/tags/v*'; can be
+    /// repeated, and replaces the list.
     #[arg(long, value_name = "PATTERN")]
     protected_ref: Vec<String>,
     /// Protect only the default branch from now on.
     #[arg(long, conflicts_with = "protected_ref")]
     no_protected_ref: bool,
-    /// Repository on the same server that its token or key may fetch as a submodule, such as acme/lib or 'acme/*'; can
-    /// be repeated, and replaces the list.
+    /// Repository on the same server that its token or key may fetch as a submodule, such as acme/lib or
+    /// 'acme/*'; can be repeated, and replaces the list.
     #[arg(long, value_name = "PATH")]
     submodule: Vec<String>,
     /// Fetch no other repository with its token or key from now on.
     #[arg(long, conflicts_with = "submodule")]
     no_submodule: bool,
-    /// Give protected refs their own named volumes, and outside events none.
+    /// Use separate named volumes for protected refs, and give runs for outside events no named volumes.
     #[arg(long, value_name = "true|false")]
     separate_volumes: Option<bool>,
-    /// Its id on its forge, which jobs see as github.repository_id.
+    /// The repository's id on its forge, which jobs see as github.repository_id.
     #[arg(long, value_name = "ID")]
     forge_id: Option<u64>,
-    /// The id of its owner on its forge, which jobs see as github.repository_owner_id.
+    /// The owner's id on the forge, which jobs see as github.repository_owner_id.
     #[arg(long, value_name = "ID")]
     forge_owner_id: Option<u64>,
     /// Keep its secrets, caches and runs although the URL changes, because it is still the same repository.
@@ -251,7 +252,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     table::print_fields(&fields)
 }
 
-/// The lists that give rights.
+/// Formats the repository's access lists: protected refs, private submodules, and who may use its actions.
 fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
     let list = |list: Option<&[String]>| match list {
         None => "all".to_owned(),

@@ -1,9 +1,9 @@
-//! `troupe cluster reseed`: replaces a stopped node whose data is damaged by a new node of the same name, on
-//! the same machine. The others send it all their data.
+//! `troupe cluster reseed`: replaces a stopped node whose data is damaged with a new node that has the same
+//! name and machine. The new node gets its data from the other members.
 //!
-//! The old node must never vote again: its log may lack entries that it acknowledged. So its old id is
-//! removed permanently before any file is moved. The cluster refuses that while the old node has jobs and
-//! does not count as lost. If interrupted, the command can be run again; it starts over with what is left.
+//! The old node must never vote again, because its log may lack entries that it acknowledged. Its id is
+//! therefore removed permanently before any file is moved. The cluster refuses the removal while the old node
+//! still has jobs and has not been declared lost. An interrupted reseed can be run again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,12 +22,12 @@ use api::operations::tokens::CreateToken;
 /// After this many missed heartbeats, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;
 
-/// Replaces a stopped node by a new one of the same name. Fails if the node runs, the cluster refuses to
-/// remove it, or no node can sign the new certificate.
+/// Replaces a stopped node with a new node of the same name. Fails if the node is running, the cluster
+/// refuses to remove it, or no node can sign the new certificate.
 pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure> {
     let config = Config::load(Some(path))?;
     let (name, data) = (&config.node.name, &config.node.data_dir);
-    // Taking the lock would create the directory, and hide a wrong path.
+    // Check that the directory exists first. Locking would create it and so hide a mistyped path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lock = server::lock_data_dir(data)?;
     if let Some(old) = find_stopped_member(client, &config).await? {
@@ -51,15 +51,15 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     Ok(0)
 }
 
-/// The member with the name in this configuration. Fails if the leader still hears from it: the file may be that of
-/// another machine.
+/// Looks up the member named in the configuration. Fails if the leader still hears from that member, because
+/// the configuration may then belong to another machine.
 async fn find_stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
     let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
     let is_alive =
         |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
     let mut found = find_member(client, name).await?;
     if is_alive(&found) {
-        // It may have stopped a moment ago.
+        // The node may have stopped only a moment ago. Wait and check again.
         tokio::time::sleep(Duration::from_millis(enough)).await;
         found = find_member(client, name).await?;
     }
@@ -71,8 +71,8 @@ async fn find_member(client: &Client, name: &str) -> Result<Option<MemberView>, 
     Ok(members.into_iter().find(|member| member.name == name))
 }
 
-/// Moves the files of the old id, and `more`, into a new directory. Workspaces, blobs and mirrors stay. Returns
-/// that directory.
+/// Moves the node's identity, Raft log and state, plus the files in `more`, into a new `damaged-N` directory
+/// and returns its path. Workspaces, blobs and mirrors stay in place.
 pub(super) fn set_aside(data: &Path, more: &[&Path]) -> Result<PathBuf, Error> {
     let failed = |source| Error::DataDir { path: data.to_owned(), source };
     let free = |number: &u32| !data.join(format!("damaged-{number}")).exists();

@@ -1,4 +1,4 @@
-//! Finds the run or job that a reference names. A full id needs no request.
+//! Resolves a command-line reference to a run or job id. A full id is resolved without an API request.
 
 use domain::{JobId, RunId};
 
@@ -14,8 +14,7 @@ pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, or 
 
 #[derive(Debug, clap::Args)]
 pub struct TargetArgs {
-    /// Run (its id or the beginning of it, or REPO#NUMBER), job (RUN/NAME or RUN.INDEX), or the URL of its
-    /// page.
+    /// Run (its id or an id prefix, or REPO#NUMBER), job (RUN/NAME or RUN.INDEX), or the URL of its page.
     target: Reference,
     /// Select the run's job with this key or name.
     #[arg(long, short, value_name = "NAME")]
@@ -23,7 +22,7 @@ pub struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// Returns the target, and the number of the attempt if it names one.
+    /// Resolves the arguments to a run or job, plus an attempt number if one was given.
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let mut reference = self.target.clone();
         if let Some(name) = &self.job
@@ -46,7 +45,7 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
             ListRuns { repo: Some(repo.to_string()), number: Some(*number), ..ListRuns::default() }
         }
     };
-    // One more than is listed tells whether there are others.
+    // Fetch one extra run, so that the error can say whether there are more candidates.
     let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;
     match found.as_slice() {
         [] => Err(Failure::UnknownRun { name: name.clone() }),
@@ -59,7 +58,8 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
     }
 }
 
-/// Fetches the newest runs that pass a filter, which must be valid.
+/// Fetches the newest runs that match `filter`. The filter must be valid: a rejection is taken to mean that
+/// the node is too old to support it.
 pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Result<Vec<RunView>, Failure> {
     match client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await {
         Err(Failure::Problem(problem)) if problem.code == Code::Invalid => {
@@ -69,7 +69,7 @@ pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Resu
     }
 }
 
-/// Returns the target, and the number of the attempt if the reference names one.
+/// Resolves a reference to a run or job, plus an attempt number if the reference has one.
 pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, Option<u16>), Failure> {
     let run = run(client, &reference.run).await?;
     match &reference.job {
@@ -83,7 +83,7 @@ pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, O
     }
 }
 
-/// Finds `NAME` or `NAME/ATTEMPT`.
+/// Finds a job by `NAME`. If no job matches, tries to read the text as `NAME/ATTEMPT`.
 fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16>), Failure> {
     let (mut found, mut attempt) = (matching_jobs(run, name), None);
     if found.is_empty()
@@ -100,8 +100,9 @@ fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16
     }
 }
 
-/// Returns the closest matches. Keys come first because they are unique, so every job can be named.
-/// There are no prefixes: `deploy` must not approve `deploy-production`.
+/// Finds jobs by exact key, else by exact name, else by key, name or id ignoring case. Keys come first
+/// because they are unique. Prefixes never match, so that approving `deploy` cannot approve
+/// `deploy-production`.
 fn matching_jobs<'a>(run: &'a RunView, name: &str) -> Vec<&'a JobView> {
     let lower = name.to_lowercase();
     let tests: [&dyn Fn(&JobView) -> bool; 3] = [&|job| job.key == name, &|job| job.name == name, &|job| {

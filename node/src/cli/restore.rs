@@ -1,5 +1,5 @@
-//! `troupe cluster restore`: makes a new cluster from a backup. Runs offline, on the machine that becomes the
-//! first node. Logs, artifacts and caches on its disk are kept.
+//! `troupe cluster restore`: creates a new cluster from a backup. Runs offline, on the machine that becomes
+//! the first node. Logs, artifacts and caches already on that machine are kept.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ pub struct Args {
     replace: bool,
 }
 
-/// Makes a new cluster from a backup. Refuses a truncated or changed backup before anything is written.
+/// Creates a new cluster from a backup. Rejects a truncated or corrupt backup before writing anything.
 pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     let (file, config) = (&args.file, Config::load(Some(&args.config))?);
     let address =
@@ -95,7 +95,8 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// A single node applies its configuration immediately, so a shorter retention would delete restored runs.
+/// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
+/// immediately, so it would delete restored runs on its first start.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
     let own = config.queue.retention_hours;
     match state.settings.get(&RETENTION_HOURS.name.into()) {
@@ -105,7 +106,7 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
 }
 
 fn warn_of_losses(lost: &LostOutputView, sealed: &[String]) {
-    lost_output::print_advice(lost);
+    lost_output::warn_of_lost_output(lost);
     if !sealed.is_empty() {
         output::notice(&format!(
             "cannot decrypt the secrets of {}. Before you start this node, set \
@@ -120,7 +121,7 @@ fn load_vault(config: &Config) -> Result<Vault, Error> {
     if file.as_os_str().is_empty() { Ok(Vault::default()) } else { Ok(Vault::read(file)?) }
 }
 
-/// Returns the repositories with secrets that this node has no key for.
+/// Returns the names of the repositories whose secrets cannot be decrypted with this node's keys.
 fn undecryptable_repos(state: &ClusterState, vault: &Vault) -> Vec<String> {
     let closed =
         stored_secrets(state).filter(|one| vault.open(one.name, one.purpose, &one.sealed.0).is_err());

@@ -13,27 +13,26 @@ pub struct RunStream {
 }
 
 impl RunStream {
-    /// Follows an existing run.
     #[must_use]
     pub fn new(client: &Client, run: RunId, policy: ReconnectPolicy, notify: Notifier) -> Self {
         let stream = EventStream::new(client, &WatchRun { run: run.to_string() }, policy, notify);
         Self { client: client.clone(), stream }
     }
 
-    /// Follows a run that was just created, which the answering node may not know yet.
+    /// Follows a run that was just created. Retries on "not found", because the node may not have it yet.
     #[must_use]
     pub fn for_new_run(client: &Client, run: RunId, policy: ReconnectPolicy, notify: Notifier) -> Self {
         let existing = Self::new(client, run, policy, notify);
         Self { stream: existing.stream.retry_if_not_found(), ..existing }
     }
 
-    /// Returns the next state of the run. After a reconnect, that is its current state again.
+    /// Returns the run's next state. After a reconnect, the previous state may be returned again.
     pub async fn next(&mut self) -> Result<RunView, Failure> {
         let event = self.stream.next().await?;
         serde_json::from_str(&event.data).map_err(|error| self.client.bad_answer(error.to_string()))
     }
 
-    /// Waits until one job of the run is finished.
+    /// Waits until the given job has finished, and returns the run's state at that point.
     pub async fn job_finished(&mut self, job: JobId) -> Result<RunView, Failure> {
         loop {
             let run = self.next().await?;
@@ -43,7 +42,7 @@ impl RunStream {
         }
     }
 
-    /// Waits until the run is finished.
+    /// Waits until the run has finished, and returns its final state.
     pub async fn finished(&mut self) -> Result<RunView, Failure> {
         loop {
             let run = self.next().await?;

@@ -1,4 +1,4 @@
-//! Fetches a run, and describes it in the words that all commands share.
+//! Helpers that several commands share to fetch a run and format its name, status and branch.
 
 use std::io::IsTerminal as _;
 
@@ -12,13 +12,13 @@ pub async fn fetch(client: &Client, id: RunId) -> Result<RunView, Failure> {
     client.get(&GetRun { run: id.to_string() }).await
 }
 
-/// Returns the exit code for an outcome: 0 for success or an open run, else 1.
+/// Returns exit code 0 if the outcome is a success or there is no outcome yet, and 1 otherwise.
 #[must_use]
 pub fn exit_code(outcome: Option<&str>) -> u8 {
     u8::from(outcome.is_some_and(|outcome| outcome != "succeeded"))
 }
 
-/// Tells a person at a terminal what to do about a run that failed.
+/// If a job failed and stdout is a terminal, prints the commands to view its log and to rerun it.
 pub fn suggest_next(run: &RunView) {
     let has_failed = |job: &JobView| {
         job.attempts > 0 && matches!(job.outcome.as_deref(), Some("failed" | "timed_out" | "lost"))
@@ -27,7 +27,7 @@ pub fn suggest_next(run: &RunView) {
         && exit_code(run.outcome.as_deref()) != 0
         && std::io::stdout().is_terminal()
     {
-        // A job's key could contain anything that a shell acts on; its index cannot.
+        // Refer to the job by index, because its key could contain shell metacharacters.
         let run = label(run);
         output::notice(&format!("to see why it failed: troupe logs {run}.{index} --tail 50"));
         output::notice(&format!("to try again: troupe run rerun {run} --failed"));
@@ -40,7 +40,7 @@ pub fn label(run: &RunView) -> String {
     run.repo.as_ref().map_or_else(|| run.id.clone(), |repo| format!("{repo}#{}", run.number))
 }
 
-/// Describes a run in a few words, without its id.
+/// Formats a one-line summary of a run: `REPO#NUMBER`, workflow name, status and title.
 #[must_use]
 pub fn summary(run: &RunView) -> String {
     let name = run.repo.as_ref().map(|_| label(run)).unwrap_or_default();
@@ -58,7 +58,7 @@ pub fn status(run: &RunView) -> &str {
     }
 }
 
-/// Returns the run's branch, or the short form of another ref.
+/// Returns the run's ref without the prefix `refs/heads/` or `refs/`.
 #[must_use]
 pub fn branch(run: &RunView) -> &str {
     ["refs/heads/", "refs/"]

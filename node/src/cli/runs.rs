@@ -1,4 +1,4 @@
-//! `troupe runs` and `troupe run`.
+//! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve and rerun runs.
 
 mod head;
 mod list;
@@ -49,7 +49,7 @@ pub enum Command {
     Cancel {
         #[arg(help = RUN_HELP)]
         run: RunName,
-        /// Cancel those jobs, too.
+        /// Also cancel the jobs whose `if` has always() or cancelled().
         #[arg(long)]
         force: bool,
     },
@@ -78,8 +78,8 @@ pub enum Command {
     },
 }
 
-/// Names the jobs of a cancelled run that still run because of their conditions. Ignores errors, since the
-/// cancel itself succeeded.
+/// Lists the jobs that keep running after a cancel because of their `if` conditions. Ignores errors from
+/// fetching the run, because the cancel itself succeeded.
 async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failure> {
     let Ok(view) = run_view::fetch(client, run).await else { return Ok(()) };
     let name = |job: &JobView| match job.form.as_str() {
@@ -88,7 +88,7 @@ async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failur
     };
     let goes_on = |job: &&JobView| job.outcome.is_none() && !job.cancel_requested && job.form != "group";
     let keys: Vec<_> = view.jobs.iter().filter(goes_on).map(name).collect();
-    // A node of release 0.1 may answer before it knows of the cancel.
+    // A node on release 0.1 may respond before it has applied the cancel.
     if keys.is_empty() || !view.cancel_requested {
         return Ok(());
     }
@@ -108,20 +108,20 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Watch { run: None, wait } => watch_head(client, Duration::from_secs(wait), json).await,
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };
-            let id = control(client, &run, cancel, "is being cancelled", json).await?;
+            let id = control_run(client, &run, cancel, "is being cancelled", json).await?;
             if !force && !json {
                 report_remaining_jobs(client, id).await?;
             }
             Ok(0)
         }
         Command::Pause { run } => {
-            control(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
+            control_run(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
         }
         Command::Resume { run } => {
-            control(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
+            control_run(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
         }
         Command::Approve { run } => {
-            control(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
+            control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
         }
         Command::Rerun { target, failed } => {
             rerun(client, target.resolve(client).await?.0, failed, json).await
@@ -129,8 +129,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     }
 }
 
-/// Calls the operation that `operation` makes for the run's id, and prints "run ID `result`". Returns the id.
-async fn control<O: Operation<Body = ()>>(
+/// Resolves the run's name, calls `operation` with its id, and prints "run ID `result`". Returns the id.
+async fn control_run<O: Operation<Body = ()>>(
     client: &Client,
     run: &RunName,
     operation: impl FnOnce(String) -> O,
@@ -142,7 +142,7 @@ async fn control<O: Operation<Body = ()>>(
     output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
 }
 
-/// Watches the runs of the checkout's commit, one after another. Returns 1 if any did not succeed.
+/// Watches the runs of the checked-out commit one after another. Returns exit code 1 unless all succeed.
 async fn watch_head(client: &Client, wait: Duration, json: bool) -> Result<u8, Failure> {
     let (runs, mut code) = (head::find_runs(client, wait).await?, 0);
     for (index, run) in runs.iter().enumerate() {
@@ -169,7 +169,7 @@ async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Res
     Ok(0)
 }
 
-/// Prints the id of a new run.
+/// Prints the id of a created run, with a notice if the idempotency key matched an existing run.
 pub fn print_new_run(answer: &Reply<CreatedRun>, json: bool) -> Result<(), Failure> {
     if json {
         return output::print_json(answer);

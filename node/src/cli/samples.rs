@@ -1,10 +1,10 @@
-//! Answers of the API for unit tests.
+//! Sample API responses for unit tests.
 
 use serde_json::{from_value, json};
 
 use api::dto::{JobView, RunView};
 
-/// Run `demo#NUMBER`, without jobs.
+/// Returns the run `demo#NUMBER`, which has no jobs.
 pub fn run(number: u64, outcome: Option<&str>) -> RunView {
     from_value(json!({
         "id": format!("{number:026}"), "number": number, "repo": "demo", "name": "ci", "path": "ci.yml",
@@ -14,7 +14,7 @@ pub fn run(number: u64, outcome: Option<&str>) -> RunView {
     .unwrap()
 }
 
-/// A job of run 1.
+/// Returns the first job of run 1, with the given key and state.
 pub fn job(key: &str, state: &str) -> JobView {
     from_value(json!({
         "id": format!("{:026}.0", 1), "key": key, "form": "job", "state": state, "attempts": 0,

@@ -1,4 +1,4 @@
-//! `troupe secret`.
+//! `troupe secret`: sets, limits, lists and removes the secrets of a repository or environment.
 
 use std::path::{Path, PathBuf};
 
@@ -67,13 +67,14 @@ pub struct Limits {
     /// Give it only to runs of this workflow file; can be repeated.
     #[arg(long, value_name = "FILE")]
     workflow: Vec<String>,
-    /// Remove the limits that no other option names.
+    /// Remove the existing limits, except those that this command sets.
     #[arg(long)]
     unlimited: bool,
 }
 
 impl Limits {
-    /// Returns None if no option changes the limits. Lists that no option names keep their stored values.
+    /// Merges the options with the secret's stored limits. Each option replaces only its own list, and
+    /// `--unlimited` clears the others. Returns `None` if no option was given.
     async fn merge_with_stored(
         self,
         client: &Client,
@@ -102,13 +103,13 @@ impl Limits {
 
 #[derive(Debug, clap::Args)]
 pub struct Scope {
-    /// Use those of this environment. Only its jobs get them, after approval if it requires that.
+    /// Use this environment's secrets or variables. Only its jobs get them, after any required approval.
     #[arg(long, value_name = "NAME")]
     pub(super) environment: Option<String>,
 }
 
 impl Scope {
-    /// Names the owner in words.
+    /// Describes the scope for messages: `REPO` or "the environment NAME of REPO".
     pub(super) fn describe(&self, repo: &RepoName) -> String {
         match &self.environment {
             None => repo.to_string(),
@@ -180,10 +181,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-/// Shorter secrets occur in many words by chance.
+/// Secrets shorter than this get a warning, because they also match ordinary text in logs.
 const MIN_MASKABLE_LENGTH: usize = 4;
 
-/// Warns that a secret is so short that masking it makes logs unreadable.
+/// Warns if a secret is so short that masking it would make logs unreadable.
 pub(super) fn warn_if_short(name: &str, value: &str) {
     let count = value.chars().count();
     if (1..MIN_MASKABLE_LENGTH).contains(&count) {

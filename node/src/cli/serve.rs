@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::server::Server;
 use crate::{logging, open_files, telemetry};
 
-/// Runs a node until a signal ends it. SIGHUP makes it reload certificates and keys.
+/// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
 pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
     let mut config = Config::load(path)?;
     logging::start(&config.log)?;

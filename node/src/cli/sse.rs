@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::io::BufRead as _;
 use std::ops::Range;
 
-/// Size limit of an event: no run with all its jobs is larger.
+/// Maximum size of one event. Large enough for any run with all its jobs.
 const MAX_EVENT_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Event {
     pub id: Option<String>,
-    /// Empty if the event names no kind.
+    /// The value of the `event:` field, or empty if there is none.
     pub kind: String,
     /// The lines of data, joined by `\n`.
     pub data: String,
@@ -23,11 +23,11 @@ pub struct EventTooLong;
 #[derive(Debug, Default)]
 pub struct Parser {
     bytes: Vec<u8>,
-    /// Everything before this index is consumed.
+    /// Start of the unparsed part of `bytes`.
     begin: usize,
-    /// There is no newline between `begin` and this index.
+    /// Where the search for the next newline resumes, so that no byte is scanned twice.
     searched: usize,
-    /// The event that is being read.
+    /// The fields parsed so far of the current event.
     event: Event,
     has_data: bool,
 }
@@ -40,12 +40,13 @@ impl Parser {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Returns the next event, once it is complete. It may have nothing but an id.
+    /// Returns the next complete event, or `None` if more input is needed. An event may consist of only an
+    /// id.
     pub fn next(&mut self) -> Result<Option<Event>, EventTooLong> {
         while let Some(line) = self.line() {
             let line = &self.bytes[line];
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            // The strict check is many times faster.
+            // Try `from_utf8` first, because it is much faster than the lossy conversion.
             let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Cow::Borrowed);
             if line.is_empty() {
                 let event = std::mem::take(&mut self.event);
@@ -76,9 +77,9 @@ impl Parser {
         if self.bytes.len() - self.begin > MAX_EVENT_BYTES { Err(EventTooLong) } else { Ok(None) }
     }
 
-    /// Returns where the next complete line is, without its newline.
+    /// Consumes the next complete line and returns its range in `bytes`, without the newline.
     fn line(&mut self) -> Option<Range<usize>> {
-        // Unlike an iterator, this searches many bytes at a time.
+        // `skip_until` scans many bytes at a time, which is faster than iterating over them.
         self.searched += (&self.bytes[self.searched..]).skip_until(b'\n').ok()?;
         let is_complete = self.bytes[self.begin..self.searched].ends_with(b"\n");
         is_complete.then(|| std::mem::replace(&mut self.begin, self.searched)..self.searched - 1)

@@ -9,9 +9,9 @@ use api::Operation;
 use api::dto::NodeStorageView;
 use api::operations::storage::{GetNodeStorage, GetStorage};
 
-/// One line about all blobs.
+/// Returns a one-line summary of the cluster's blobs: count, total size, and any that lack copies.
 pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> {
-    let Some(all) = fetch_if_known(client, &GetStorage {}).await? else { return Ok(None) };
+    let Some(all) = fetch_optional(client, &GetStorage {}).await? else { return Ok(None) };
     let mut line =
         format!("{}, {}", text::count(all.blobs as usize, "blob"), common::size::format(all.bytes));
     for (count, state) in [(all.under_replicated, "under-replicated"), (all.unavailable, "unavailable")] {
@@ -23,23 +23,24 @@ pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> 
 }
 
 pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorageView, Failure> {
-    Ok(fetch_if_known(client, &GetNodeStorage { node: node.to_owned() }).await?.unwrap_or_default())
+    Ok(fetch_optional(client, &GetNodeStorage { node: node.to_owned() }).await?.unwrap_or_default())
 }
 
-/// Lists what only this node has. None if there is nothing.
+/// Counts the logs, artifacts and caches that exist only on this node, as text. `None` if there are none.
 pub(super) fn describe_sole_copies(node: &NodeStorageView) -> Option<String> {
     describe_output_counts(node.logs, node.artifacts, node.caches)
 }
 
-/// None if all are 0.
+/// Formats the non-zero counts, such as "2 logs, 1 cache". Returns `None` if all counts are 0.
 pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> Option<String> {
     let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache")];
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
     some.map(|(count, noun)| text::count(count as usize, noun)).reduce(|list, next| format!("{list}, {next}"))
 }
 
-/// Returns None if the node runs release 0.1, or if the member in question has never registered.
-async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure>
+/// Calls a storage operation. Returns `None` if the node runs release 0.1, which lacks these operations, or
+/// if the requested member has never registered.
+async fn fetch_optional<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure>
 where
     O: Operation<Body = (), Answer: DeserializeOwned>,
 {

@@ -22,7 +22,7 @@ pub struct Args {
     script: Option<String>,
     #[command(flatten)]
     job: JobArgs,
-    /// Idempotency key: the same job with the same key within 24 hours gives the same run.
+    /// Idempotency key: submitting the same job with the same key within 24 hours returns the same run.
     #[arg(long)]
     key: Option<String>,
     /// Follow the job's output; the exit code is 1 if the job did not succeed.
@@ -54,7 +54,7 @@ pub struct JobArgs {
     /// Memory in MiB, at least 16.
     #[arg(long, value_name = "N", default_value_t = 512)]
     memory_mib: u32,
-    /// Priority, -100 to 100; a higher one is a head start in the queue.
+    /// Priority, -100 to 100; a higher priority moves the job forward in the queue.
     #[arg(long, value_name = "N", default_value_t = 0, allow_hyphen_values = true,
         value_parser = clap::value_parser!(i8).range(-100..=100))]
     priority: i8,
@@ -85,7 +85,7 @@ pub struct JobArgs {
 }
 
 impl JobArgs {
-    /// The request for this job. `--file` takes the place of `script`.
+    /// Builds the submit request. Reads the script from `--file` if given, or from stdin if `script` is `-`.
     pub fn body(self, script: String) -> Result<Submit, Failure> {
         let file = self.file.or_else(|| (script == "-").then(|| "-".into()));
         let script = file.map_or(Ok(script), |file| input::read_text(&file))?;

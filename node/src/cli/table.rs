@@ -1,7 +1,7 @@
-//! Prints tables and lists of fields for people.
+//! Prints human-readable tables and `name: value` lists.
 //!
-//! Text from other people (titles, names, messages) must not control the terminal, so all of it goes through
-//! [`sanitize`].
+//! Titles, names and messages are untrusted and could contain terminal control characters, so all values go
+//! through [`sanitize`].
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use comfy_table::presets::NOTHING;
 
 use super::{Failure, colour};
 
-/// Columns and fields whose values are coloured.
+/// Names of the columns and fields that hold a state or severity, and are therefore coloured.
 const STATE_COLUMNS: [&str; 3] = ["state", "outcome", "said"];
 
 /// Prints a table without borders, with columns two spaces apart and headings in capitals.
@@ -28,8 +28,8 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
     let mut lines = table.lines();
     writeln!(out, "{}", colour::paint_heading(lines.next().unwrap_or_default().trim_end()))?;
     for (index, mut line) in lines.enumerate() {
-        // Colours come after the layout, which would count their bytes as text.
-        if let Some(cell) = state_column.and_then(|column| last_cell(&line, rows.get(index)?.get(..=column)?))
+        // Add colours after the layout is done, because escape codes would count towards the column width.
+        if let Some(cell) = state_column.and_then(|column| last_cell_range(&line, rows.get(index)?.get(..=column)?))
         {
             line.replace_range(cell.clone(), &colour::paint_state(&line[cell]));
         }
@@ -38,8 +38,8 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
     Ok(())
 }
 
-/// Returns where the last of the cells is, in a line that starts with them.
-fn last_cell(line: &str, cells: &[String]) -> Option<Range<usize>> {
+/// Returns the byte range of the last of `cells` in a rendered table line that starts with those cells.
+fn last_cell_range(line: &str, cells: &[String]) -> Option<Range<usize>> {
     cells.iter().try_fold(0..0, |previous, cell| {
         let start = previous.end + line[previous.end..].find(cell)?;
         Some(start..start + cell.len())
@@ -72,7 +72,7 @@ pub fn is_terminal_control(c: char) -> bool {
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns the text on one line, with the characters that control a terminal replaced.
+/// Replaces terminal control characters, including newlines, with U+FFFD.
 #[must_use]
 pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if is_terminal_control(c) { '\u{fffd}' } else { c }).collect()
@@ -84,7 +84,7 @@ pub fn one_line(text: &str) -> String {
     Vec::from_iter(text.lines().map(str::trim)).join(" ")
 }
 
-/// Returns the text, or `-` if there is none.
+/// Returns the text, or `-` if it is missing or empty.
 #[must_use]
 pub fn or_dash(text: Option<&str>) -> String {
     text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned()
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn cell_is_not_confused_with_the_same_text_before_it() {
         assert_eq!(
-            last_cell("ü failed  failed  x", &["ü failed".to_owned(), "failed".to_owned()]),
+            last_cell_range("ü failed  failed  x", &["ü failed".to_owned(), "failed".to_owned()]),
             Some(11..17)
         );
     }

@@ -1,4 +1,4 @@
-//! What a command acts on, once its name is resolved: a job or a run.
+//! The job or run that a command acts on, after its name has been resolved to an id.
 
 use domain::{AttemptId, JobId, RunId};
 
@@ -21,11 +21,11 @@ impl Target {
         }
     }
 
-    /// Returns the target's jobs in order. A group stands for its members.
+    /// Returns the target's jobs in order. A group, such as a matrix, is replaced by its member jobs.
     pub fn jobs(self, run: &RunView) -> Result<Vec<(JobId, &JobView)>, Failure> {
         let id = |index: usize| JobId { run: self.run(), index: index as u16 };
         let all = run.jobs.iter().enumerate().map(|(index, job)| (id(index), job));
-        // Skip groups: they run nowhere themselves, and their members are jobs of the run, too.
+        // Skip groups: they do not run themselves, and their members are already in the list.
         let all = all.filter(|(_, job)| job.form != "group");
         let Self::Job(wanted) = self else { return Ok(all.collect()) };
         let named = find_job(wanted, run)?;
@@ -47,18 +47,19 @@ impl Target {
     }
 }
 
-/// Returns a job of the run.
+/// Looks up a job in the run by its index.
 pub fn find_job(job: JobId, run: &RunView) -> Result<&JobView, Failure> {
     run.jobs.get(usize::from(job.index)).ok_or(Failure::NoJob { job })
 }
 
-/// True if the job is in the group, or in a group inside it.
+/// Returns true if the job belongs to the group, directly or through nested groups.
 fn is_member(job: &JobView, group: &JobView, run: &RunView) -> bool {
     let parent = |key: &&String| run.jobs.iter().find(|job| job.key == **key)?.group.as_ref();
     std::iter::successors(job.group.as_ref(), parent).take(run.jobs.len()).any(|key| *key == group.key)
 }
 
-/// Returns the attempt with this number, or the latest. Fails if there was none yet.
+/// Returns the id of the given attempt, or of the latest one. Fails if no number is given and the job has no
+/// attempt.
 pub fn select_attempt(job: JobId, view: &JobView, number: Option<u16>) -> Result<AttemptId, Failure> {
     match number.unwrap_or(view.attempts) {
         0 => {
@@ -79,12 +80,12 @@ pub fn job_status(job: &JobView) -> &str {
 /// Maximum number of candidates to list in an error.
 pub const MAX_CANDIDATES: usize = 10;
 
-/// Lists jobs for the end of an error message, each on a new line.
+/// Formats jobs as candidates for an error message, one per line.
 pub fn list_jobs<'a>(jobs: impl IntoIterator<Item = &'a JobView>) -> String {
     list_candidates(jobs.into_iter().map(|job| format!("{}  {}: {}", job.id, job.key, job_status(job))))
 }
 
-/// Lists the first few lines for the end of an error message.
+/// Formats up to `MAX_CANDIDATES` lines to append to an error message, and "and more" if others remain.
 pub fn list_candidates(mut lines: impl Iterator<Item = String>) -> String {
     let listed = lines.by_ref().take(MAX_CANDIDATES).map(|line| format!("\n{}", table::sanitize(&line)));
     listed.collect::<String>() + lines.next().map_or("", |_| "\nand more")

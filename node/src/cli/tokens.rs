@@ -1,4 +1,4 @@
-//! `troupe token`.
+//! `troupe token`: creates, lists and revokes API and join tokens.
 
 use clap::Subcommand;
 use common::duration;

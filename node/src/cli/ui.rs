@@ -22,10 +22,10 @@ pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Res
     Ok(0)
 }
 
-/// Returns the path of a page, escaped for a query.
+/// Returns the path of the run's or job's web page, escaped for use as a query parameter.
 async fn page_path(client: &Client, reference: &Reference) -> Result<String, Failure> {
     let (target, attempt) = resolve::target(client, reference).await?;
-    // Do not spend the link on a page that does not exist.
+    // Check that the target exists, so that the one-time link is not wasted on a missing page.
     target.jobs(&run_view::fetch(client, target.run()).await?)?;
     Ok(match (target, attempt) {
         (Target::Run(run), _) => format!("/runs/{run}"),

@@ -1,4 +1,4 @@
-//! `troupe variable`.
+//! `troupe variable`: sets, lists and removes the variables of a repository or environment.
 
 use clap::Subcommand;
 use domain::RepoName;

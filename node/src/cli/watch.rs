@@ -16,7 +16,7 @@ use api::dto::RunView;
 
 /// Follows the run until it is finished. Returns the exit code: 1 if it did not succeed.
 pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> {
-    // Fail at once if the run or the node does not exist; retry only what breaks later.
+    // Fail at once if the run is unknown or the node is unreachable. Only later failures are retried.
     run_view::fetch(client, id).await?;
     let run = if !json && std::io::stdout().is_terminal() {
         LiveView::new(client).follow(id).await?

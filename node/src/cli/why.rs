@@ -104,7 +104,7 @@ fn print_with_queue(mut fields: Vec<(&str, String)>, queue: &ExplanationView) ->
     table::print(&["nodes", "result", "names"], rows)
 }
 
-/// Returns the exit code: 1 if the job would wait or be refused.
+/// Explains what would happen to a job. Returns exit code 1 if the job would wait or be refused.
 pub async fn plan(client: &Client, args: PlanArgs, json: bool) -> Result<u8, Failure> {
     let operation = PlanJob { repo: args.repo.map(|repo| repo.to_string()) };
     let body = args.job.body(args.script.unwrap_or_else(|| "true".to_owned()))?;

@@ -1,4 +1,4 @@
-//! The section about mail. Its doc comments become `config/reference.toml`.
+//! The `[mail]` configuration section. Its doc comments become `config/reference.toml`.
 
 use std::path::PathBuf;
 
@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Mail {
-    /// `smtps://HOST` (TLS, port 465), `smtp://HOST` (STARTTLS, port 587) or `smtp://HOST:25?tls=none` (not
-    /// encrypted); empty to send no mail.
+    /// URL of the mail server: `smtps://HOST` (TLS, port 465), `smtp://HOST` (STARTTLS, port 587) or
+    /// `smtp://HOST:25?tls=none` (not encrypted). Leave it empty to send no mail.
     pub url: String,
-    /// User to sign in as; empty if the server needs none.
+    /// User name for the mail server. Leave it empty if the server needs no authentication.
     pub user: String,
-    /// File with that user's password.
+    /// File with the password for `user`.
     pub password_file: PathBuf,
     /// Sender of the messages, such as `Troupe <ci@example.com>`.
     pub from: String,

@@ -1,5 +1,5 @@
-//! Configuration of a node: one TOML file, overridden by `TROUPE_SECTION__KEY` variables, checked before
-//! anything starts.
+//! A node's configuration: one TOML file, overridden by `TROUPE_SECTION__KEY` environment variables, and
+//! validated before the node starts.
 
 mod mail;
 mod properties;
@@ -39,7 +39,7 @@ pub struct Config {
     pub http: Http,
     /// The port for other nodes, and how a cluster is formed.
     pub cluster: Cluster,
-    /// Keys that seal secrets.
+    /// Keys that encrypt stored secrets.
     pub secrets: Secrets,
     /// Raft's timing and log. Use the same on all nodes.
     pub raft: Raft,
@@ -47,9 +47,9 @@ pub struct Config {
     pub leases: Leases,
     /// How jobs are run.
     pub runner: Runner,
-    /// Actions of other repositories, and the Node.js that runs them.
+    /// Actions from other repositories, and the Node.js runtime for them.
     pub actions: Actions,
-    /// A GitHub App, which gives each job a token of its own (`github.token`).
+    /// A GitHub App, which issues a separate token (`github.token`) for each job.
     pub github_app: GithubApp,
     /// The mail server for notifications. Use the same on all nodes.
     pub mail: Mail,
@@ -67,29 +67,29 @@ pub struct Config {
     pub log: Log,
 }
 
-/// Why a configuration is refused.
+/// An error in loading or validating the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file cannot be read. Without this check, figment would silently use defaults.
+    /// The file cannot be read. Checked explicitly, because figment would silently fall back to the defaults.
     #[error("cannot read the configuration {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
-    /// Not TOML, an unknown key, or a wrong type. The text names the key and its source.
+    /// Invalid TOML, an unknown key, or a wrong type. The message names the key and where it was set.
     #[error("configuration: {0}")]
     Parse(#[from] Box<figment::Error>),
     /// A value outside its limits.
     #[error("configuration: {field} is {found}, expected {expected}")]
     Invalid {
-        /// As `section.key`.
+        /// The setting's name, as `section.key`.
         field: &'static str,
         found: String,
         expected: &'static str,
     },
-    /// A mistake in the attributes, taints or devices of a table.
+    /// The node's attributes, taints or devices are invalid. `table` is the TOML table that has the mistake.
     #[error("configuration: [{table}]: {why}")]
     Table { table: String, why: String },
 }
 
-/// figment's own reader of TOML would compile a second version of the crate `toml`.
+/// A TOML provider for figment. Its built-in provider would pull in a second version of the `toml` crate.
 struct Toml;
 
 impl Format for Toml {
@@ -102,11 +102,11 @@ impl Format for Toml {
 }
 
 impl Config {
-    /// Reads the file (without one, only defaults apply), then the environment variables, then checks every
-    /// value.
+    /// Loads the defaults, overrides them with the file (if any) and then the environment variables, and
+    /// validates the result.
     ///
     /// # Errors
-    /// [`Error`], naming the field.
+    /// Fails if the file cannot be read or parsed, or a value is invalid. The [`Error`] names the setting.
     pub fn load(path: Option<&Path>) -> Result<Self, Error> {
         let mut figment = Figment::from(Serialized::defaults(Self::default()));
         if let Some(path) = path {
@@ -120,7 +120,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The configuration for showing to people: values that may be secret are replaced by `***`.
+    /// Returns the configuration with bucket options and URL credentials replaced by `***`, for display.
     #[must_use]
     pub fn masked(mut self) -> Self {
         self.storage.bucket_options.values_mut().for_each(|value| *value = MASK.into());
@@ -128,7 +128,8 @@ impl Config {
         for url in
             [&mut self.mail.url, source, node_url, node_musl_url].into_iter().chain(sources.values_mut())
         {
-            // The URL is not parsed, because passwords often have characters that would make it invalid.
+            // Search the text instead of parsing the URL: passwords often contain characters that break
+            // parsing.
             if let Some(at) = url.rfind('@') {
                 url.replace_range(url[..at].find("://").map_or(0, |scheme| scheme + 3)..at, MASK);
             }
@@ -187,7 +188,7 @@ impl Config {
         if self.raft.election_ms < 3 * self.raft.heartbeat_ms {
             return invalid("raft.election_ms", &self.raft.election_ms, "at least 3 times raft.heartbeat_ms");
         }
-        // The last fifth allows for clocks that run at different speeds, and for the time that killing takes.
+        // Keep a margin of one fifth of the lease for clock drift and for the time needed to kill containers.
         if self.leases.node_ms.saturating_mul(5) > self.leases.leader_ms.saturating_mul(4) {
             return invalid(
                 "leases.node_ms",

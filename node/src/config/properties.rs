@@ -1,4 +1,4 @@
-//! The settings of `[node]` that decide which jobs suit the node: pool, attributes, taints, disk and devices.
+//! The `[node]` settings that determine which jobs a node can take: pool, attributes, taints, disk, devices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::Node;
 
-/// A string, a whole number or a boolean, as text.
+/// A TOML string, integer or boolean, stored as text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Scalar(pub String);
@@ -39,8 +39,8 @@ impl Default for Devices {
 }
 
 impl Devices {
-    /// Each device with its id or path.
-    fn with_names(&self) -> impl Iterator<Item = (&String, Device)> {
+    /// Iterates over the devices, each paired with its configured id or path.
+    fn named_devices(&self) -> impl Iterator<Item = (&String, Device)> {
         let driver_devices = self
             .ids
             .iter()
@@ -48,11 +48,12 @@ impl Devices {
         driver_devices.chain(self.paths.iter().map(|path| (path, Device::Path(path.clone()))))
     }
 
-    /// The cluster assigns each id to one job, so a shared device gets several ids. The extra ids sort last,
-    /// so that each device gets one job before any gets a second.
+    /// Converts the settings to assignable device ids. The cluster gives each id to one job, so a shared
+    /// device gets `jobs_per_device` ids. The extra ids sort last, so that every device gets one job before
+    /// any device gets a second.
     fn to_device_kind(&self) -> DeviceKind {
         let mut devices = BTreeMap::new();
-        for (name, device) in self.with_names() {
+        for (name, device) in self.named_devices() {
             devices
                 .extend((2..=self.jobs_per_device).map(|n| (format!("~{n}:{name}").into(), device.clone())));
             devices.insert(name.as_str().into(), device);
@@ -60,7 +61,7 @@ impl Devices {
         DeviceKind { devices, forks: self.forks }
     }
 
-    /// `seen` has the devices of the kinds that were checked before.
+    /// Validates the settings. `seen` collects the devices of all kinds, to detect duplicates.
     fn check(&self, seen: &mut BTreeSet<Device>) -> Result<(), String> {
         if self.driver.is_empty() != self.ids.is_empty() || self.ids.is_empty() == self.paths.is_empty() {
             return Err("set either driver and ids, or paths".to_owned());
@@ -76,10 +77,10 @@ impl Devices {
         if let Some(path) = self.paths.iter().find(|path| !is_path(path)) {
             return Err(format!("invalid path {path:?}: expected one absolute path, such as /dev/kvm"));
         }
-        if let Some((name, _)) = self.with_names().find(|(_, device)| !seen.insert(device.clone())) {
+        if let Some((name, _)) = self.named_devices().find(|(_, device)| !seen.insert(device.clone())) {
             return Err(format!("{name:?} is listed twice: set jobs_per_device to share a device"));
         }
-        match self.with_names().count() * usize::from(self.jobs_per_device) {
+        match self.named_devices().count() * usize::from(self.jobs_per_device) {
             1..=MAX_DEVICES => Ok(()),
             count => Err(format!("devices times jobs_per_device is {count}, expected 1 to {MAX_DEVICES}")),
         }
@@ -91,7 +92,8 @@ impl Node {
         self.devices.iter().map(|(kind, devices)| (kind.as_str().into(), devices.to_device_kind())).collect()
     }
 
-    /// The configured traits, plus this machine's attributes. Configured attributes take precedence.
+    /// Returns the node's configured properties, plus the detected `os`, `arch` and `kernel` attributes.
+    /// Configured attributes take precedence.
     pub(crate) fn traits(&self) -> NodeProperties {
         let configured = self.attributes.iter().map(|(name, value)| (name.clone(), value.0.clone()));
         let kinds = self.device_kinds().into_iter();
@@ -115,7 +117,7 @@ impl Node {
 }
 
 fn machine_attributes() -> [(String, String); 3] {
-    // Use the names of container image platforms.
+    // Use the architecture names that container images use.
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

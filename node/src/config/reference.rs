@@ -1,4 +1,4 @@
-//! Generates `config/reference.toml` from the types: their docs as comments, their defaults as values.
+//! Generates `config/reference.toml` from the doc comments and default values of the configuration types.
 
 use std::fmt::Write as _;
 
@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::Config;
 
-/// The text of `config/reference.toml`. Every value is its default.
+/// Returns the text of `config/reference.toml`, which lists every setting with its default.
 ///
 /// # Panics
-/// Never for the types of this module: they are plain structs, whose schema and TOML always exist.
+/// Does not panic in practice: the configuration types always convert to a JSON schema and to TOML.
 #[must_use]
 pub fn reference() -> String {
     let schema = schemars::schema_for!(Config).to_value();
@@ -34,7 +34,7 @@ pub fn reference() -> String {
     out
 }
 
-/// The schema that a section refers to.
+/// Follows a section's `$ref` to its definition. Returns the section itself if there is no reference.
 fn resolve_ref<'a>(schema: &'a Value, section: &'a Value) -> &'a Value {
     let target = section["$ref"].as_str().and_then(|target| target.strip_prefix('#'));
     target.and_then(|pointer| schema.pointer(pointer)).unwrap_or(section)

@@ -1,4 +1,4 @@
-//! The tables about image registries. Their doc comments become `config/reference.toml`.
+//! The `[runner.registries]` configuration tables, with mirrors and credentials for image registries.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Registry {
-    /// `HOST[:PORT][/PATH]` of a registry with the same images, which is asked first.
+    /// Mirror to try before the registry itself, as `HOST[:PORT][/PATH]`.
     pub mirror: String,
-    /// User to sign in as, for jobs without credentials of their own.
+    /// User name for the registry, used for jobs that have no credentials of their own.
     pub user: String,
-    /// File with that user's password or token.
+    /// File with the password or token for `user`.
     pub password_file: PathBuf,
 }
 
-/// The first wrong value, and what is expected in its place.
+/// Returns the first invalid value in the registry settings, and a description of what is expected.
 pub(super) fn find_invalid(registries: &BTreeMap<String, Registry>) -> Option<(&str, &'static str)> {
     let is_plain =
         |text: &str| !text.contains("://") && !text.contains(|c: char| c.is_whitespace() || c == '@');

@@ -23,20 +23,21 @@ pub struct Node {
     pub cpu_millis: u32,
     /// Memory for jobs, in MiB; 0 means three quarters of the machine's memory.
     pub memory_mib: u32,
-    /// Disk space that jobs can reserve, in MiB; 0 means three quarters of the file system with the workspaces.
-    /// Nothing stops a job from writing more than it has reserved.
+    /// Disk space that jobs can reserve, in MiB; 0 means three quarters of the file system with the
+    /// workspaces. Nothing stops a job from writing more than it has reserved.
     pub disk_mib: u32,
     /// Maximum number of attempts at the same time, 0 to 1024; 0 means that this node runs no jobs.
     pub slots: u16,
-    /// The pool of the node. The queue's policy says for each pool whether jobs are packed or spread.
+    /// Name of the node's pool. The queue policy sets for each pool whether jobs are packed or spread.
     pub pool: String,
-    /// The node takes only jobs that tolerate all of these, such as `["gpu"]`.
+    /// Taints of the node, such as `["gpu"]`. The node takes only jobs that tolerate all of its taints.
     pub taints: Vec<String>,
-    /// What jobs can require or prefer, such as `{ ssd = true, zone = "a", rack = 7, cuda = "12.4" }`. The node
-    /// adds `os`, `arch` and `kernel`.
+    /// Attributes that jobs can require or prefer, such as
+    /// `{ ssd = true, zone = "a", rack = 7, cuda = "12.4" }`. The node adds `os`, `arch` and `kernel`.
     pub attributes: BTreeMap<String, Scalar>,
     /// Devices that jobs can ask for, by kind, such as `{ gpu = { driver = "nvidia", ids = ["0", "1"] } }` or
-    /// `{ kvm = { paths = ["/dev/kvm"], jobs_per_device = 4 } }`. Runs for forks get them only with `forks = true`.
+    /// `{ kvm = { paths = ["/dev/kvm"], jobs_per_device = 4 } }`. Runs for forks get them only with
+    /// `forks = true`.
     pub devices: BTreeMap<String, Devices>,
 }
 
@@ -58,7 +59,7 @@ impl Default for Node {
     }
 }
 
-/// The cluster port.
+/// Settings for the port that other nodes connect to, and for forming a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
@@ -68,7 +69,8 @@ pub struct Cluster {
     pub advertise: String,
     /// Cluster addresses (host:port) of nodes to contact first.
     pub seeds: Vec<String>,
-    /// Number of new nodes that form a new cluster, 1 to 7: it starts when exactly this many see each other.
+    /// Number of nodes that form a new cluster, 1 to 7. The cluster starts when exactly this many new nodes
+    /// have found each other.
     pub bootstrap_expect: usize,
     /// File with the CA's certificate.
     pub ca: PathBuf,
@@ -76,8 +78,8 @@ pub struct Cluster {
     pub cert: PathBuf,
     /// File with this node's private key.
     pub key: PathBuf,
-    /// File with the CA's private key, on nodes that can let others join
-    /// (`troupe token create NAME --right join`); empty on all others.
+    /// File with the CA's private key. Set it on nodes that should sign the certificates of joining nodes
+    /// (`troupe token create NAME --right join`), and leave it empty on all others.
     pub ca_key: PathBuf,
     /// Maximum number of nodes that vote: 1, 3, 5 or 7. The others receive the log but do not vote. Use the
     /// same on all nodes.
@@ -104,13 +106,13 @@ impl Default for Cluster {
     }
 }
 
-/// Keys that seal secrets.
+/// Keys that encrypt stored secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Secrets {
-    /// File with one key per line, 32 bytes in base64 or hexadecimal (`openssl rand -base64 32`). The first
-    /// key seals new secrets; every key can open them. Use the same file on all nodes. Without it, no
-    /// repository can be registered.
+    /// File with one key per line, each 32 bytes in base64 or hexadecimal (`openssl rand -base64 32`). The
+    /// first key encrypts new secrets, and all keys are used for decryption. Use the same file on all nodes.
+    /// Without this file, no repository can be registered.
     pub key_file: PathBuf,
 }
 
@@ -122,12 +124,13 @@ pub struct Raft {
     pub heartbeat_ms: u64,
     /// Milliseconds without a heartbeat before an election starts; at least 3 times `heartbeat_ms`.
     pub election_ms: u64,
-    /// Milliseconds that a change waits for a leader, 100 to 600000; after that it is answered with 503.
+    /// Milliseconds that a write request waits for a leader, 100 to 600000. After that it fails with status
+    /// 503.
     pub propose_timeout_ms: u64,
-    /// MiB to keep free on the disk of the data directory, 1 to 1048576. With less, new work is answered with
-    /// 507; with less than a quarter of it, every change is.
+    /// MiB to keep free on the data directory's disk, 1 to 1048576. Below this, new work is refused with
+    /// status 507. Below a quarter of this, all writes are refused.
     pub min_free_mib: u64,
-    /// Size of a log file in MiB, 1 to 1024. Space for two of them is always reserved.
+    /// Size of one Raft log file in MiB, 1 to 1024. Disk space for two files is always reserved.
     pub log_segment_mib: u64,
 }
 
@@ -143,11 +146,11 @@ impl Default for Raft {
     }
 }
 
-/// Leases of nodes.
+/// Timeouts that decide how long an unreachable node keeps its jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Leases {
-    /// Milliseconds after a node's last heartbeat when the leader declares it lost.
+    /// Milliseconds without a heartbeat from a node after which the leader declares the node lost.
     pub leader_ms: u64,
     /// Milliseconds without a renewed lease after which a node kills its own containers, 100 to 600000; at
     /// most four fifths of `leader_ms`.
@@ -175,12 +178,12 @@ pub enum Executor {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnStop {
-    /// They keep running in their containers, and the node takes them over when it starts again.
+    /// Jobs keep running in their containers, and the node adopts them when it restarts.
     #[default]
     Leave,
-    /// The node accepts no new jobs and waits until they have ended.
+    /// The node accepts no new jobs and waits for its running jobs to finish.
     Wait,
-    /// They are ended and queued again for other nodes.
+    /// Running jobs are stopped and queued again for other nodes.
     Requeue,
 }
 
@@ -190,29 +193,32 @@ pub enum OnStop {
 pub struct Runner {
     /// What runs the jobs: "docker", or "fake" (plain processes without isolation, for tests only).
     pub executor: Executor,
-    /// Image for jobs that name none.
+    /// Image for jobs that do not specify one.
     pub default_image: String,
-    /// Image with a Docker engine (`dockerd`), for jobs of repositories that were added with `docker`.
+    /// Image with a Docker engine (`dockerd`), for jobs of repositories that have the `docker` setting
+    /// enabled.
     pub engine_image: String,
-    /// Linux capabilities of the Docker engines that jobs get. If this machine lacks some, for example because it
-    /// is itself a container, list only those that it has.
+    /// Linux capabilities of the Docker engines that jobs get. If this machine lacks some, for example
+    /// because it is itself a container, list only those that it has.
     pub engine_capabilities: Vec<String>,
-    /// Images by label, for jobs that name none. The job's first label that is listed here decides.
+    /// Default images by `runs-on` label, for jobs that specify no image. The job's first label that is
+    /// listed here selects the image.
     pub images: BTreeMap<String, String>,
-    /// Seconds after which a tag that this node has pulled is pulled again for the next job, 0 to 31536000. Those of
-    /// `default_image` and `images` stay for at least an hour. While a registry is down, jobs use the node's copy.
+    /// Seconds after which the next job pulls an image tag again, 0 to 31536000. Tags in `default_image` and
+    /// `images` are pulled at most once an hour. While a registry is down, jobs use the node's cached image.
     pub pull_after_seconds: u64,
-    /// Mirrors and credentials by the host of a registry (`docker.io` for Docker Hub), each a table with `mirror`
-    /// (`HOST[:PORT][/PATH]`), `user` and `password_file`. Every job can pull what these credentials allow.
+    /// Mirrors and credentials by registry host (`docker.io` for Docker Hub). Each entry is a table with
+    /// `mirror` (`HOST[:PORT][/PATH]`), `user` and `password_file`. Every job can pull any image that these
+    /// credentials give access to.
     pub registries: BTreeMap<String, super::registry::Registry>,
-    /// `UID:GID` for containers whose workflow names no user, such as `1000:1000`; empty means the user of
-    /// the image. A node that does not run as root needs its own here, or a rootless engine: otherwise it
-    /// cannot give checkouts to root. Services always run as the user of their image.
+    /// `UID:GID` for containers whose workflow specifies no user, such as `1000:1000`; empty means the
+    /// image's user. A node that does not run as root must set its own user here or use a rootless engine,
+    /// because it cannot make root the owner of a checkout. Services always run as their image's user.
     pub user: String,
-    /// Exceptions for jobs, which otherwise cannot reach ports of this machine or link-local and metadata
-    /// addresses of a cloud: `:PORT` of this machine, `ADDRESS`, `ADDRESS:PORT`, or `*` for everything. Use
-    /// the same for all nodes on one machine. DNS is always allowed. A node that cannot set the firewall rules
-    /// for this takes no jobs, unless this is `["*"]`.
+    /// Exceptions to the firewall that blocks jobs from this machine's ports and from link-local and cloud
+    /// metadata addresses: `:PORT` on this machine, `ADDRESS`, `ADDRESS:PORT`, or `*` for everything. Use the
+    /// same for all nodes on one machine. DNS is always allowed. A node that cannot set the firewall rules
+    /// takes no jobs, unless this setting is `["*"]`.
     pub reachable: Vec<String>,
     /// Milliseconds between TERM and KILL when a job is ended, 100 to 600000.
     pub grace_ms: u64,
@@ -224,11 +230,13 @@ pub struct Runner {
     pub pids: u32,
     /// Maximum number of bytes of output to keep from an attempt, 1 KiB to 1 TiB.
     pub max_log_bytes: u64,
-    /// MiB for the images, tool caches and volumes that this node has pulled, built or created, 0 to 16777216.
-    /// Beyond that, the least recently used are removed. 0 means a quarter of Docker's disk, but at least 20 GiB.
+    /// Disk budget in MiB for the images, tool caches and volumes that this node has pulled, built or
+    /// created, 0 to 16777216. Above it, the least recently used are removed. 0 means a quarter of Docker's
+    /// disk, but at least 20 GiB.
     pub disk_budget_mib: u64,
-    /// They are also removed while fewer MiB are free on Docker's disk, 0 to 16777216. 0 means a tenth of the disk,
-    /// but at most 20 GiB. Four times `raft.min_free_mib` counts if that is more.
+    /// Images, tool caches and volumes are also removed while Docker's disk has fewer than this many MiB
+    /// free, 0 to 16777216. 0 means a tenth of the disk, but at most 20 GiB. The threshold is never below
+    /// four times `raft.min_free_mib`.
     pub disk_low_mib: u64,
 }
 
@@ -254,32 +262,32 @@ impl Default for Runner {
     }
 }
 
-/// Actions of other repositories.
+/// Where actions from other repositories are fetched, and which of them are allowed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Actions {
-    /// URL of the server with actions that workflows name `OWNER/NAME@REF`.
+    /// Base URL of the server that hosts the actions that workflows reference as `OWNER/NAME@REF`.
     pub source: String,
-    /// URLs of other servers by owner, such as a company's mirrors.
+    /// Base URLs to use instead of `source` for specific owners, such as a company's mirrors.
     pub sources: BTreeMap<String, String>,
     /// Actions that may be used, as `OWNER/NAME` or `OWNER/*`; empty allows all. Use the same on all nodes.
     pub allowed: Vec<String>,
-    /// Whether workflows must name actions by full commit ids. Use the same on all nodes.
+    /// Whether workflows must pin actions to full commit ids. Use the same on all nodes.
     pub commits_only: bool,
-    /// Whether `actions/cache`, `actions/upload-artifact` and `actions/download-artifact` run as their published
-    /// JavaScript instead of the built-in versions. Use the same on all nodes.
+    /// Whether `actions/cache`, `actions/upload-artifact` and `actions/download-artifact` run as their
+    /// published JavaScript instead of the built-in versions. Use the same on all nodes.
     pub prefer_javascript: bool,
     /// Directory with `node20/bin/node` and `node24/bin/node`, and with `node20-musl` and `node24-musl` for
     /// images like Alpine; empty means that Node.js is downloaded when an action first needs it.
     pub node_directory: PathBuf,
-    /// URL of the official releases of Node.js; empty to download none.
+    /// Base URL of the official Node.js builds. Leave it empty to disable these downloads.
     pub node_url: String,
-    /// URL of releases of Node.js for musl; empty to download none.
+    /// Base URL of the musl builds of Node.js. Leave it empty to disable these downloads.
     pub node_musl_url: String,
 }
 
 impl Actions {
-    /// All URLs, with the names of their settings.
+    /// Returns each configured URL with the name of its setting, for validation.
     pub(super) fn urls(&self) -> impl Iterator<Item = (&'static str, &String)> {
         let single = [
             ("actions.source", &self.source),
@@ -305,11 +313,11 @@ impl Default for Actions {
     }
 }
 
-/// A GitHub App, which gives each job a token of its own. Use the same on all nodes.
+/// A GitHub App, which issues a separate token for each job. Use the same on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct GithubApp {
-    /// Client ID or App ID; empty to use no app.
+    /// The app's Client ID or App ID. Leave it empty to use no app.
     pub id: String,
     /// File with the app's private key, as GitHub lets you download it.
     pub key_file: PathBuf,
@@ -323,7 +331,7 @@ impl Default for GithubApp {
     }
 }
 
-/// Caches of jobs.
+/// Size limits for the caches that jobs save.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Caches {
@@ -340,7 +348,7 @@ impl Default for Caches {
     }
 }
 
-/// Metrics.
+/// Settings of the Prometheus metrics listener.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Metrics {
@@ -358,7 +366,7 @@ impl Default for Metrics {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     #[default]
     Text,
     /// One JSON object per line.
@@ -384,7 +392,7 @@ impl Default for Log {
     }
 }
 
-/// The allowed range of a number, in words.
+/// Returns a numeric setting's allowed range as text, for error messages.
 pub(super) fn range_text(field: &str) -> &'static str {
     match field {
         "node.slots" => "0 to 1024",

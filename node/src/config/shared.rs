@@ -1,11 +1,13 @@
-//! The settings that must be the same on all nodes, as a node announces them (docs/adr/0030).
+//! Collects the settings that must be the same on all nodes. Each node announces its values to the cluster
+//! (docs/adr/0030).
 
 use domain::settings::{self, Setting, Values};
 
 use super::Config;
 
 impl Config {
-    /// Leaves out credentials, and paths of files, which may differ between machines.
+    /// Returns this node's values of the cluster-wide settings. Omits credentials, and file paths, which may
+    /// differ between machines.
     #[must_use]
     pub fn shared_settings(&self) -> Values {
         let Self { actions, artifacts, caches, cluster, http, leases, mail, queue, raft, storage, .. } =

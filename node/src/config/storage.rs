@@ -1,4 +1,5 @@
-//! The sections about what jobs produce. Their doc comments become `config/reference.toml`.
+//! The `[storage]` and `[artifacts]` configuration sections. Their doc comments become
+//! `config/reference.toml`.
 
 use std::collections::BTreeMap;
 
@@ -6,26 +7,26 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Copies of logs, artifacts and caches.
+/// Where logs, artifacts and caches are stored, and how they are replicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Storage {
-    /// Number of nodes that keep a copy of each log, artifact and cache, 1 to 7. A smaller cluster keeps one on
-    /// each node. Copies go to different zones if nodes have a label `zone=NAME`.
+    /// Number of nodes that keep a copy of each log, artifact and cache, 1 to 7. A smaller cluster keeps one
+    /// on each node. Copies go to different zones if nodes have a label `zone=NAME`.
     pub replicas: u8,
-    /// Milliseconds that the end of a job waits for these copies, 100 to 1800000. After that the job ends with a
-    /// warning, and copying continues.
+    /// Milliseconds that a finishing job waits for its output to be replicated, 100 to 1800000. After that
+    /// the job ends with a warning, and copying continues.
     pub copy_timeout_ms: u64,
-    /// Keep everything in an object store instead: `s3://BUCKET/FOLDER`, `gs://BUCKET/FOLDER` or
-    /// `az://CONTAINER/FOLDER`. Empty to use the disks of the nodes.
+    /// Object store for logs, artifacts and caches: `s3://BUCKET/FOLDER`, `gs://BUCKET/FOLDER` or
+    /// `az://CONTAINER/FOLDER`. Leave it empty to use the nodes' disks.
     pub bucket: String,
-    /// Options for the object store, such as `region` or `endpoint` (docs/operations/storage.md). They override the
-    /// provider's usual environment variables.
+    /// Options for the object store, such as `region` or `endpoint` (docs/operations/storage.md). They
+    /// override the provider's usual environment variables.
     pub bucket_options: BTreeMap<String, Value>,
 }
 
 impl Storage {
-    /// The bucket's options as text. People write `allow_http = true` as well as `"true"`.
+    /// Returns the bucket options as strings, so that `allow_http = true` and `"true"` are equivalent.
     #[must_use]
     pub fn options(&self) -> BTreeMap<String, String> {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

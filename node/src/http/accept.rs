@@ -1,7 +1,5 @@
-//! The accept loop of the HTTP listener: limits for connections in total and per address, timeouts for
-//! handshakes and headers, and an orderly shutdown.
-//!
-//! warp has none of these.
+//! The HTTP listener's accept loop. It adds what warp lacks: total and per-address connection limits,
+//! handshake and header timeouts, and graceful shutdown.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -20,13 +18,13 @@ use transport::HttpsCertificate;
 use super::{Routes, tls};
 use crate::config;
 
-/// Number of open connections by address.
+/// Number of open connections by client IP address.
 #[derive(Debug, Default)]
 struct ConnectionCounts {
     by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// Counts as one open connection until it is dropped.
+/// A guard that counts towards the connection limits until it is dropped.
 struct ConnectionSlot {
     open: Arc<ConnectionCounts>,
     address: IpAddr,
@@ -60,8 +58,8 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// Serves until `shutdown`, with HTTPS if there is a certificate. Then no new connections are accepted, and
-/// running requests may take up to `grace`.
+/// Accepts connections until `shutdown`, using HTTPS if there is a certificate. After `shutdown`, waits up to
+/// `grace` for in-flight requests.
 pub async fn serve(
     listener: TcpListener,
     certificate: Option<HttpsCertificate>,
@@ -96,8 +94,7 @@ pub async fn serve(
                 }
             },
             Err(error) => {
-                // Usually the process is out of file descriptors: wait for connections to end before the next
-                // try.
+                // The process has probably run out of file descriptors. Wait for connections to close.
                 tracing::warn!(%error, "cannot accept an HTTP connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -111,7 +108,7 @@ pub async fn serve(
 
 struct Connection {
     remote: SocketAddr,
-    /// Limit for the handshake, and for the headers of each request.
+    /// Timeout for the TLS handshake, and for reading each request's headers.
     timeout: Duration,
     routes: Routes,
     watcher: Watcher,
@@ -125,7 +122,8 @@ impl Connection {
         certificate: Option<HttpsCertificate>,
         shutdown: CancellationToken,
     ) {
-        // Events and logs are small writes, which Nagle's algorithm would delay. If the connection is already closed, serving it reports that.
+        // Disable Nagle's algorithm, which would delay the small writes of event and log streams. Ignore
+        // errors: if the connection is already closed, serving it reports that.
         drop(stream.set_nodelay(true));
         let Some(certificate) = certificate else { return self.serve(stream).await };
         let handshake = tokio::time::timeout(self.timeout, tls::accept(stream, &certificate));

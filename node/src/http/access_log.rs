@@ -8,17 +8,17 @@ use warp::http::{Method, StatusCode};
 
 use crate::logging::ACCESS_TARGET;
 
-/// Longer paths are cut, in characters.
-const MAX_PATH: usize = 1024;
+/// Logged paths are truncated to this many characters.
+const MAX_PATH_CHARS: usize = 1024;
 
 pub(super) struct AccessEntry<'a> {
     pub request_id: &'a str,
     pub peer: SocketAddr,
     pub method: &'a Method,
-    /// Without the query, which may hold a token.
+    /// The request path without the query string, which may contain a token.
     pub path: &'a str,
     pub status: StatusCode,
-    /// Time until the headers of the answer were ready. A stream may go on for much longer.
+    /// Time until the response headers were ready. A streamed body may take much longer.
     pub duration: Duration,
 }
 
@@ -27,7 +27,7 @@ impl AccessEntry<'_> {
         tracing::info!(
             target: ACCESS_TARGET,
             method = %self.method,
-            path = %common::text::shorten(&mask_secrets(self.path), MAX_PATH),
+            path = %common::text::shorten(&mask_secrets(self.path), MAX_PATH_CHARS),
             status = self.status.as_u16(),
             duration_ms = self.duration.as_micros() as f64 / 1000.0,
             peer = %self.peer,
@@ -37,9 +37,9 @@ impl AccessEntry<'_> {
     }
 }
 
-/// Masks the code of a sign-in link, and a token that was sent in place of its id.
+/// Masks secrets in a path: the code of a sign-in link, or a token that was mistakenly sent as a token id.
 fn mask_secrets(path: &str) -> String {
-    // The router decodes the path, too.
+    // Decode the path as the router does, so that percent-encoding cannot bypass the masking.
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     match decoded.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>()[..] {
         ["sign-in", _, ..] => "/sign-in/***".to_owned(),

@@ -1,4 +1,4 @@
-//! The HTTP listener. Passes each request to the API or to the pages, inside a span with the request's id.
+//! The HTTP listener. Routes each request to the API or the web pages, in a tracing span with the request id.
 
 mod accept;
 mod access_log;
@@ -22,7 +22,7 @@ use access_log::AccessEntry;
 use api::request::{Request, boxed};
 use api::{Api, Problem};
 
-/// The API and the pages, shared by all connections.
+/// The request router for the API and the web pages, shared by all connections.
 #[derive(Clone)]
 pub struct Routes {
     api: Arc<Api>,
@@ -35,7 +35,7 @@ impl Routes {
         Self { api: Arc::new(api), has_access_log: log.access }
     }
 
-    /// A service for one connection.
+    /// Builds the tower service that handles the requests of one connection.
     pub fn service(
         &self,
         peer: SocketAddr,
@@ -60,7 +60,8 @@ impl Routes {
                 let id = request_id::take_or_generate(&headers);
                 let request = Request::new(method.clone(), path.as_str(), &query, headers, boxed(body));
                 async move {
-                    // At a lower level, warnings would lose the id when `log.level` is "warn".
+                    // Use an error-level span, so that warnings still carry the id when `log.level` is
+                    // "warn".
                     let span = tracing::error_span!("request", request_id = %id);
                     let mut response = route(&api, request).instrument(span).await;
                     add_headers(&api, &id, response.headers_mut());

@@ -1,7 +1,7 @@
-//! Downloads files of artifacts.
+//! Downloads artifact files and verifies their sizes and digests.
 //!
-//! Never writes outside the given folder, whatever the server says. A file gets its name only when it is
-//! complete.
+//! Never writes outside the download folder, whatever paths the server sends. Each file is written under a
+//! temporary name and renamed once it is complete.
 
 use std::fs::Permissions;
 use std::io::{self, Write as _};
@@ -23,14 +23,16 @@ use api::operations::artifacts::{ReadArtifact, ReadArtifactZip};
 
 pub struct DownloadRequest {
     pub attempt: AttemptId,
-    /// Each with its path in the folder.
+    /// Pairs of a path within the download folder and the file to save there.
     pub files: Vec<(String, ArtifactView)>,
-    /// Whether these are whole artifacts, in the order of the API. Then each takes one request.
+    /// True if `files` lists complete artifacts in the API's order. Each artifact can then be fetched as one
+    /// zip instead of file by file.
     pub are_whole_artifacts: bool,
 }
 
-/// Downloads files into a folder, which is created if needed. Calls `on_saved` for each. Overwrites existing files
-/// only with `force`. Never writes a file whose size or digest differs from what was kept.
+/// Downloads files into `dir`, creating it if needed, and calls `on_saved` after each file. Overwrites
+/// existing files only with `force`. Fails without saving a file whose size or digest differs from the API's
+/// listing.
 pub async fn download_files(
     client: &Client,
     dir: &Path,
@@ -60,13 +62,13 @@ pub async fn download_files(
                 Some(zip) => file.extract_from(client, zip).await?,
                 None => file.fetch(client, attempt).await?,
             }
-            on_saved(listed, &folder.store(file.verified()?, path)?)?;
+            on_saved(listed, &folder.store(file.into_verified()?, path)?)?;
         }
     }
     Ok(())
 }
 
-/// Returns the size of the zip.
+/// Downloads an artifact as a zip file and returns the file's size in bytes.
 pub async fn save_zip(
     client: &Client,
     attempt: AttemptId,
@@ -95,12 +97,13 @@ async fn request_zip(client: &Client, attempt: AttemptId, name: &str) -> Result<
     client.send(&ApiRequest::new(&zip)).await
 }
 
-/// The files of `x-troupe.artifacts` have the empty name, and are requested without one.
+/// Converts an artifact name to a query parameter. The files of `x-troupe.artifacts` have an empty name and
+/// are requested without the parameter.
 fn name_parameter(name: &str) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// The umask applies, as for any file that a command creates.
+/// Creates a temporary file with the given mode, or 0o666 by default. The umask still applies.
 fn create_temporary(dir: &Path, mode: Option<u32>) -> Result<NamedTempFile, Failure> {
     tempfile::Builder::new()
         .prefix(".troupe-")
@@ -119,7 +122,7 @@ fn persist(file: NamedTempFile, destination: &Path, force: bool) -> Result<(), F
     }
 }
 
-/// A file that is being downloaded.
+/// A temporary file that is being downloaded, with the size and digest of the bytes received so far.
 struct PartialFile<'a> {
     listed: &'a ArtifactView,
     file: NamedTempFile,
@@ -165,7 +168,7 @@ impl PartialFile<'_> {
         Ok(self.file.write_all(bytes)?)
     }
 
-    fn verified(mut self) -> Result<NamedTempFile, Failure> {
+    fn into_verified(mut self) -> Result<NamedTempFile, Failure> {
         if self.size != self.listed.size {
             return Err(
                 self.corruption_error(format!("it has {} bytes instead of {}", self.size, self.listed.size))
@@ -191,7 +194,8 @@ struct DownloadFolder<'a> {
 }
 
 impl DownloadFolder<'_> {
-    /// Returns the path for an artifact. It is always below the folder, and passes through no symbolic link.
+    /// Returns the destination of an artifact file. Fails if the path would leave the download folder, pass
+    /// through a symbolic link, or overwrite a file without `force`.
     fn safe_path(&self, artifact: &str) -> Result<PathBuf, Failure> {
         let refuse = |why| Failure::UnsafePath { path: artifact.to_owned(), why };
         let parts: Vec<&str> = artifact.split('/').collect();
@@ -216,9 +220,9 @@ impl DownloadFolder<'_> {
         Ok(destination)
     }
 
-    /// Moves a complete file to its final path, and returns that.
+    /// Moves a fully downloaded file to its destination and returns the destination path.
     fn store(&self, file: NamedTempFile, artifact: &str) -> Result<PathBuf, Failure> {
-        // Check again: a file written just before may have created a folder or a file with this name.
+        // Check the path again: saving an earlier file may have created a conflicting file or folder.
         let destination = self.safe_path(artifact)?;
         if let Some(parent) = destination.parent() {
             std::fs::create_dir_all(parent)

@@ -1,7 +1,7 @@
 //! Cancels every run that a bench submitted, so that nothing stays in the queue.
 //!
-//! If the answer to a submit was lost, sends it again with the same key to learn its run, then cancels that
-//! too.
+//! If a submit's response was lost, the submit is repeated with the same idempotency key to learn the run's
+//! id, and that run is cancelled too.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,20 +18,20 @@ use crate::cli::Failure;
 use crate::cli::event_stream::{ReconnectPolicy, Retries};
 use api::{Code, Problem};
 
-/// Number of cancels at once. Over HTTP this stays far below a node's connection limit.
+/// Number of concurrent cancel requests over HTTP. Stays far below a node's connection limit.
 const CONCURRENT_CANCELS: usize = 64;
 const CONCURRENT_CANCELS_OVER_LINKS: usize = 1024;
 
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct CleanupReport {
-    /// Number of cancelled runs.
     pub cancelled: usize,
     /// Number of runs that may still be in the queue.
     pub left: usize,
     pub seconds: f64,
 }
 
-/// Cancels runs through all nodes in turn. Counts refusals instead of failing.
+/// Cancels the runs, spreading the requests over all nodes. Runs that cannot be cancelled are counted in the
+/// report instead of causing an error.
 pub async fn cancel_all(
     submitter: &Submitter,
     runs: Vec<RunId>,
@@ -56,7 +56,7 @@ pub async fn cancel_all(
         workers.spawn(async move {
             let mut left = 0;
             while let Some(item) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
-                // After one run failed all retries, do not wait as long for every other run.
+                // Once one cancel has used up its retries, skip the remaining runs instead of retrying each.
                 if gave_up.is_cancelled() || item.cancel_with_retries(&submitter).await.is_err() {
                     gave_up.cancel();
                     left += 1;

@@ -1,4 +1,4 @@
-//! The baseline for durable writes: appends records to a file and syncs each before the next.
+//! Measures the disk baseline: appends records to a file and syncs after each record.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -10,18 +10,18 @@ use serde::Serialize;
 use super::statistics::{Latencies, Summary, per_second};
 use crate::cli::Failure;
 
-/// Size of a record in bytes: about that of a log entry with a small job.
+/// Record size in bytes, about the size of a Raft entry that holds a small job.
 pub const RECORD_BYTES: usize = 512;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct DiskBaseline {
-    /// Syncs per second, one after another.
+    /// Sequential syncs per second.
     pub per_second: f64,
     /// Time to write and sync one record.
     pub latency: Option<Summary>,
 }
 
-/// Measurements of the disk, summed over several periods.
+/// Accumulates sync latencies over several calls of `measure`.
 #[derive(Debug, Default)]
 pub struct DiskProbe {
     latencies: Latencies,
@@ -29,7 +29,7 @@ pub struct DiskProbe {
 }
 
 impl DiskProbe {
-    /// Appends records to a temporary file in `dir` for this long.
+    /// Appends and syncs records in a temporary file in `dir` for the duration `length`.
     pub async fn measure(&mut self, dir: &Path, length: Duration) -> Result<(), Failure> {
         let folder = dir.to_owned();
         let measured = tokio::task::spawn_blocking(move || append_records(&folder, length)).await;

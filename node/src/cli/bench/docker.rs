@@ -1,11 +1,11 @@
-//! The baseline for a job: `docker run --rm IMAGE true`.
+//! Measures the baseline that jobs are compared with: `docker run --rm IMAGE true`.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::process::Command;
 
-/// Returns the time from the start of the program to its end, or why it failed.
+/// Runs the baseline command once. Returns how long it took, or an error message.
 pub async fn run(program: &str, image: &str) -> Result<Duration, String> {
     let since = Instant::now();
     let ended = Command::new(program)

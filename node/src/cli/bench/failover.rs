@@ -14,9 +14,9 @@ use super::submitter::{Links, Submitter};
 use super::workload::{KeyedSubmit, Workload};
 use crate::cli::{Client, Failure, output, table};
 
-/// Time limit for another node to become the leader, and for all nodes to recover between two trials.
+/// Timeout for electing a new leader, and for all nodes to recover between two trials.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Length of the baseline's measurement.
+/// How long the fdatasync baseline is measured.
 const BASELINE_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
@@ -26,7 +26,7 @@ pub struct Args {
     /// Number of times to replace the leader, 1 to 1000.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=1000))]
     trials: u64,
-    /// Shell command that takes the leader away; TROUPE_LEADER is the leader's name.
+    /// Shell command that stops the leader; TROUPE_LEADER is the leader's name.
     #[arg(long, value_name = "COMMAND")]
     end: String,
     /// Shell command that brings the old leader back, if needed; TROUPE_LEADER is its name.
@@ -40,30 +40,30 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Report {
     trials: Vec<Trial>,
-    /// Over all trials: the longest time without an accepted submit in each.
+    /// Statistics over each trial's longest gap between accepted submits.
     without_submits: Option<Summary>,
     fdatasync: DiskBaseline,
-    /// The median of these times divided by the median of a sync.
+    /// The median gap divided by the median fdatasync latency.
     over_fdatasync: Option<f64>,
     withdrawn: CleanupReport,
 }
 
-/// One change of the leader.
+/// The measurements of one leader failover.
 #[derive(Debug, Serialize)]
 struct Trial {
     leader: String,
     next: String,
-    /// The longest time between two accepted submits around the change.
+    /// The longest gap between two accepted submits during the failover.
     without_submits_ms: f64,
-    /// Number of accepted submits up to the first under the next leader.
+    /// Number of accepted submits, up to and including the first under the new leader.
     accepted: usize,
-    /// Number of submits whose outcome is unknown, because they were under way when the leader went.
+    /// Number of submits whose outcome is unknown because they were in flight when the leader stopped.
     unknown: usize,
-    /// Number of Raft terms until there was a new leader.
+    /// Number of Raft terms that it took to elect the new leader.
     terms: u64,
 }
 
-/// The submits of all trials.
+/// Records the submits of all trials, so that their runs can be cancelled at the end.
 #[derive(Debug, Default)]
 struct SubmitLog {
     number: usize,
@@ -71,7 +71,7 @@ struct SubmitLog {
     outcome_unknown: Vec<KeyedSubmit>,
 }
 
-/// Returns the exit code: 1 if it was interrupted or could not cancel all runs.
+/// Runs the failover trials. Returns exit code 1 if interrupted or if some runs could not be cancelled.
 pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let client = args.links.open(http.token())?;
     let (submitter, work) = (Submitter::Links(client.clone()), Workload::new()?);
@@ -81,7 +81,7 @@ pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken)
     let (mut trials, mut log) = (Vec::new(), SubmitLog::default());
     let mut failed = None;
     while (trials.len() as u64) < args.trials && !stop.is_cancelled() {
-        let bench = Bench { client: &client, submitter: &submitter, work: &work, args: &args };
+        let bench = FailoverBench { client: &client, submitter: &submitter, work: &work, args: &args };
         match bench.trial(&mut log).await {
             Ok(trial) => trials.push(trial),
             Err(failure) => {
@@ -111,16 +111,16 @@ pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken)
     Ok(u8::from(stop.is_cancelled() || left > 0))
 }
 
-struct Bench<'a> {
+struct FailoverBench<'a> {
     client: &'a raft_store::Client,
     submitter: &'a Submitter,
     work: &'a Workload,
     args: &'a Args,
 }
 
-impl Bench<'_> {
-    /// Takes the leader away while one client submits without a pause. The trial ends with the first submit
-    /// accepted under the next leader.
+impl FailoverBench<'_> {
+    /// Stops the leader while one client submits continuously. The trial ends when a submit is accepted under
+    /// the new leader.
     async fn trial(&self, log: &mut SubmitLog) -> Result<Trial, Failure> {
         let index = self.warm_up(log).await?;
         let (leader, term) = self.wait_until_recovered(index).await?;
@@ -132,7 +132,7 @@ impl Bench<'_> {
         Ok(trial)
     }
 
-    /// Submits once to open the links. Returns the log index that every node must reach.
+    /// Submits one job to open the connections. Returns the highest log index that any node has applied.
     async fn warm_up(&self, log: &mut SubmitLog) -> Result<LogIndex, Failure> {
         self.submit(log).await.map_err(|refused| self.submitter.to_failure(refused))?;
         let standings = self.client.standings();
@@ -189,9 +189,9 @@ impl Bench<'_> {
     }
 
     async fn submit(&self, log: &mut SubmitLog) -> Result<(), super::submitter::SubmitError> {
-        let keyed = self.work.submit_with_key(0, log.number);
+        let keyed = self.work.keyed_submit(0, log.number);
         log.number += 1;
-        // Count it as unsure until it is answered, even if this future is dropped.
+        // Record the outcome as unknown before sending, in case this future is dropped before the reply.
         log.outcome_unknown.push(keyed.clone());
         let done = self.submitter.submit(&keyed).await;
         if !matches!(&done, Err(refused) if refused.outcome_unknown) {

@@ -15,7 +15,7 @@ use api::dto::{NodeView, Submit};
 use api::operations::nodes::ListNodes;
 
 const MAX_AT_ONCE: usize = 64;
-/// Number of failures to print with their reasons. All are counted.
+/// Maximum number of failure reasons to print. Further failures are only counted.
 const MAX_REASONS: usize = 5;
 
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,7 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Report {
     image: String,
-    /// Number of jobs that fit on the nodes at once when nothing else runs.
+    /// Number of benchmark jobs that an idle cluster can run at once.
     room: usize,
     stages: Vec<Stage>,
 }
@@ -60,7 +60,7 @@ struct Stage {
     troupe: JobStatistics,
     /// Troupe's median latency divided by docker's.
     p50_ratio: Option<f64>,
-    /// The same for the 95th percentile.
+    /// Troupe's 95th percentile latency divided by docker's.
     p95_ratio: Option<f64>,
     /// Troupe's jobs per second divided by docker's.
     throughput_ratio: Option<f64>,
@@ -79,7 +79,7 @@ struct JobStatistics {
     /// Latency of successful jobs.
     latency: Option<Summary>,
     seconds: f64,
-    /// Counts only successful jobs.
+    /// Throughput, counting only successful jobs.
     jobs_per_second: f64,
 }
 
@@ -89,7 +89,7 @@ struct Phase {
     latency: Option<Summary>,
 }
 
-/// Returns the exit code: 1 if anything failed or it was interrupted.
+/// Runs all stages and prints the report. Returns exit code 1 if a job failed or the user interrupted.
 pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let work = Submit {
         name: "troupe bench jobs".to_owned(),
@@ -112,7 +112,7 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
             report.room
         ));
     }
-    // Run one of each first to pull the image and fill caches. These do not count.
+    // Warm up with one untimed docker run and one untimed job, to pull the image and fill caches.
     docker::run(&args.docker, &args.image)
         .await
         .map_err(|why| Failure::WarmUpFailed { kind: "docker run", why })?;
@@ -132,7 +132,7 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
     Ok(u8::from(failed || stop.is_cancelled()))
 }
 
-/// Returns how many jobs of this size fit on all nodes together.
+/// Returns how many jobs with the requested CPU and memory the cluster can run at once.
 async fn capacity(client: &Client, args: &Args) -> Result<usize, Failure> {
     let nodes = client.get(&ListNodes {}).await?;
     let fit = |node: &NodeView| {
@@ -195,7 +195,8 @@ async fn measure(
     })
 }
 
-/// Fetches the phases of jobs. Called after the measurement, so as not to disturb it.
+/// Fetches the jobs' phase timings and summarises each phase. Called after the timed rounds, so that these
+/// requests do not skew the results.
 async fn fetch_phases(client: &Client, timed: &[&TimedJob]) -> Result<Vec<Phase>, Failure> {
     let mut all = phases::PHASE_NAMES.map(|_| Latencies::default());
     for one in timed {
@@ -248,7 +249,7 @@ fn print_report(report: &Report) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns three rows: one for each kind, and one with their ratios.
+/// Returns a stage's table rows: docker's figures, Troupe's figures, and their ratios.
 fn comparison_rows(stage: &Stage) -> Vec<Vec<String>> {
     let row = |name: &str, kind: &JobStatistics| {
         let of = |figure: fn(Summary) -> f64| format_figure(kind.latency.map(figure));

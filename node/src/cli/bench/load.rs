@@ -1,7 +1,8 @@
 //! Runs one stage of submits. Each client sends the next submit as soon as the previous one is answered.
 //!
-//! The jobs ask for a label that no node has, so that only their durable acceptance is measured. Returns
-//! every submit that was or may have been accepted, so that the caller can cancel it.
+//! The jobs require a label that no node has, so they never start and only the time to commit them is
+//! measured. The result lists every submit that was or may have been accepted, so that the caller can cancel
+//! the runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +22,9 @@ use crate::cli::Failure;
 pub struct Stage {
     /// The stage's number, which is part of the idempotency keys.
     pub number: usize,
-    /// Number of clients at once.
+    /// Number of concurrent clients.
     pub clients: usize,
-    /// No submit starts after this time.
+    /// How long the clients keep sending submits.
     pub length: Duration,
     /// Maximum number of submits.
     pub max: usize,
@@ -33,10 +34,10 @@ pub struct Stage {
 pub struct StageResult {
     /// Time from the first submit to the last answer.
     pub elapsed: Duration,
-    /// Latencies of accepted submits, from sending to the complete answer.
+    /// Latencies of accepted submits, from sending the request to reading the whole response.
     pub latencies: Latencies,
     pub accepted: Vec<RunId>,
-    /// Submits that may have been accepted.
+    /// Submits that failed in a way that leaves open whether a run was created.
     pub outcome_unknown: Vec<KeyedSubmit>,
     /// Number of refused submits by status and code.
     pub errors: BTreeMap<String, usize>,
@@ -53,8 +54,8 @@ impl StageResult {
     }
 }
 
-/// Runs a stage to its end. After `stop`, no new submit starts. Fails if a client cannot reach
-/// its node at the start.
+/// Runs one stage and returns its measurements. Sends no more submits once `stop` is cancelled. Fails if a
+/// client cannot connect to its node at the start.
 pub async fn run(
     submitter: &Submitter,
     work: &Workload,
@@ -84,7 +85,7 @@ pub async fn run(
     Ok(all)
 }
 
-/// Opens the connections in advance, so that this does not count as part of a submit.
+/// Opens all connections in advance, so that connection setup is not counted as submit latency.
 async fn connect(submitter: &Submitter, clients: usize) -> Result<(), Failure> {
     let mut connections = JoinSet::new();
     for index in 0..clients {
@@ -114,7 +115,7 @@ impl LoadClient {
             if number >= self.stage.max {
                 break;
             }
-            let keyed = self.work.submit_with_key(self.stage.number, number);
+            let keyed = self.work.keyed_submit(self.stage.number, number);
             let since = Instant::now();
             match self.submitter.submit(&keyed).await {
                 Ok(run) => {
@@ -127,7 +128,7 @@ impl LoadClient {
         self.done
     }
 
-    /// Counts the refusal and waits as long as the node asks, but not past the end of the stage.
+    /// Counts a refused submit, then waits for the retry delay or until the stage ends, whichever is sooner.
     async fn record_error(&mut self, keyed: KeyedSubmit, refused: SubmitError) {
         *self.done.errors.entry(refused.description).or_default() += 1;
         if refused.outcome_unknown {

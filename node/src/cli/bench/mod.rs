@@ -29,11 +29,11 @@ pub enum Command {
     Submit(submit::Args),
     /// Measure whole jobs against `docker run --rm IMAGE true`, in alternating rounds.
     Jobs(jobs::Args),
-    /// Measure how long no submit is accepted after the leader goes, against fdatasync on this machine.
+    /// Measure how long no submit is accepted after the leader stops, against fdatasync on this machine.
     Failover(failover::Args),
 }
 
-/// Returns the exit code: 1 if anything that was measured failed.
+/// Runs a benchmark. Returns exit code 1 if a measured operation failed or the user interrupted.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Submit(args) => run_interruptible(|stop| submit::run(client, args, json, stop)).await,
@@ -42,7 +42,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     }
 }
 
-/// Runs the work. The first interrupt asks it to stop and clean up, the second drops it.
+/// Runs a benchmark and handles Ctrl-C. The first Ctrl-C cancels the token, so that the benchmark stops and
+/// cleans up. The second exits without cleaning up.
 async fn run_interruptible<W: Future<Output = Result<u8, Failure>>>(
     begin: impl FnOnce(CancellationToken) -> W,
 ) -> Result<u8, Failure> {

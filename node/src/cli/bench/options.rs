@@ -1,13 +1,12 @@
 //! Parses options that are lists of numbers, such as `1,64,1024`.
 
-/// The numbers of one option: at least one, at most [`MAX_STAGES`].
+/// The value of a list option: 1 to [`MAX_STAGES`] numbers, one for each benchmark stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NumberList(pub Vec<usize>);
 
-/// Maximum number of stages.
 pub const MAX_STAGES: usize = 16;
 
-/// Parses a list of numbers from `min` to `max`.
+/// Parses a comma-separated list of numbers, each between `min` and `max` inclusive.
 pub fn parse_list(text: &str, min: usize, max: usize) -> Result<NumberList, String> {
     let number = |part: &str| match part.trim().parse() {
         Ok(number) if (min..=max).contains(&number) => Ok(number),

@@ -1,7 +1,7 @@
 //! Runs one whole job through the API and measures its phases.
 //!
-//! The times between the phases come from the cluster, in whole milliseconds of the nodes' clocks. They add
-//! up to the latency only if this process shares their clock.
+//! The cluster records when each phase starts, in whole milliseconds on the nodes' clocks. The phases add up
+//! to the measured latency only if those clocks agree with this machine's.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use api::dto::{AttemptView, JobView, Submit};
 use api::operations::jobs::GetAttempt;
 use api::operations::runs::SubmitRun;
 
-/// The names of the phases, in order.
+/// The phases of a job in chronological order, as the report labels them.
 pub const PHASE_NAMES: [&str; 7] = [
     "sent to queued",
     "queued to placed",
@@ -32,7 +32,7 @@ pub const PHASE_NAMES: [&str; 7] = [
 pub struct TimedJob {
     /// Time from sending the submit to seeing the outcome.
     pub latency: Duration,
-    /// Time from sending the submit to its answer.
+    /// Time from sending the submit to receiving its response.
     pub answered: Duration,
     run: RunId,
     job: JobView,
@@ -40,7 +40,7 @@ pub struct TimedJob {
     seen_at: u64,
 }
 
-/// Runs a job and follows its events to the end. Returns why it failed, or why its outcome is unknown.
+/// Submits a job and waits for it to finish. Returns an error message unless the job succeeded.
 pub async fn run(client: &Client, work: &Submit) -> Result<TimedJob, String> {
     let timed = follow(client, work).await.map_err(|failure| failure.to_string())?;
     match timed.job.outcome.as_deref() {

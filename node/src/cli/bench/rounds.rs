@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 
-/// All rounds of one kind of work.
+/// The accumulated results of one side of a comparison.
 #[derive(Debug)]
 pub struct Measurements<T> {
-    /// One result for each piece of work.
+    /// One result for each job or `docker run`.
     pub results: Vec<T>,
-    /// Total time of these rounds.
+    /// Total duration of all rounds so far.
     pub elapsed: Duration,
 }
 
@@ -20,7 +20,7 @@ impl<T> Default for Measurements<T> {
 }
 
 impl<T> Measurements<T> {
-    /// Runs one round of `count` pieces of work, `at_once` at a time.
+    /// Runs one round: calls `one` `count` times, with at most `at_once` calls in flight.
     pub async fn round<F: Future<Output = T>>(
         &mut self,
         count: usize,
@@ -36,7 +36,7 @@ impl<T> Measurements<T> {
     }
 }
 
-/// Splits the work into rounds as evenly as possible. No round is empty.
+/// Splits `count` items as evenly as possible and returns each round's size. No round is empty.
 #[must_use]
 pub fn split_into_rounds(count: usize, rounds: usize) -> Vec<usize> {
     let rounds = rounds.clamp(1, count.max(1));

@@ -1,6 +1,6 @@
-//! Reads the metrics of nodes in Prometheus' text format and returns what changed between two reads.
+//! Scrapes the nodes' Prometheus metrics and computes the differences between two scrapes.
 //!
-//! Does not depend on the names of metrics, so that new ones need no change here.
+//! No metric names are hard-coded, so adding a metric needs no change here.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use serde::Serialize;
 use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
 
-/// All series of a node at one moment.
+/// The result of scraping one node's metrics once.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Samples {
-    /// `counter`, `gauge` or `histogram`, by name.
+    /// Each metric's type by metric name: `counter`, `gauge` or `histogram`.
     kinds: BTreeMap<String, String>,
-    /// Values by name and labels, as written in the text.
+    /// Sample values, keyed by metric name and the unparsed label string.
     values: BTreeMap<(String, String), f64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct MetricChange {
-    /// The name with its labels.
+    /// The metric name with its labels, as in `name{label="value"}`.
     pub series: String,
     /// The increase of a counter, or the number of new values in a histogram.
     pub count: f64,
@@ -34,13 +34,13 @@ pub struct MetricChange {
 
 pub async fn fetch(url: &str) -> Result<Samples, Failure> {
     let client = Client::new(&[url.to_owned()], "")?;
-    let answer = client.send(&ApiRequest::for_address()).await?;
+    let answer = client.send(&ApiRequest::get_base_url()).await?;
     let text = answer.text().await.map_err(|error| client.broken_connection(&error))?;
     Ok(Samples::parse(&text))
 }
 
 impl Samples {
-    /// Parses the text format. Ignores lines that do not belong to it.
+    /// Parses the Prometheus text format, skipping lines that cannot be parsed.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut samples = Self::default();
@@ -115,7 +115,7 @@ impl Samples {
             series: series_name(base, labels),
             count,
             mean: Some(self.increase(before, &format!("{base}_sum"), labels) / count),
-            // Leave out the last bucket's bound: JSON has no infinity.
+            // Omit the last bucket's bound, `+Inf`, because JSON cannot represent infinity.
             p50_at_most: at_most(0.5).filter(|bound| bound.is_finite()),
             p99_at_most: at_most(0.99).filter(|bound| bound.is_finite()),
         }
@@ -126,7 +126,7 @@ fn series_name(name: &str, labels: &str) -> String {
     if labels.is_empty() { name.to_owned() } else { format!("{name}{{{labels}}}") }
 }
 
-/// Returns a bucket's bound and its other labels. Relies on `le` being the last label.
+/// Splits a histogram bucket's labels into the `le` bound and the rest. `le` must be the last label.
 fn split_bucket_bound(labels: &str) -> Option<(f64, &str)> {
     let (rest, bound) = labels.rsplit_once("le=\"")?;
     let bound = bound.strip_suffix('"')?.parse().ok()?;

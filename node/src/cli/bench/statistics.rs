@@ -1,4 +1,4 @@
-//! Calculates latencies, percentiles, rates and ratios. Pure.
+//! Calculates latency percentiles, rates and ratios. Does no I/O.
 //!
 //! Keeps every latency, so that percentiles are exact (nearest rank) and not interpolated between buckets.
 
@@ -11,7 +11,6 @@ pub struct Latencies {
     nanos: Vec<u64>,
 }
 
-/// A summary of latencies, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Summary {
     pub count: usize,
@@ -59,7 +58,7 @@ impl FromIterator<Duration> for Latencies {
     }
 }
 
-/// Returns the smallest value that `percent` (1 to 100) of the sorted values do not exceed.
+/// Returns the nearest-rank percentile of sorted values, or `None` if there are none. `percent` is 1 to 100.
 #[must_use]
 pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     let rank = (sorted.len() * percent).div_ceil(100);

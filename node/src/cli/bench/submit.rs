@@ -19,10 +19,10 @@ use super::workload::Workload;
 use crate::cli::{Client, Failure, output, table};
 
 const MAX_CLIENTS: usize = 4096;
-/// Length of the baseline's measurement, before each stage and again after it.
+/// How long the fdatasync baseline is measured, both before and after each stage.
 const BASELINE_DURATION: Duration = Duration::from_secs(1);
-/// Number of open files needed besides the clients' connections.
-const OTHER_FILES: u64 = 128;
+/// File descriptors to allow for in addition to the clients' connections.
+const RESERVED_FILES: u64 = 128;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -52,9 +52,9 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 struct Report {
-    /// `links` or `http`.
+    /// How the submits were sent: `links` (the cluster port) or `http`.
     through: &'static str,
-    /// Directory of the baseline's file.
+    /// Directory in which the fdatasync baseline was measured.
     disk: PathBuf,
     record_bytes: usize,
     stages: Vec<StageReport>,
@@ -63,22 +63,22 @@ struct Report {
 #[derive(Debug, Serialize)]
 struct StageReport {
     clients: usize,
-    /// Number of submits that were answered or given up.
+    /// Number of submits that were sent, whether accepted or not.
     submits: usize,
     accepted: usize,
     errors: BTreeMap<String, usize>,
     seconds: f64,
     submits_per_second: f64,
     latency: Option<Summary>,
-    /// Measured just before and just after the stage, on this machine.
+    /// The disk baseline of this machine, measured just before and just after the stage.
     fdatasync: DiskBaseline,
     /// Submits per second divided by the syncs per second of a single writer.
     submits_per_fdatasync: Option<f64>,
-    /// The median latency divided by the median of a sync.
+    /// The median submit latency divided by the median fdatasync latency.
     latency_over_fdatasync: Option<f64>,
-    /// CPU time of this command in seconds. It may share the machine with the nodes.
+    /// CPU time that the benchmark itself used. It matters when the nodes run on the same machine.
     client_cpu_seconds: f64,
-    /// One entry for each node in --metrics.
+    /// Metric changes during the stage, one entry for each URL in `--metrics`.
     nodes: Vec<NodeMetrics>,
     withdrawn: CleanupReport,
 }
@@ -89,10 +89,11 @@ struct NodeMetrics {
     changes: Vec<scrape::MetricChange>,
 }
 
-/// Returns the exit code: 1 if anything failed or it was interrupted.
+/// Runs all stages and prints the report. Returns exit code 1 if a submit or cancel failed, or the user
+/// interrupted.
 pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let max = args.clients.0.iter().max().copied().unwrap_or_default();
-    allow_open_files(max as u64 + OTHER_FILES)?;
+    raise_open_file_limit(max as u64 + RESERVED_FILES)?;
     let disk = args
         .disk
         .canonicalize()
@@ -134,7 +135,7 @@ async fn measure(
     let cpu = cpu_time();
     let done = load::run(submitter, work, stage, stop).await?;
     let client_cpu = cpu_time().saturating_sub(cpu);
-    // Cancel the runs before reporting errors from the metrics or the disk.
+    // Hold back errors from the scrape and the disk probe until the runs have been cancelled.
     let after = scrape_all(metrics).await;
     let measured = fdatasync.measure(dir, BASELINE_DURATION).await;
     let StageResult { elapsed, latencies, accepted, outcome_unknown, errors } = done;
@@ -169,8 +170,8 @@ async fn scrape_all(urls: &[String]) -> Result<Vec<scrape::Samples>, Failure> {
     futures::future::try_join_all(urls.iter().map(|url| scrape::fetch(url))).await
 }
 
-/// Raises the limit of open files if needed: each client's connection is one.
-fn allow_open_files(wanted: u64) -> Result<(), Failure> {
+/// Raises the open file limit if it is below `wanted`. Each client's connection needs a file descriptor.
+fn raise_open_file_limit(wanted: u64) -> Result<(), Failure> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let enough = |limit: Option<u64>| limit.is_none_or(|limit| limit >= wanted);
@@ -230,7 +231,6 @@ fn print_report(report: &Report) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the host and port of a URL.
 fn host_and_port(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split_once('/').map_or(rest, |(place, _)| place)
@@ -272,7 +272,7 @@ fn metric_rows(nodes: &[NodeMetrics]) -> impl Iterator<Item = Vec<String>> {
 }
 
 fn format_change(change: &scrape::MetricChange) -> String {
-    // The mean of a histogram in seconds is shown in milliseconds; a counter in seconds is a sum and stays.
+    // Show a histogram's mean in milliseconds if the metric is in seconds. Counters are not converted.
     let (unit, scale) = if change.series.contains("_seconds") { (" ms", 1000.0) } else { ("", 1.0) };
     match change.mean {
         Some(mean) => format!("{} x {}{unit}", change.count, format_figure(Some(mean * scale))),

@@ -1,5 +1,5 @@
-//! How a bench submits jobs: over the HTTP API, or over the cluster's links like a node that forwards. Both
-//! take the same token.
+//! Sends a benchmark's submits, either over the HTTP API or directly to the cluster port, as a node does when
+//! it forwards a request. Both ways use the same API token.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use api::operations::probes::Health;
 use api::operations::runs::{CancelRun, SubmitRun};
 use api::{Code, Problem};
 
-/// Wait after a refusal without Retry-After.
+/// Delay after a refused submit, unless the response has a `Retry-After` header.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time limit for finding a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Effectively no limit: over links, the size of the queue is not what is measured.
+/// The queue limit for submits to the cluster port. Set so high that a benchmark never reaches it.
 const MAX_OPEN_JOBS: u32 = 10_000_000;
 
 /// Options for the cluster's links.
@@ -42,7 +42,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Opens the links with this token. Fails if the certificates cannot be used.
+    /// Creates a client for the nodes' cluster ports. Fails if the certificates cannot be loaded.
     pub fn open(&self, token: &str) -> Result<raft_store::Client, Failure> {
         let (ca, cert, key) = (self.ca.clone(), self.cert.clone(), self.key.clone());
         let identity = transport::Identity::load(transport::Files { ca, cert, key })?;
@@ -59,16 +59,16 @@ impl Links {
 
 #[derive(Debug, Clone)]
 pub enum Submitter {
-    /// The HTTP API. Each client has its own connection.
+    /// Submits over the HTTP API, with one connection for each client.
     Http(Client),
-    /// The cluster's links. All clients share them and their batches.
+    /// Submits to the cluster port. All clients share the connections, and their submits are batched.
     Links(raft_store::Client),
 }
 
 /// Why a submit was not accepted.
 #[derive(Debug)]
 pub struct SubmitError {
-    /// The status and code, or that there was no answer.
+    /// The error as the report shows it, such as an HTTP status with its error code, or "no answer".
     pub description: String,
     /// True if the run may have been created anyway.
     pub outcome_unknown: bool,
@@ -77,7 +77,7 @@ pub struct SubmitError {
 }
 
 impl Submitter {
-    /// Returns the name for reports.
+    /// Returns the transport's name for the report's `through` field.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -86,7 +86,7 @@ impl Submitter {
         }
     }
 
-    /// Returns the submitter for client number `index`.
+    /// Returns the submitter for client number `index`. HTTP clients are spread over the nodes round-robin.
     #[must_use]
     pub fn pinned_to(&self, index: usize) -> Self {
         match self {
@@ -95,8 +95,8 @@ impl Submitter {
         }
     }
 
-    /// Opens the connection in advance, so that this does not count as part of a submit.
-    /// Fails if the node or a leader cannot be reached.
+    /// Connects in advance, so that connection setup is not counted as submit latency. Fails if the node
+    /// cannot be reached or no leader is found.
     pub async fn connect(&self) -> Result<(), Failure> {
         match self {
             Self::Http(client) => client.send(&ApiRequest::new(&Health {})).await.map(drop),
@@ -136,7 +136,6 @@ impl Submitter {
         }
     }
 
-    /// Converts a refusal to a failure of the command.
     #[must_use]
     pub fn to_failure(&self, refused: SubmitError) -> Failure {
         match self {
@@ -163,7 +162,8 @@ async fn submit_over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> 
             Reply::Refused(refusal) => Err(refused(refusal.to_string(), false, RETRY_DELAY)),
             _ => Err(refused("an answer that makes no sense".to_owned(), true, RETRY_DELAY)),
         },
-        // Unless it was denied, the proposal has already waited for a leader, so do not wait again.
+        // Retry without a delay, because `propose` has already waited for a leader. The exception is a denied
+        // proposal.
         Err(error) => {
             let outcome_unknown = error == raft_store::ProposeError::Unknown;
             let wait = if matches!(error, raft_store::ProposeError::Denied { .. }) {
@@ -202,7 +202,7 @@ async fn read_error(status: StatusCode, response: Response) -> SubmitError {
     let code = response.json::<Problem>().await.ok().map(|problem| problem.code);
     let name = code.and_then(|code| Some(serde_json::to_value(code).ok()?.as_str()?.to_owned()));
     let description = format!("{} {}", status.as_u16(), name.as_deref().unwrap_or("without a code"));
-    // All other codes mean that nothing was changed.
+    // Any error code not listed here guarantees that no run was created.
     SubmitError {
         description,
         outcome_unknown: matches!(code, None | Some(Code::OutcomeUnknown | Code::Internal)),

@@ -1,5 +1,5 @@
-//! The jobs that a bench submits. Their specification is as long as the baseline's records, and no node has
-//! their label.
+//! Builds the job that a benchmark submits. Its spec is as large as a record of the disk baseline. It
+//! requires a label that no node has, so it never starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use api::dto::Submit;
 pub struct Workload {
     body: Bytes,
     run: Arc<NewRun>,
-    /// Prefix of every key, so that no two benches use the same key.
+    /// Random prefix for idempotency keys, so that separate benchmarks never share a key.
     prefix: Arc<str>,
 }
 
-/// A submit with its idempotency key: sending it again gives the same run.
+/// A submit with its idempotency key. Sending it again returns the same run.
 #[derive(Debug, Clone)]
 pub struct KeyedSubmit {
     pub key: String,
-    /// The body for HTTP.
+    /// The JSON request body, used for submits over HTTP.
     pub body: Bytes,
-    /// The run that the API makes of that body. Each submit gets its own id.
+    /// The equivalent of `body` for submits to the cluster port. Its run id is replaced for each submit.
     pub run: Arc<NewRun>,
 }
 
 impl Workload {
-    /// Makes an ordinary small job, except for its label. Its stored specification is exactly
-    /// [`RECORD_BYTES`] long; the rest of the log entry comes on top.
+    /// Builds a small job, padded so that its encoded spec is exactly [`RECORD_BYTES`] long. The whole Raft
+    /// entry is somewhat larger.
     pub fn new() -> Result<Self, Failure> {
         let prefix = format!("bench-{:016x}", rand::random::<u64>());
         let mut job = Submit {
@@ -47,7 +47,7 @@ impl Workload {
             ..Submit::default()
         };
         let spec_bytes = |run: &NewRun| run.specs.iter().map(|spec| spec.0.len()).sum::<usize>();
-        // Strings longer than 250 bytes need two more bytes for their length.
+        // Subtract two bytes, because the length prefix grows by that much once a string exceeds 250 bytes.
         let missing = RECORD_BYTES.saturating_sub(spec_bytes(&api::new_run(job.clone())?) + 2);
         job.script.push_str(&"x".repeat(missing));
         let run = api::new_run(job.clone())?;
@@ -57,7 +57,7 @@ impl Workload {
     }
 
     #[must_use]
-    pub fn submit_with_key(&self, stage: usize, number: usize) -> KeyedSubmit {
+    pub fn keyed_submit(&self, stage: usize, number: usize) -> KeyedSubmit {
         let key = format!("{}-{stage}-{number}", self.prefix);
         KeyedSubmit { key, body: self.body.clone(), run: self.run.clone() }
     }

@@ -1,5 +1,5 @@
-//! The typed client that all commands use. It takes paths and types from the API's declarations, and fails over
-//! between the addresses of several nodes.
+//! The typed API client that the commands use. It takes paths and types from the API's operation
+//! declarations, and fails over between the addresses of several nodes.
 
 mod reply;
 mod request;
@@ -24,35 +24,36 @@ pub use reply::Reply;
 pub use request::ApiRequest;
 
 const DEFAULT_ADDR: &str = "127.0.0.1:7070";
-/// Time limit for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest silence before a connection counts as broken. The server sends a comment on an idle stream every
-/// 15 seconds.
+/// A connection counts as broken after this long without data. The server keeps idle event streams alive by
+/// sending a comment every 15 seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(45);
-/// With several addresses, a node that is silent for this long is asked whether it is alive, and has as long to answer.
+/// How long to wait for a response before sending the node a health probe, and also the probe's timeout.
+/// Probes are sent only if there is another address to fail over to.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const FROZEN_REASON: &str = "it accepts connections but does not answer";
 
-/// A client of the API. Uses one address until it cannot be reached, is frozen or has a full disk, then the next.
+/// An API client with failover. It moves on to the next address when the current node is unreachable, has a
+/// full disk, or is frozen (accepts connections but does not respond).
 #[derive(Debug, Clone)]
 pub struct Client {
     http: reqwest::Client,
     addrs: Arc<[String]>,
-    /// Counts the changes of address; clones share it.
+    /// Index of the current address, modulo the number of addresses. Shared between clones.
     addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
 }
 
 impl Client {
-    /// Takes addresses such as `http://127.0.0.1:7070` or `127.0.0.1:7070`. Without any, uses the default
-    /// address.
+    /// Creates a client for addresses such as `http://127.0.0.1:7070` or `127.0.0.1:7070`. Uses the default
+    /// address if the list is empty.
     pub fn new(addrs: &[String], token: &str) -> Result<Self, Failure> {
         Self::with_ca(addrs, token, None)
     }
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        // A user who names a certificate authority expects the token to be encrypted.
+        // Default to HTTPS when a CA is given: the user then expects the token to be sent encrypted.
         let scheme = if ca.is_some() { "https" } else { "http" };
         let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
         let mut addrs = named.map(|addr| base_url(addr, scheme)).collect::<Result<Vec<_>, _>>()?;
@@ -63,7 +64,7 @@ impl Client {
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Failure::InvalidToken);
         }
-        // An error means that a provider is already installed, which is just as good.
+        // This fails only if a crypto provider is already installed, which is fine.
         drop(rustls::crypto::ring::default_provider().install_default());
         let builder = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
         let http = match ca {
@@ -75,7 +76,7 @@ impl Client {
         Ok(Self { http, addrs: addrs.into(), addr_index: Arc::default(), token: token.into() })
     }
 
-    /// Returns a client for a single address, number `index` modulo their count.
+    /// Returns a client that uses only the address at `index` (wrapping around) and never fails over.
     #[must_use]
     pub fn pinned_to(&self, index: usize) -> Self {
         let addr = self.addrs[index % self.addrs.len()].clone();
@@ -93,7 +94,7 @@ impl Client {
         self.addrs.len()
     }
 
-    /// Returns the token's secret; empty without a token.
+    /// Returns the API token, or an empty string if none was given.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
@@ -105,12 +106,11 @@ impl Client {
         &self.addrs[self.addr_index.load(Ordering::Relaxed) % self.addrs.len()]
     }
 
-    /// Switches to the next address.
     pub fn use_next_addr(&self) {
         self.addr_index.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Calls an operation that takes no body, and parses its answer.
+    /// Calls an operation that has no request body, and parses the response.
     pub async fn get<O>(&self, operation: &O) -> Result<O::Answer, Failure>
     where
         O: Operation<Body = (), Answer: DeserializeOwned>,
@@ -118,7 +118,7 @@ impl Client {
         self.call(operation).await?.parse()
     }
 
-    /// Calls an operation that takes no body.
+    /// Calls an operation that has no request body. Returns the JSON reply, to be parsed or printed.
     pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
         self.read(self.send(&ApiRequest::new(operation)).await?).await
     }
@@ -131,16 +131,16 @@ impl Client {
         self.read(self.send(&ApiRequest::with_body(operation, body)?).await?).await
     }
 
-    /// Sends a request, and leaves the body of the answer to the caller. An error from the API becomes a
+    /// Sends a request and returns the response with its body unread. An API error becomes a
     /// [`Failure::Problem`].
     pub async fn send(&self, request: &ApiRequest) -> Result<Response, Failure> {
         self.check_status(self.send_unchecked(request).await?).await
     }
 
-    /// Like [`Client::send`], but returns an error from the API as a normal response. Tries the next address if the
-    /// request was certainly not carried out, or if it is safe to repeat.
+    /// Like [`Client::send`], but returns API errors as ordinary responses. Fails over to the next address
+    /// only if the request was definitely not executed or is safe to repeat.
     pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
-        request.check_names()?;
+        request.reject_dot_segments()?;
         let is_repeatable = request.is_repeatable();
         let (mut tried, mut disk_full) = (Vec::new(), None);
         loop {
@@ -150,7 +150,8 @@ impl Client {
                 request = request.bearer_auth(&self.token);
             }
             let is_last = tried.len() + 1 == self.addrs.len();
-            // Once a frozen node has the request, nobody knows whether it will carry it out.
+            // Probe the node before sending a request that is unsafe to repeat. Once a frozen node has
+            // received the request, it may still execute it, so failing over would be too late.
             let why = if !is_repeatable && !is_last && self.is_frozen(&addr).await {
                 FROZEN_REASON.to_owned()
             } else {
@@ -180,7 +181,8 @@ impl Client {
         }
     }
 
-    /// Waits for something from the current address. None if its node is frozen and there is another one to try.
+    /// Awaits `answer` while probing the current node. Returns `None` if the node stops responding. With a
+    /// single address, simply awaits `answer`.
     async fn unless_frozen<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         if self.addrs.len() == 1 {
             return Some(answer.await);
@@ -205,7 +207,8 @@ impl Client {
         probe.send().await.is_err_and(|error| error.is_timeout())
     }
 
-    /// Returns the next bytes of an answer from the current address, or None at its end.
+    /// Returns the next chunk of a response body, or `None` at its end. Fails if the connection breaks or the
+    /// node stops responding.
     pub async fn next_bytes(
         &self,
         body: &mut (impl Stream<Item = reqwest::Result<Bytes>> + Unpin),
@@ -243,18 +246,18 @@ impl Client {
         Ok(Reply::new(json, self.addr()))
     }
 
-    /// Parses an id from an answer.
+    /// Parses an id that the API returned. An invalid id is reported as a bad response.
     pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
         text.parse().map_err(|error: ParseIdError| self.bad_answer(error.to_string()))
     }
 
-    /// Makes a [`Failure::BadAnswer`] for the current address.
+    /// Builds a [`Failure::BadAnswer`] for the current address.
     #[must_use]
     pub fn bad_answer(&self, why: String) -> Failure {
         Failure::BadAnswer { addr: self.addr().to_owned(), why }
     }
 
-    /// Makes a [`Failure::ConnectionBroken`] for the current address.
+    /// Builds a [`Failure::ConnectionBroken`] for the current address.
     #[must_use]
     pub fn broken_connection(&self, error: &reqwest::Error) -> Failure {
         Failure::ConnectionBroken { addr: self.addr().to_owned(), why: root_cause(error) }
@@ -270,7 +273,7 @@ fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Cli
     builder.tls_certs_only(certificates).build().map_err(|error| root_cause(&error))
 }
 
-/// Returns the base URL of an address. `scheme` is for an address without one.
+/// Validates an address and converts it to a base URL, adding `scheme` if the address has none.
 fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
     let whole = if addr.contains("://") { addr.to_owned() } else { format!("{scheme}://{addr}") };
     let bad = |why: String| Failure::InvalidAddress { addr: addr.to_owned(), why };
@@ -284,7 +287,8 @@ fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
     Ok(whole.trim_end_matches('/').to_owned())
 }
 
-/// Returns the innermost cause. The library's own message does not tell "refused" from "timed out".
+/// Returns the innermost error's message. reqwest's own message is the same for a refused connection and a
+/// timeout.
 fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {

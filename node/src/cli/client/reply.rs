@@ -1,4 +1,4 @@
-//! A JSON answer of the API, with the type that its operation declares.
+//! A JSON response from the API, tagged with the type that its operation declares.
 
 use std::marker::PhantomData;
 
@@ -9,11 +9,11 @@ use serde_json::Value;
 use crate::cli::Failure;
 use api::page::Page;
 
-/// Serializes as the node sent it, so that `--json` also shows the fields of newer releases.
+/// A response kept as raw JSON, so that `--json` also prints fields that this release does not know.
 #[derive(Debug)]
 pub struct Reply<T> {
     json: Value,
-    /// The node that answered, for errors.
+    /// Address of the node that responded, for error messages.
     addr: String,
     declared: PhantomData<fn() -> T>,
 }

@@ -19,7 +19,7 @@ pub struct ApiRequest {
 }
 
 impl ApiRequest {
-    /// The request for an operation that takes no body.
+    /// Builds the request for an operation that has no body.
     pub fn new(operation: &impl Operation<Body = ()>) -> Self {
         Self::with_encoded_body(operation, Bytes::from_static(b"{}"))
     }
@@ -29,12 +29,13 @@ impl ApiRequest {
         Ok(Self::with_encoded_body(operation, json.into()))
     }
 
-    /// The request gets a random idempotency key if the operation takes one. A GET drops the body.
+    /// Builds a request from an already encoded JSON body, which is ignored for a GET. Adds a random
+    /// idempotency key if the operation accepts one.
     pub fn with_encoded_body<O: Operation>(operation: &O, json: Bytes) -> Self {
         let declaration = O::DECLARATION;
         let mut path_and_query = operation.path_and_query();
         if declaration.path.ends_with("{path}") {
-            // Some proxies refuse escaped slashes, and the path of a file does not need them.
+            // Leave the slashes in a file path unescaped, because some proxies reject `%2F`.
             path_and_query = path_and_query.replace("%2F", "/");
         }
         let random_key = || format!("cli-{:032x}", rand::random::<u128>());
@@ -47,8 +48,8 @@ impl ApiRequest {
         }
     }
 
-    /// A GET of the client's address itself, for servers that are not the API.
-    pub fn for_address() -> Self {
+    /// Builds a GET request for the client's address with no path added. Used to scrape metrics URLs.
+    pub fn get_base_url() -> Self {
         let (path_and_query, headers) = Default::default();
         Self { method: Method::GET, path_and_query, headers, idempotency_key: None, body: None }
     }
@@ -64,13 +65,14 @@ impl ApiRequest {
         Self { idempotency_key: Some(key), ..self }
     }
 
-    /// True if it is safe to send the request again when its answer is lost.
+    /// Returns true if the request is safe to send again after its response was lost.
     pub(super) fn is_repeatable(&self) -> bool {
         self.method == Method::GET || self.idempotency_key.is_some()
     }
 
-    /// Refuses the names `.` and `..`: the URL library resolves them, so the request would go to another path.
-    pub(super) fn check_names(&self) -> Result<(), Failure> {
+    /// Fails if a path segment is `.` or `..`. The URL library would resolve the segment and send the request
+    /// to a different path.
+    pub(super) fn reject_dot_segments(&self) -> Result<(), Failure> {
         let path = self.path_and_query.split('?').next().unwrap_or_default();
         match path.split('/').find(|name| matches!(*name, "." | "..")) {
             Some(dots) => Err(Failure::InvalidName { found: dots.to_owned() }),

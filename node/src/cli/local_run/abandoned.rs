@@ -1,6 +1,6 @@
-//! Creates the directory of a run, and removes what killed runs left behind.
+//! Creates the temporary directory of a local run, and cleans up after local runs that were killed.
 //!
-//! A directory is locked while its run lives.
+//! A run holds a file lock on its directory, so an unlocked directory is abandoned.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -13,26 +13,25 @@ use super::local_node::Leftovers;
 use crate::cli::output;
 use crate::config::{self, Config};
 
-/// Prefix of the directories' names.
 const RUN_DIR_PREFIX: &str = "troupe-run-";
-/// Subdirectory with the data of the run's node.
+/// The node's data directory, relative to the run's directory.
 pub const DATA_DIR: &str = "data";
 
-/// Creates the directory of a run. Only this user can read it, since it holds keys and sources. The run
-/// counts as alive until the file is dropped.
+/// Creates and locks the run's directory. Only this user can read it, because it holds keys and sources. Keep
+/// the returned file open for the whole run: dropping it releases the lock.
 pub fn create_run_dir(temporary: &Path) -> io::Result<(TempDir, File)> {
     let own = Permissions::from_mode(0o700);
     let dir = tempfile::Builder::new().prefix(RUN_DIR_PREFIX).permissions(own).tempdir_in(temporary)?;
     let lock = File::open(dir.path())?;
-    // This does not block: nobody else locks a directory without a node's data.
+    // This cannot block: other processes lock a run directory only once it contains a node's data.
     lock.lock()?;
     Ok((dir, lock))
 }
 
-/// Removes what killed runs of this user left, and prints what was removed and what could not be.
+/// Removes the containers and directories left by this user's killed runs, and prints each result.
 pub async fn remove(config: &Config) {
-    // Without an engine their containers could not be removed, and without the directory nobody would find
-    // them.
+    // Skip the cleanup without a Docker engine. The containers could not be removed, and deleting the
+    // directory would lose the node id that identifies them.
     if config.runner.executor == config::Executor::Fake {
         return;
     }
@@ -49,17 +48,17 @@ pub async fn remove(config: &Config) {
     }
 }
 
-/// Returns the abandoned directories of this user, each with its lock.
+/// Finds and locks this user's abandoned run directories.
 fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
     let user = rustix::process::geteuid().as_raw();
     let Ok(entries) = std::fs::read_dir(temporary) else { return Vec::new() };
     let run_dirs = entries.flatten().filter(|entry| {
         let named = entry.file_name().to_string_lossy().starts_with(RUN_DIR_PREFIX);
-        // This does not follow symbolic links.
+        // `DirEntry::metadata` does not follow symbolic links, so a link to a directory is skipped.
         named && entry.metadata().is_ok_and(|seen| seen.is_dir() && seen.uid() == user)
     });
     let dead = run_dirs.map(|entry| entry.path()).filter_map(|dir| {
-        // Only a directory with a node's data: somebody may use the same prefix for something else.
+        // Require a node's lock file, because an unrelated directory could have the same prefix.
         let lock = dir.join(DATA_DIR).join("lock").is_file().then(|| File::open(&dir).ok())??;
         lock.try_lock().ok()?;
         Some((dir, lock))

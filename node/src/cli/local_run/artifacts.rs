@@ -1,4 +1,4 @@
-//! Copies the artifacts of a local run into a folder, before the run's own directory is removed.
+//! Copies a local run's artifacts to the `--artifacts` folder before the run's directory is removed.
 
 use std::path::Path;
 
@@ -8,8 +8,7 @@ use crate::cli::target::Target;
 use crate::cli::{Client, Failure, artifacts, output};
 use api::dto::{ArtifactView, RunView};
 
-/// Copies all artifacts: those with a name to `DIR/NAME/PATH`, as a download does, the others to
-/// `DIR/JOB/PATH`. Overwrites existing files.
+/// Copies named artifacts to `DIR/NAME/PATH` and unnamed ones to `DIR/JOB/PATH`. Overwrites existing files.
 pub async fn copy_all(client: &Client, id: RunId, run: &RunView, dir: &Path) -> Result<(), Failure> {
     for (job, view) in Target::Run(id).jobs(run)? {
         if view.attempts == 0 {
@@ -34,7 +33,8 @@ pub async fn copy_all(client: &Client, id: RunId, run: &RunView, dir: &Path) -> 
     Ok(())
 }
 
-/// Returns the path for an artifact. Summaries, whose name starts with a dot, go to their job's folder.
+/// Returns a file's path within the output folder. Step summaries, whose artifact name starts with a dot, go
+/// into their job's folder.
 fn local_path(job: &str, artifact: &ArtifactView) -> String {
     match artifact.name.as_str() {
         "" => format!("{job}/{}", artifact.path),

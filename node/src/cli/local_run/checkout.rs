@@ -6,10 +6,10 @@ use domain::RepoName;
 
 use crate::cli::git::{self, Git};
 
-/// Directories for workflow files. Nodes use only the first that exists.
+/// Directories that may hold workflow files. A node reads only the first one that exists.
 const WORKFLOW_DIRECTORIES: [&str; 4] =
     [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
-/// Usual names of the default branch.
+/// Branches to try, in order, if `origin/HEAD` does not name the default branch.
 const COMMON_DEFAULT_BRANCHES: [&str; 2] = ["refs/heads/main", "refs/heads/master"];
 
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum Error {
     )]
     MisplacedWorkflow {
         path: String,
-        /// The first of the directories that exists.
+        /// The workflow directory that a node would read in this checkout, if any.
         existing: Option<&'static str>,
     },
     #[error(transparent)]
@@ -42,15 +42,16 @@ pub enum Error {
 #[derive(Debug, Clone)]
 pub struct Checkout {
     pub top: PathBuf,
-    /// The workflow's path in the checkout.
+    /// The workflow file's path, relative to the checkout's root.
     pub workflow: String,
-    /// The commit that is checked out; none if there is no commit yet.
+    /// The commit at `HEAD`, or `None` if the repository has no commits yet.
     pub head: Option<String>,
-    /// The branch or tag that is checked out; the default branch for any other commit.
+    /// Full ref of the checked-out branch or tag. Falls back to the default branch on an untagged, detached
+    /// `HEAD`.
     pub git_ref: String,
-    /// The default branch, as far as the checkout tells.
+    /// Full ref of the default branch, guessed from `origin/HEAD` or the local branches.
     pub default: String,
-    /// The repository's name, from the URL of its origin or else from the directory.
+    /// The repository's name, derived from the origin URL or else from the directory name.
     pub name: RepoName,
 }
 
@@ -100,7 +101,7 @@ impl Checkout {
     }
 }
 
-/// Returns the path if nodes look for workflows there.
+/// Returns `path` unchanged if a node would read a workflow from there, and fails otherwise.
 fn check_workflow_path(top: &Path, path: String) -> Result<String, Error> {
     let existing = WORKFLOW_DIRECTORIES.into_iter().find(|directory| top.join(directory).is_dir());
     let inside = path.rsplit_once('/').map(|(directory, _)| directory);
@@ -131,8 +132,8 @@ async fn default_branch(git: &Git, present: Option<&str>) -> Result<String, Erro
     Ok(only.filter(|names| !names.contains('\n')).unwrap_or_else(|| COMMON_DEFAULT_BRANCHES[0].to_owned()))
 }
 
-/// Returns the last two parts of the origin's path, as forges name repositories, or else the directory's
-/// name. Leaves out characters that names cannot have.
+/// Derives `OWNER/NAME` from the origin URL, falling back to `local/DIRECTORY`. Drops characters that are not
+/// allowed in repository names.
 fn repo_name(origin: Option<&str>, top: &Path) -> Result<RepoName, domain::ParseIdError> {
     let clean = |part: &str| {
         let kept = part.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c));

@@ -1,10 +1,10 @@
-//! Parses files with `NAME=VALUE` on each line, as shells, Docker and other workflow runners use them: with
-//! `export`, comments, quotes, and values of several lines.
+//! Parses dotenv-style files with one `NAME=VALUE` per line. Supports `export`, comments, quotes and
+//! multi-line values.
 //!
 //! Does not expand `$NAME`: a secret is taken literally.
 
-/// Returns the names, in capitals, and their values. An error gives the number of the wrong line but not its
-/// text, which may be a secret.
+/// Returns the upper-cased names with their values. An error gives the line number but not the line's text,
+/// which may contain a secret.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let (mut found, mut rest) = (Vec::new(), text);
     while !rest.is_empty() {
@@ -31,20 +31,19 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(found)
 }
 
-/// Returns the text after its first line.
 fn after_first_line(text: &str) -> &str {
     text.split_once('\n').map_or("", |(_, below)| below)
 }
 
-/// Returns a value without quotes, up to a comment or the end of the line.
+/// Parses an unquoted value, which ends at a comment or at the end of the line.
 fn unquoted_value(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     let comment = [" #", "\t#"].iter().filter_map(|mark| line.find(mark)).min();
     line[..comment.unwrap_or(line.len())].trim().to_owned()
 }
 
-/// Returns a value in quotes and the text after it, or `None` if no quote closes it. Double quotes allow the
-/// escapes `\n`, `\r`, `\"` and `\\`.
+/// Parses a quoted value and returns it with the remaining text, or `None` if the text is not properly
+/// quoted. Double quotes allow the escapes `\n`, `\r`, `\"` and `\\`.
 fn quoted_value(text: &str) -> Option<(String, &str)> {
     let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''))?;
     let (mut value, mut chars) = (String::new(), text[1..].chars());
@@ -55,7 +54,7 @@ fn quoted_value(text: &str) -> Option<(String, &str)> {
             if left.is_empty() || left.starts_with('#') {
                 return Some((value, behind));
             }
-            // A quote inside the value: use the one at the end of the line.
+            // More text follows this quote, so treat the quote at the end of the line as the closing one.
             let line = text.lines().next().unwrap_or_default().trim_end();
             return Some((line[1..].strip_suffix(quote)?.to_owned(), &text[line.len()..]));
         }

@@ -1,4 +1,4 @@
-//! Follows all jobs of a local run at once until it is finished. An interrupt cancels the run.
+//! Streams the output of all jobs of a local run until the run finishes. An interrupt cancels the run.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -21,9 +21,8 @@ use api::dto::{JobView, RunView};
 use api::operations::runs::CancelRun;
 
 pub struct FinishedRun {
-    /// The finished run.
     pub run: RunView,
-    /// The reason for each job that this machine cannot run, by the job's key.
+    /// Maps the key of each job that this machine cannot run to the reason.
     pub stuck: BTreeMap<String, String>,
 }
 
@@ -59,7 +58,8 @@ pub async fn follow(
             }
         }
         if stuck_now.blocks_run() && !forced {
-            // Force the second cancel: jobs that run despite the first may not be able to run here either.
+            // Cancel normally first, and with force if the run is still stuck. Jobs with `if: always()`
+            // survive a normal cancel, and may be unable to run here too.
             (cancelled, forced) = (true, cancelled);
             output::notice("nothing else is left to run, so the run is cancelled");
             cancel(client, id, forced).await?;
@@ -80,16 +80,16 @@ pub async fn follow(
             }
         }
     }
-    // All their output exists by now.
+    // The run has finished. Print the rest of each job's output.
     while let Some(ended) = jobs.next().await {
         ended?;
     }
-    // Fetch the run again: unlike events, this includes the annotations.
+    // Fetch the run again, because the event stream does not include annotations.
     let run = run_view::fetch(client, id).await?;
     Ok(FinishedRun { run, stuck })
 }
 
-/// Returns the steps of a job. They only label its output, so a run goes on without them.
+/// Returns a job's steps, or an empty list if they cannot be read. They are needed only for headings.
 fn read_steps(state: &ClusterState, job: JobId) -> Vec<StepSpec> {
     match codec::job_spec::<JobSpec>(state, job) {
         Ok(spec) => spec.map(|spec| spec.steps).unwrap_or_default(),
@@ -108,7 +108,7 @@ async fn cancel(client: &Client, run: RunId, force: bool) -> Result<(), Failure>
     client.call(&CancelRun { run: run.to_string(), force: Some(force) }).await.map(drop)
 }
 
-/// Prints a job's output, attempt by attempt, and how it ended.
+/// Prints the output of each of a job's attempts, and then the job's outcome.
 async fn follow_job(
     client: &Client,
     id: JobId,
@@ -124,7 +124,7 @@ async fn follow_job(
             return Ok(());
         };
         if job.attempts == seen {
-            report_end(&job);
+            print_job_outcome(&job);
             return Ok(());
         }
         seen += 1;
@@ -137,7 +137,7 @@ async fn follow_job(
     }
 }
 
-fn report_end(job: &JobView) {
+fn print_job_outcome(job: &JobView) {
     let why = job.reason.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
     let outcome = job_status(job).replace('_', " ");
     let took = match job.started_at {

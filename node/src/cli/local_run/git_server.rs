@@ -1,6 +1,6 @@
-//! Serves one repository over the git protocol, only on this machine, and only under a random name.
+//! Serves one repository over `git://` on the loopback interface, under an unguessable path.
 //!
-//! See git's gitprotocol-pack: the client sends one line with its request, then talks to `git upload-pack`.
+//! The client sends one request line and is then connected to `git upload-pack`. See gitprotocol-pack(5).
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 /// Time limit for a client to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest request line, in bytes.
-const MAX_LINE: usize = 4096;
+const MAX_LINE_BYTES: usize = 4096;
 
-/// Serves the repository until it is dropped.
+/// A running git server. Dropping it stops the server.
 #[derive(Debug)]
 pub struct GitServer {
     /// The URL to fetch from.
@@ -41,16 +41,16 @@ async fn serve(listener: TcpListener, repository: PathBuf, path: String) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => drop(answers.spawn(answer(stream, repository.clone(), path.clone()))),
-            // Usually out of file descriptors: let connections end before the next try.
+            // The process has probably run out of file descriptors. Wait for connections to close.
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
         while answers.try_join_next().is_some() {}
     }
 }
 
-/// Closes the connection without an answer if the client does not know the name.
+/// Serves one connection. Closes it without a response unless the client requests the secret path.
 async fn answer(mut stream: TcpStream, repository: PathBuf, path: String) {
-    let Ok(Ok(line)) = tokio::time::timeout(REQUEST_TIMEOUT, first_line(&mut stream)).await else { return };
+    let Ok(Ok(line)) = tokio::time::timeout(REQUEST_TIMEOUT, read_pkt_line(&mut stream)).await else { return };
     let Some(version) = parse_request(&line, &path) else { return };
     let upload = Command::new("git")
         .args(["-c", "core.hooksPath=/dev/null", "upload-pack", "--strict"])
@@ -69,7 +69,7 @@ async fn answer(mut stream: TcpStream, repository: PathBuf, path: String) {
     let (Some(mut stdin), Some(mut stdout)) = (upload.stdin.take(), upload.stdout.take()) else { return };
     let (mut from_client, mut to_client) = stream.split();
     let forward_input = async {
-        // When the client has gone, close the input, so that upload-pack ends.
+        // When the client disconnects, close stdin so that upload-pack exits.
         drop(tokio::io::copy(&mut from_client, &mut stdin).await);
         drop(stdin);
         std::future::pending::<()>().await;
@@ -80,20 +80,20 @@ async fn answer(mut stream: TcpStream, repository: PathBuf, path: String) {
     }
 }
 
-/// Reads the first line: its length as four hexadecimal digits, which count too, then the text.
-async fn first_line(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+/// Reads one git pkt-line: four hex digits that give the length including themselves, then the payload.
+async fn read_pkt_line(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let bad = || std::io::Error::from(std::io::ErrorKind::InvalidData);
     let mut digits = [0; 4];
     stream.read_exact(&mut digits).await?;
     let length = std::str::from_utf8(&digits).ok().and_then(|text| usize::from_str_radix(text, 16).ok());
-    let length = length.and_then(|length| length.checked_sub(4)).filter(|length| *length <= MAX_LINE);
+    let length = length.and_then(|length| length.checked_sub(4)).filter(|length| *length <= MAX_LINE_BYTES);
     let mut line = vec![0; length.ok_or_else(bad)?];
     stream.read_exact(&mut line).await?;
     Ok(line)
 }
 
-/// Returns the requested protocol version if the line asks to fetch from this path. Its format is
-/// `git-upload-pack PATH`, NUL, `host=...`, NUL, and optionally NUL, `version=N`, NUL.
+/// Returns the requested protocol version (empty by default), or `None` unless the line is a fetch of `path`.
+/// The line's format is `git-upload-pack PATH\0host=...\0`, optionally followed by `\0version=N\0`.
 fn parse_request(line: &[u8], path: &str) -> Option<String> {
     let text = std::str::from_utf8(line).ok()?;
     let mut parts = text.split('\0');

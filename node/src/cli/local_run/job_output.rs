@@ -1,5 +1,5 @@
-//! Prints the output of several jobs on one stream: complete lines, each after its job's name, with the steps
-//! between them.
+//! Interleaves the output of several jobs on one stream. Each line is prefixed with its job's name, and
+//! headings mark where steps start and end.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Write};
@@ -7,22 +7,22 @@ use std::io::{IsTerminal as _, Write};
 use common::duration;
 use domain::{Action, AttemptId, StepSpec};
 
-use crate::cli::logs::screen::Screen;
+use crate::cli::logs::screen::TerminalFilter;
 use crate::cli::logs::sink::Sink;
 use crate::cli::{Failure, colour, table};
 use api::dto::StepEvent;
 
-/// Longer lines are written in parts.
-const MAX_LINE: usize = 64 * 1024;
-/// Widest column for names; longer names shift their lines.
+/// Lines longer than this many bytes are split.
+const MAX_LINE_BYTES: usize = 64 * 1024;
+/// Job names are padded to at most this width. A longer name is printed in full and breaks the alignment.
 const MAX_NAME_WIDTH: usize = 32;
-/// Colours of names, in turn: cyan, green, yellow, blue, magenta.
+/// ANSI colours that job names cycle through: cyan, green, yellow, blue, magenta.
 const COLOURS: [u8; 5] = [36, 32, 33, 34, 35];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutputStream {
     Stdout,
-    /// The standard error, for when the standard output is for programs.
+    /// Used with `--json`, which reserves stdout for the result.
     Stderr,
 }
 
@@ -42,10 +42,10 @@ impl OutputStream {
     }
 }
 
-/// Returns the steps of a job. They are known once the job starts.
+/// A callback that looks up a job's steps, which may not be known until the job starts.
 pub type StepLookup = Box<dyn Fn() -> Vec<StepSpec>>;
 
-/// Maximum number of script lines to show.
+/// Maximum number of script lines to print below a step's heading.
 const MAX_SCRIPT_LINES: usize = 10;
 
 pub struct JobOutput {
@@ -58,8 +58,8 @@ pub struct JobOutput {
 }
 
 impl JobOutput {
-    /// Prints lines for the job with this name, the `nth` of its run. Names are padded to `width` so that the
-    /// lines align.
+    /// Creates the printer for one job. `nth` is the job's index and selects its colour. The name is padded
+    /// to `width`, so that the output of all jobs lines up.
     #[must_use]
     pub fn new(stream: OutputStream, name: &str, nth: usize, width: usize, steps: StepLookup) -> Self {
         let (name, width, terminal) =
@@ -84,17 +84,18 @@ impl JobOutput {
         Ok(out.flush()?)
     }
 
-    /// Prints a line that is not from the job; bold on a terminal.
+    /// Prints a step heading, in bold on a terminal.
     fn print_heading(&self, text: &str) -> Result<(), Failure> {
         let text = table::sanitize(text);
         self.line(if self.terminal { format!("\u{1b}[1m{text}\u{1b}[0m") } else { text }.as_bytes())
     }
 }
 
-/// Returns a step's name, and its script unless the name already shows all of it.
+/// Returns a step's name and the script lines to print below it. Omits a one-line script that the name
+/// already shows.
 fn name_and_script(step: &StepSpec) -> (String, Vec<&str>) {
     let script = match &step.action {
-        // The log itself has the other scripts.
+        // Skip scripts that the job's log already shows with their expressions evaluated.
         Action::Run { script, .. } if !workflow::steps::shows_values(script) => {
             script.trim_end().lines().collect()
         }
@@ -144,20 +145,20 @@ impl Sink for JobOutput {
     }
 }
 
-/// Removes complete lines from `rest` and passes them to `each`. Lines that are too long are passed in parts.
+/// Removes complete lines from `rest` and passes them to `each`. Splits lines that exceed `MAX_LINE_BYTES`.
 fn take_lines(rest: &mut Vec<u8>, mut each: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut begin = 0;
     loop {
         let left = &rest[begin..];
-        let part = &left[..left.len().min(MAX_LINE)];
+        let part = &left[..left.len().min(MAX_LINE_BYTES)];
         match part.iter().position(|byte| *byte == b'\n') {
             Some(end) => {
                 each(&part[..end])?;
                 begin += end + 1;
             }
-            None if part.len() == MAX_LINE => {
+            None if part.len() == MAX_LINE_BYTES => {
                 each(part)?;
-                begin += MAX_LINE;
+                begin += MAX_LINE_BYTES;
             }
             None => break,
         }
@@ -166,11 +167,11 @@ fn take_lines(rest: &mut Vec<u8>, mut each: impl FnMut(&[u8]) -> Result<(), Fail
     Ok(())
 }
 
-/// Returns a line that is safe for a terminal, without text that a carriage return overwrote.
+/// Strips terminal control sequences except colours, and drops text that a carriage return would overwrite.
 fn for_terminal(line: &[u8]) -> String {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     let line = line.rsplit(|byte| *byte == b'\r').next().unwrap_or_default();
-    let mut screen = Screen::default();
+    let mut screen = TerminalFilter::default();
     let mut text = screen.push(line);
     text.push_str(screen.end().trim_end_matches('\n'));
     text
@@ -182,7 +183,7 @@ mod tests {
 
     #[test]
     fn lines_come_whole_however_they_are_cut_and_none_is_endless() {
-        let long = "x".repeat(MAX_LINE + 1);
+        let long = "x".repeat(MAX_LINE_BYTES + 1);
         let text = format!("one\n\n{long}\nlast");
         for size in [4093, 4096, text.len()] {
             let (mut rest, mut found) = (Vec::new(), Vec::new());
@@ -194,7 +195,7 @@ mod tests {
                 })
                 .unwrap();
             }
-            assert_eq!(found, [3, 0, MAX_LINE, 1], "in pieces of {size} bytes");
+            assert_eq!(found, [3, 0, MAX_LINE_BYTES, 1], "in pieces of {size} bytes");
             assert_eq!(rest, b"last");
         }
     }

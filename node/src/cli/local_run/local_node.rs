@@ -1,6 +1,6 @@
-//! Runs a cluster of one normal node in this process, with a temporary directory.
+//! Runs a temporary single-node cluster in this process for a local run.
 //!
-//! Removes its containers, networks and volumes at the end.
+//! Stopping the node also removes its containers, networks, volumes and directory.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -20,53 +20,52 @@ use crate::config::{self, Config};
 use crate::server::Server;
 
 const NODE_NAME: &str = "local";
-/// Time limit for the node to become its own leader.
+/// Timeout for the node to elect itself and become ready for jobs.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Labels that the node always has: the usual ones for Linux in workflows.
+/// The common Linux `runs-on` labels, which the local node always offers.
 const LABELS: [&str; 7] =
     ["self-hosted", "linux", "ubuntu-latest", "ubuntu-26.04", "ubuntu-24.04", "ubuntu-22.04", "ubuntu-slim"];
 /// Additional labels on an Arm machine.
 const ARM_LABELS: [&str; 3] = ["ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"];
-/// Time limit for the node to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for removing containers, networks and volumes, including retries.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Number of checks in a row that must find nothing at the engine. A container that the node
-/// requested just before it stopped may appear late.
+/// Cleanup is done once this many consecutive checks find nothing left in Docker. One check is not enough: a
+/// container that the node requested just before stopping can appear late.
 const REQUIRED_EMPTY_CHECKS: u32 = 2;
-/// Size of a log segment in MiB. Such a short-lived node needs no more.
+/// Raft log segment size in MiB. Small, because the node lives for only one run.
 const LOG_SEGMENT_MIB: u64 = 4;
-/// The least memory of a job that names no resources, if the machine has that much.
+/// Minimum memory for a job that requests no resources. The number of slots is reduced to provide it.
 const MIN_JOB_MEMORY_MIB: u32 = 4096;
 
 pub struct LocalNode {
     handle: NodeHandle,
     server: Server,
     leftovers: Leftovers,
-    /// The lock that marks the run as alive.
+    /// Holds the lock on the run's directory, so that other processes do not clean it up as abandoned.
     _alive: File,
 }
 
-/// What a run needs from its node.
+/// Cloneable access to the local node's API client and store.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub client: Client,
     pub store: Store,
-    /// A path for sources, removed with the node. It does not exist yet.
+    /// Where to create the source snapshot. The path does not exist yet, and is removed with the node.
     pub sources: PathBuf,
 }
 
-/// What a node leaves behind: its directory, and what it has at the engine.
+/// The resources to clean up after a local node: its directory and its Docker objects.
 pub struct Leftovers {
     node: NodeId,
     engine: Option<DockerExecutor>,
     dir: PathBuf,
 }
 
-/// Fails if there is no engine. Makes containers run as this process's user, unless this is root, the engine
-/// is rootless or a user is configured.
+/// Fails if Docker is unavailable. Also sets `runner.user` to the current user, unless it is already set, the
+/// current user is root, or Docker is rootless.
 pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
     if config.runner.executor == config::Executor::Fake {
         return Ok(());
@@ -86,14 +85,15 @@ pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
 }
 
 impl LocalNode {
-    /// Starts the node. Uses the job settings of the configuration, and adds the labels in `images`.
+    /// Starts the node with the job settings from `config`. `images` lists extra labels for the node, each
+    /// with an optional default image.
     pub async fn start(mut config: Config, images: &[(String, Option<String>)]) -> Result<Self, Failure> {
         let temporary = std::env::temp_dir();
         let created = abandoned::create_run_dir(&temporary);
         let (dir, alive) = created.map_err(|source| Error::Directory { path: temporary, source })?;
         configure_single_node(&mut config, dir.path())?;
         if config.runner.reachable.is_empty() {
-            // It is the user's own machine, and jobs may need the services on it.
+            // Let jobs reach every address: this is the user's own machine, and jobs may need its services.
             config.runner.reachable.push("*".to_owned());
         }
         let (known, more) = (config.runner.images.keys().cloned().collect::<Vec<_>>(), images);
@@ -108,7 +108,7 @@ impl LocalNode {
         let server = Server::start(&config).await?;
         let store = server.store.clone();
         let mut applied = store.applied();
-        // The node announces its traits once the cluster has agreed on the release. Jobs depend on both.
+        // Jobs need both the cluster's agreed release and the node's properties, which it announces later.
         let is_ready =
             |_: &_| store.state().release >= Release::current() && !store.state().traits.is_empty();
         let ready = tokio::time::timeout(STARTUP_TIMEOUT, applied.wait_for(is_ready)).await;
@@ -144,7 +144,7 @@ impl LocalNode {
 }
 
 impl Leftovers {
-    /// Finds the leftovers of a dead run by its directory.
+    /// Identifies a killed run's resources from the node id that is stored in its directory.
     pub fn from_dir(dir: PathBuf, executor: &config::Executor) -> Result<Self, Failure> {
         let node = raft_store::identity::load_or_create(&LocalDisk, &dir.join(abandoned::DATA_DIR));
         let node = node.map_err(crate::server::Error::from)?;
@@ -157,8 +157,9 @@ impl Leftovers {
         let end = Instant::now() + CLEANUP_TIMEOUT;
         let mut empty_checks = 0;
         loop {
-            let tried = match tokio::time::timeout_at(end, self.clear_engine(&mut empty_checks)).await {
-                // The directory goes last, because a later run finds the rest by it. A large build takes long to delete.
+            let tried = match tokio::time::timeout_at(end, self.remove_docker_objects(&mut empty_checks)).await {
+                // Remove the directory last: a later cleanup needs its node id to find the containers. This
+                // step has no timeout, because deleting a large build is slow.
                 Ok(Ok(())) => self.remove_directory().await,
                 Ok(failed) => failed,
                 Err(_) => Err(format!("timed out after {} s", CLEANUP_TIMEOUT.as_secs())),
@@ -171,8 +172,9 @@ impl Leftovers {
         }
     }
 
-    /// `empty_checks` counts the checks in a row that found nothing.
-    async fn clear_engine(&self, empty_checks: &mut u32) -> Result<(), String> {
+    /// Removes the node's Docker objects. Fails if any were still there, so that the caller retries.
+    /// `empty_checks` counts the consecutive checks that found nothing.
+    async fn remove_docker_objects(&self, empty_checks: &mut u32) -> Result<(), String> {
         while let (Some(engine), true) = (&self.engine, *empty_checks < REQUIRED_EMPTY_CHECKS) {
             if *empty_checks > 0 {
                 tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
@@ -189,14 +191,14 @@ impl Leftovers {
 
     async fn remove_directory(&self) -> Result<(), String> {
         let dir = self.dir.clone();
-        // Jobs can leave directories that are very deep or without permissions, which std cannot remove.
+        // `std::fs::remove_dir_all` fails on the very deep or unreadable directories that jobs can leave.
         let removed = tokio::task::spawn_blocking(move || remove_tree(&dir));
         let removed = removed.await.unwrap_or_else(|join| Err(std::io::Error::other(join)));
         removed.map_err(|error| error.to_string())
     }
 }
 
-/// Connects to the engine that has the node's containers, if there is one.
+/// Connects to Docker, or returns `None` if the fake executor is configured.
 fn connect_engine(node: NodeId, executor: &config::Executor) -> Result<Option<DockerExecutor>, Error> {
     match executor {
         config::Executor::Fake => Ok(None),
@@ -207,7 +209,7 @@ fn connect_engine(node: NodeId, executor: &config::Executor) -> Result<Option<Do
     }
 }
 
-/// Changes the configuration to that of a cluster of one in this directory.
+/// Rewrites the configuration for a single-node cluster in `dir`, and creates its certificates and keys.
 fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure> {
     let name = NODE_NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
     transport::ca::init(dir)?;
@@ -231,10 +233,11 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     config.storage = config::Storage::default();
     config.github_app = config::GithubApp::default();
     config.raft.log_segment_mib = LOG_SEGMENT_MIB;
-    // Fewer jobs at once are better than a build that is killed.
+    // Reduce the number of slots if memory is short, so that builds are not killed for lack of memory.
     let with_enough_memory = crate::wiring::capacity(&config.node).resources.memory_mib / MIN_JOB_MEMORY_MIB;
     config.node.slots = config.node.slots.min(u16::try_from(with_enough_memory).unwrap_or(u16::MAX).max(1));
-    // The start waits for the cluster to agree on this release, which is checked every second heartbeat.
+    // Use fast heartbeats to speed up startup, which waits for a release check that runs on every second
+    // heartbeat.
     config.raft.heartbeat_ms = 10;
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `troupe workflow run`: runs a workflow on this machine's Docker, without a cluster.
 //!
-//! It starts a cluster of one node in this process, just for this run, so that steps, services, caches and
-//! masks work as on any node.
+//! The command starts a temporary single-node cluster in this process, so that steps, services, caches and
+//! secret masking behave as on a real node.
 
 mod abandoned;
 mod artifacts;
@@ -52,8 +52,8 @@ pub struct Args {
     /// Run the workflow by hand with this input; can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = dispatches::parse_assignment)]
     input: Vec<(String, String)>,
-    /// Secret for the jobs, taken from the environment variable NAME unless a value is given; a value shows
-    /// in the list of processes. Can be repeated.
+    /// Secret for the jobs, taken from the environment variable NAME unless a value is given; a value is
+    /// visible in the process list. Can be repeated.
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = secrets::parse_option)]
     secret: Vec<secrets::SecretOption>,
     /// File with secrets, NAME=VALUE on each line; `-` is the standard input.
@@ -65,11 +65,12 @@ pub struct Args {
     /// Run only this job and the jobs that it needs.
     #[arg(long, value_name = "ID")]
     job: Option<String>,
-    /// Label that this machine offers, and the image for jobs that ask for it and name no image; can be
+    /// Extra label for this machine, optionally with the default image for jobs that use the label; can be
     /// repeated.
     #[arg(long, value_name = "LABEL[=IMAGE]", value_parser = parse_label)]
     label: Vec<(String, Option<String>)>,
-    /// Give each job a Docker engine of its own, to build images. With it, the workflow can become root on this machine.
+    /// Give each job its own Docker engine, to build images. This lets the workflow become root on this
+    /// machine.
     #[arg(long)]
     docker: bool,
     /// Copy artifacts into this folder, overwriting existing files.
@@ -90,7 +91,7 @@ fn parse_label(text: &str) -> Result<(String, Option<String>), String> {
     if is_valid { Ok((label.to_owned(), image)) } else { Err("expected LABEL or LABEL=IMAGE".to_owned()) }
 }
 
-/// Everything needed to start the run.
+/// The validated inputs of a local run.
 struct RunRequest {
     checkout: Checkout,
     event: Event,
@@ -120,7 +121,7 @@ pub async fn run(args: Args, json: bool) -> Result<u8, Failure> {
     run_and_stop(node, &args, request, &interrupts, json).await
 }
 
-/// Checks everything that the user asked for before anything starts.
+/// Validates the options and the workflow file before the node is started.
 async fn prepare(args: &Args, bytes: &[u8]) -> Result<RunRequest, Failure> {
     let secrets = secrets::collect(&args.secret, args.secret_file.as_deref())?;
     secrets.iter().for_each(|(name, value)| super::secrets::warn_if_short(name, value));
@@ -170,12 +171,12 @@ async fn run_and_stop(
     let ended = tokio::select! {
         ended = run_workflow(&handle, args, request, interrupts, to) => ended,
         error = node.failed() => Err(error),
-        // Do not wait for what still runs.
+        // On the second interrupt, stop waiting for the running jobs.
         () = interrupts.wait_for(2) => Ok(None),
     };
-    // Clean up whatever happened.
+    // Stop the node and clean up, even after an error or an interrupt.
     let stopped = node.stop().await;
-    // Print the result first: it holds even if something could not be removed.
+    // Print the run's result even if the cleanup failed.
     let code = match ended {
         Ok(Some(ended)) => print_result(&ended, json),
         Ok(None) => Err(Failure::Interrupted),
@@ -190,7 +191,8 @@ async fn run_and_stop(
     }
 }
 
-/// Runs everything from the sources to the artifacts. Returns `None` if interrupted before there was a run.
+/// Snapshots the sources, starts the run, follows it and copies its artifacts. Returns `None` if interrupted
+/// before the run was created.
 async fn run_workflow(
     node: &NodeHandle,
     args: &Args,
@@ -207,7 +209,7 @@ async fn run_workflow(
             output::notice("the run includes uncommitted changes");
         }
         let git_server = GitServer::open(dir).await?;
-        // Here the user has chosen the payload, so it may say which repository this is.
+        // The payload comes from the user, so it can be trusted to name the repository.
         let payload = workflow::contexts::payload(&event);
         let repository_field =
             |path: &[&str]| workflow::contexts::text_at(&payload, &[&["repository"], path].concat());
@@ -224,7 +226,7 @@ async fn run_workflow(
         let delivery = deliver(node, repo, event, &checkout.workflow).await?;
         Ok::<_, Failure>((wait_for_run(node, delivery).await?, git_server))
     };
-    // Keep the server running while jobs may fetch.
+    // Keep the git server alive until the run ends, because jobs fetch their sources from it.
     let (id, _port) = tokio::select! {
         created = created => created?,
         () = interrupts.wait_for(1) => return Ok(None),
@@ -247,7 +249,7 @@ async fn register(
     let body = dto::PutRepo {
         webhook_secret: Some(format!("{:032x}", rand::random::<u128>())),
         approve_forks: Some(false),
-        // The working tree is what is built.
+        // Build the working tree itself, not a merge with the pull request's base.
         builds_merge: Some(false),
         ..body
     };
@@ -263,7 +265,7 @@ async fn register(
     Ok(())
 }
 
-/// Stores the event as a delivery, as if a verified webhook had brought it.
+/// Commits the event as a delivery directly, bypassing the webhook endpoint.
 async fn deliver(
     node: &NodeHandle,
     repo: &RepoName,
@@ -291,8 +293,8 @@ async fn deliver(
     }
 }
 
-/// Waits for the delivery's run. Fails where a node would retry: the sources are on this machine, so retrying
-/// does not help.
+/// Waits until the delivery has been expanded, and returns its run. Fails on the first expansion error: the
+/// sources are local, so the node's retries would not help.
 async fn wait_for_run(node: &NodeHandle, id: DeliveryId) -> Result<RunId, Failure> {
     let mut applied = node.store.applied();
     loop {
@@ -342,7 +344,7 @@ fn print_result(ended: &FinishedRun, json: bool) -> Result<u8, Failure> {
     Ok(code)
 }
 
-/// Returns the jobs in the order in which they started. Those that did not start are last.
+/// Returns one table row per job, ordered by start time. Jobs that never started come last.
 fn job_rows<'a>(
     run: &'a RunView,
     stuck: &'a BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-//! Why the node of a local run cannot be started or removed.
+//! Errors from starting or cleaning up the temporary node of a local run.
 
 use std::path::PathBuf;
 

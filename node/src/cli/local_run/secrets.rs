@@ -5,7 +5,7 @@ use std::path::Path;
 use super::env_file;
 use crate::cli::{Failure, input};
 
-/// A secret from an option. Without a value, it is taken from the environment.
+/// A parsed `--secret` option. If it has no value, the environment variable of the same name is used.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretOption {
     name: String,
@@ -31,7 +31,8 @@ pub fn parse_option(text: &str) -> Result<SecretOption, String> {
     Ok(SecretOption { name: name.to_owned(), value })
 }
 
-/// Returns names in capitals with their values. Options override the file, and a later option an earlier one.
+/// Returns the secrets as upper-cased names with their values. Options override the file, and later options
+/// override earlier ones.
 pub fn collect(options: &[SecretOption], file: Option<&Path>) -> Result<Vec<(String, String)>, Failure> {
     let mut all = Vec::new();
     if let Some(path) = file {

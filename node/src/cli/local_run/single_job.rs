@@ -1,5 +1,5 @@
-//! Reduces a workflow file to one job and the jobs that it needs. The lines of other jobs become empty, so
-//! that line numbers in messages stay right.
+//! Reduces a workflow file to one job and its dependencies, for `--job`. The other jobs' lines are blanked
+//! out rather than removed, so that line numbers in messages stay correct.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use workflow::model::Workflow;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum ReduceError {
-    /// The file has no such job, only these.
+    /// The requested job does not exist. Holds the ids of the jobs that do.
     NoSuchJob(Vec<String>),
-    /// The jobs do not start on lines of their own.
+    /// The jobs do not each start on their own line, as happens in YAML flow style.
     FlowStyle,
 }
 
-/// Returns the text without the lines of jobs that `job` does not need.
+/// Blanks out all jobs in the workflow text except `job` and its transitive dependencies.
 pub fn reduce(text: &str, model: &Workflow, job: &str) -> Result<String, ReduceError> {
     let find = |id: &str| model.jobs.iter().find(|job| job.id.value == id);
     if find(job).is_none() {

@@ -1,5 +1,5 @@
-//! Makes a commit of the working tree as it is, with uncommitted changes and untracked files that are not
-//! ignored.
+//! Commits the current working tree for a local run, including uncommitted changes and untracked files that
+//! are not ignored.
 //!
 //! New objects go into a separate bare repository, which borrows the checkout's objects. The checkout's
 //! index, refs, stash and objects do not change.
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::checkout::{Checkout, Error};
 use crate::cli::git::Git;
 
-/// Author and committer of the commit, which never appears in a real history.
+/// Placeholder author and committer for the snapshot commit, which never enters the user's history.
 const COMMIT_IDENTITY: [(&str, &str); 4] = [
     ("GIT_AUTHOR_NAME", "troupe workflow run"),
     ("GIT_AUTHOR_EMAIL", "troupe@localhost"),
@@ -22,19 +22,21 @@ const COMMIT_IDENTITY: [(&str, &str); 4] = [
 #[derive(Debug, Clone)]
 pub struct Snapshot {
     pub dir: PathBuf,
-    /// The checked-out commit if nothing has changed since, else a new one.
+    /// The checkout's `HEAD` if the working tree is clean and the clone is not shallow, otherwise a new
+    /// commit.
     pub commit: String,
 }
 
-/// A file whose text replaces that in the checkout.
+/// Contents to commit in place of a file in the working tree. `--job` uses this for the reduced workflow.
 #[derive(Debug, Clone)]
 pub struct Replacement {
     pub path: String,
     pub text: Vec<u8>,
 }
 
-/// Creates the snapshot in `dir`, which must not exist yet. It includes the checkout's branches and tags, and
-/// the branches of its origin that it knows. `git_ref` and the checked-out branch point to the commit.
+/// Creates the snapshot repository in `dir`, which must not exist yet. Copies the checkout's branches, tags
+/// and remote-tracking branches of `origin`. Points `git_ref` and the checked-out branch at the snapshot
+/// commit.
 pub async fn take(
     checkout: &Checkout,
     dir: &Path,
@@ -48,7 +50,7 @@ pub async fn take(
     };
     let (objects, index) = (path("objects").await?, path("index").await?);
     let format = own.run(&["rev-parse", "--show-object-format"]).await?;
-    // A shallow clone lacks older objects, so nobody could fetch its history: leave it out.
+    // Omit the history of a shallow clone. Its older objects are missing, so fetching it would fail.
     let shallow = own.run(&["rev-parse", "--is-shallow-repository"]).await? == "true";
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
     let format = format!("--object-format={format}");
@@ -81,7 +83,7 @@ pub async fn take(
     let commit = create_commit(&git, checkout, &tree, shallow).await?;
 
     let own_refs = [git_ref, &checkout.git_ref];
-    let known = if shallow { String::new() } else { known_refs(&own).await? };
+    let known = if shallow { String::new() } else { list_refs(&own).await? };
     let refs = merge_refs(&known, &own_refs, &commit);
     let mut packed = String::new();
     for (name, id) in refs {
@@ -106,15 +108,15 @@ async fn create_commit(git: &Git, checkout: &Checkout, tree: &str, shallow: bool
     Ok(git.run(&args).await?)
 }
 
-/// Lists the branches, the tags and the origin's branches as `OBJECT REF`.
-async fn known_refs(own: &Git) -> Result<String, Error> {
+/// Lists the local branches, tags and remote-tracking branches of `origin`, one `OBJECT REF` per line.
+async fn list_refs(own: &Git) -> Result<String, Error> {
     let format = "--format=%(objectname) %(refname)";
     Ok(own.run(&["for-each-ref", format, "refs/heads", "refs/tags", "refs/remotes/origin"]).await?)
 }
 
-/// Returns the refs of the snapshot: `own` at the commit, then those of the checkout, then those that only
-/// the origin has. Leaves out a ref that conflicts with an earlier one, since a repository with both cannot
-/// be fetched.
+/// Builds the snapshot's refs. In order of precedence: the refs in `own`, pointed at `commit`; the checkout's
+/// branches and tags; and branches that exist only on `origin`. Skips a ref that conflicts with an earlier
+/// one, because git cannot fetch from a repository that has both.
 fn merge_refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
     let mut refs = BTreeMap::new();
     let mut add = |name: &str, id: &str| {
@@ -145,7 +147,7 @@ fn refs_conflict(one: &str, other: &str) -> bool {
     within(one, other) || within(other, one)
 }
 
-/// Quotes a directory for git's list of them, so that a colon in it does not end it.
+/// Quotes a path for `GIT_ALTERNATE_OBJECT_DIRECTORIES`, where an unquoted colon separates entries.
 fn quote_path(path: &str) -> String {
     let mut quoted = String::from('"');
     for c in path.chars() {

@@ -1,4 +1,4 @@
-//! The event that a local run is for: one from a file, a dispatch, or a push of what is checked out.
+//! Builds the event that triggers a local run: from a file, as a manual dispatch, or as a push of `HEAD`.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use workflow::model::Workflow;
 use super::checkout::Checkout;
 use crate::cli::{Failure, event_file};
 
-/// Longest title, in characters.
-const MAX_TITLE: usize = 200;
+/// The commit subject is truncated to this many characters for the run's title.
+const MAX_TITLE_CHARS: usize = 200;
 
-/// Returns the event without its commit, which does not exist yet.
+/// Builds the triggering event. `with_commit` fills in the commit later, once the snapshot exists.
 pub fn event(
     file: Option<&Path>,
     inputs: &[(String, String)],
@@ -52,7 +52,7 @@ pub fn event(
     Ok(event)
 }
 
-/// Returns the number of a pull request from a forge's payload.
+/// Returns the pull request number from a forge's payload, or 1 if the payload has none.
 fn pull_request_number(payload: &str) -> u64 {
     let payload: Value = serde_json::from_str(payload).unwrap_or_default();
     let explicit = [&payload["number"], &payload["pull_request"]["number"]];
@@ -66,10 +66,10 @@ fn dispatch_event(inputs: &[(String, String)], checkout: &Checkout) -> Event {
     Event { payload: payload.to_string(), ..Event::new(EventKind::WorkflowDispatch) }
 }
 
-/// Adds the commit and its message to the event.
+/// Sets the event's commit and title, and generates a push payload if the event has no payload.
 #[must_use]
 pub fn with_commit(event: Event, checkout: &Checkout, commit: &str, message: &str) -> Event {
-    let title = message.lines().next().unwrap_or_default().chars().take(MAX_TITLE).collect();
+    let title = message.lines().next().unwrap_or_default().chars().take(MAX_TITLE_CHARS).collect();
     let payload = match event.payload.as_str() {
         "" => push_payload(&event, checkout, commit, message).to_string(),
         explicit => explicit.to_owned(),
@@ -77,7 +77,7 @@ pub fn with_commit(event: Event, checkout: &Checkout, commit: &str, message: &st
     Event { commit: commit.to_owned(), title, payload, ..event }
 }
 
-/// Builds a forge's payload for a push, as far as the checkout has the data.
+/// Builds a minimal forge-style push payload from the checkout.
 fn push_payload(event: &Event, checkout: &Checkout, commit: &str, message: &str) -> Value {
     let branch = checkout.default.trim_start_matches("refs/heads/");
     let name = checkout.name.as_str();

@@ -1,4 +1,4 @@
-//! Finds the jobs that this machine can never run.
+//! Finds the jobs of a local run that this machine can never run, for example because of a missing label.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,16 @@ use domain::{
     ClusterState, HoldReason, Job, JobForm, JobId, JobState, Node, RunId, WaitExplainer, WaitReason,
 };
 
-/// The jobs of a run that this machine cannot run.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UnrunnableJobs {
-    /// The reason for each such job, by the job's key.
+    /// Maps each unrunnable job's key to the reason.
     pub why: BTreeMap<String, String>,
-    /// True if other jobs run or will run.
+    /// True if some other job is running or can still start.
     pub has_runnable_jobs: bool,
 }
 
 impl UnrunnableJobs {
-    /// True when nothing else is left to run, so that the run would never finish.
+    /// Returns true if only unrunnable jobs are left, so that the run would never finish.
     #[must_use]
     pub fn blocks_run(&self) -> bool {
         !self.why.is_empty() && !self.has_runnable_jobs
@@ -37,7 +36,8 @@ pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
             (JobState::Queued | JobState::Placed | JobState::Running | JobState::Deciding, _) => {
                 stuck.has_runnable_jobs = true;
             }
-            // Any other hold is caused by another job, which is counted separately.
+            // A job in retry backoff will run later. Any other hold depends on another job, which this loop
+            // checks separately.
             (JobState::Held, _) => {
                 stuck.has_runnable_jobs |= state.hold_reason(id) == Some(HoldReason::Backoff)
             }
@@ -47,7 +47,7 @@ pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
     stuck
 }
 
-/// Returns why the node can never run the job, or `None` if it can.
+/// Explains which labels, CPU, memory or slots the node lacks for the job. Returns `None` if it lacks none.
 fn missing_capacity(job: &Job, node: &Node) -> Option<String> {
     if !matches!(job.form, JobForm::Job) {
         return None;
@@ -74,7 +74,8 @@ fn missing_capacity(job: &Job, node: &Node) -> Option<String> {
     (node.capacity.slots == 0).then(|| "node.slots is 0, so this machine runs no jobs".to_owned())
 }
 
-/// Returns what the node lacks besides labels, CPUs and memory, or `None` if the job only has to wait.
+/// Explains a wait caused by the node's attributes, taints, disk or devices. Returns `None` for all other
+/// reasons to wait.
 fn unmet_requirement(reason: WaitReason) -> Option<String> {
     let (what, keys) = match reason {
         WaitReason::NoMatch { expression } => {

@@ -1,4 +1,4 @@
-//! Passes on only the lines that match a pattern.
+//! Implements `--grep`: a log sink that forwards only the lines matching a pattern.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -9,8 +9,8 @@ use regex::bytes::Regex;
 use super::super::Failure;
 use super::sink::Sink;
 
-/// Longer lines are searched in parts.
-const MAX_LINE: usize = 1 << 20;
+/// Lines longer than this many bytes are split, and each part is matched separately.
+const MAX_LINE_BYTES: usize = 1 << 20;
 
 pub struct Grep {
     pattern: Regex,
@@ -23,14 +23,14 @@ pub struct Grep {
 }
 
 impl Grep {
-    /// Sets `found` when a line matches.
+    /// Creates a filter that forwards matching lines to `to` and sets `found` on the first match.
     pub fn new(pattern: Regex, to: Box<dyn Sink>, found: Rc<Cell<bool>>) -> Self {
         Self { pattern, to, found, now: Cell::default(), line: RefCell::default(), start: Cell::default() }
     }
 
     fn end_line(&self, line: &mut Vec<u8>) -> Result<(), Failure> {
         line.pop_if(|last| *last == b'\n');
-        // People search for what they see, and compilers put colours in the middle of `error: ...`.
+        // Strip colour codes before matching, because compilers put them in the middle of `error: ...`.
         if let Some((attempt, offset, time)) = self.start.take()
             && self.pattern.is_match(&common::ansi::strip(line.strip_suffix(b"\r").unwrap_or(line)))
         {
@@ -51,7 +51,7 @@ impl Sink for Grep {
             self.start.update(|start| start.or(Some((attempt, offset, self.now.get()))));
             line.extend_from_slice(part);
             offset += part.len() as u64;
-            if part.ends_with(b"\n") || line.len() >= MAX_LINE {
+            if part.ends_with(b"\n") || line.len() >= MAX_LINE_BYTES {
                 self.end_line(&mut line)?;
             }
         }

@@ -20,21 +20,21 @@ use api::dto::{AttemptView, StepEvent};
 use api::operations::jobs::GetAttempt;
 use api::operations::logs::ReadLog;
 
-/// Reads the output of attempts and writes it to a sink.
 pub struct LogReader {
     client: Client,
     sink: Box<dyn Sink>,
     selection: LogSelection,
-    /// The last job whose start was found. Its later attempts are new, and are written from their first line.
+    /// The last job for which the server sent a start offset. `--tail` is not applied to that job again, so
+    /// its later attempts are printed from their first line.
     started: Cell<Option<JobId>>,
-    /// Step events already written: attempt, step, and whether the step had ended.
+    /// Step events that were already written, as (attempt, step number, whether the step had ended).
     steps: RefCell<BTreeSet<(AttemptId, u32, bool)>>,
 }
 
 enum StreamEnd {
-    /// The server ended it: either everything was sent, or the server stops while the attempt continues.
+    /// The server closed the stream, either because it sent everything or because it is shutting down.
     Closed,
-    /// The node has no output of the attempt, or is gone.
+    /// The attempt's node has no output for it, or the node is lost.
     NoOutput,
 }
 
@@ -50,18 +50,18 @@ impl LogReader {
         }
     }
 
-    /// Reads only a part of each log.
+    /// Restricts the output with the `--step`, `--since`, `--tail` and `--timestamps` options.
     #[must_use]
     pub fn with_selection(self, selection: LogSelection) -> Self {
         Self { selection, ..self }
     }
 
-    /// Finishes the output before something else is written to the same place.
+    /// Flushes the sink. Call this before printing anything else to the same stream.
     pub fn end(&self) -> Result<(), Failure> {
         self.sink.end()
     }
 
-    /// Writes the output that exists now.
+    /// Writes the attempt's existing output from byte `from`, without waiting for more.
     pub async fn print(&self, attempt: AttemptId, from: u64) -> Result<(), Failure> {
         let mut offset = from;
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
@@ -78,8 +78,8 @@ impl LogReader {
                     }
                     written => return written,
                 },
-                // Before the first byte, let the caller decide; after it, only the rest is missing, so try
-                // again.
+                // If nothing was printed yet, return the error to the caller. Otherwise retry temporary
+                // failures to get the rest of the output.
                 Err(failure) if offset == from || !failure.is_temporary() => return Err(failure),
                 Err(failure) => backoff.wait(failure).await?,
             }
@@ -90,7 +90,7 @@ impl LogReader {
         self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
     }
 
-    /// Writes one answer. A node of release 0.1 sends text instead of events.
+    /// Writes one response to the sink and advances `offset`. Release 0.1 sends plain text instead of events.
     async fn write(&self, attempt: AttemptId, response: Response, offset: &mut u64) -> Result<(), Failure> {
         let kind = response.headers().get(CONTENT_TYPE);
         let is_text = !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
@@ -118,15 +118,14 @@ impl LogReader {
 
     /// Writes the output until the attempt is finished, and returns the finished attempt.
     ///
-    /// If the attempt's node is away, waits until the cluster decides whether the attempt continues or is
-    /// lost.
+    /// If the attempt's node is unreachable, waits until the node returns or the attempt is declared lost.
     pub async fn follow(&self, attempt: AttemptId, from: u64) -> Result<AttemptView, Failure> {
         let mut offset = from;
         let mut view = self.fetch_attempt(attempt).await?;
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
         loop {
             let before = offset;
-            // A stream that starts after the attempt's end sees all output there will ever be.
+            // If the attempt had finished before this stream opened, the stream returns its complete output.
             let was_finished = view.outcome.is_some();
             let pass = self.read_stream(attempt, &mut offset).await;
             if offset > before {
@@ -136,7 +135,7 @@ impl LogReader {
                 Err(failure) if failure.is_output_unreachable() => {
                     view = self.fetch_attempt(attempt).await?;
                     match view.outcome.as_deref() {
-                        // The node is gone for good, or does not answer.
+                        // The lost attempt's node is still unreachable, so give up on its output.
                         Some("lost") if was_finished => StreamEnd::NoOutput,
                         Some("lost") => continue,
                         outcome => {
@@ -167,7 +166,7 @@ impl LogReader {
                 return Ok(view);
             }
             if view.outcome.is_none() {
-                self.wait_for_change(attempt).await?;
+                self.wait_for_run_change(attempt).await?;
                 view = self.fetch_attempt(attempt).await?;
             }
         }
@@ -184,11 +183,12 @@ impl LogReader {
         }
     }
 
-    /// Waits until the run changes, unless the attempt has finished.
-    async fn wait_for_change(&self, attempt: AttemptId) -> Result<(), Failure> {
+    /// Waits for the run's next state change. Returns at once if the attempt has already finished.
+    async fn wait_for_run_change(&self, attempt: AttemptId) -> Result<(), Failure> {
         let mut events =
             RunStream::new(&self.client, attempt.job.run, ReconnectPolicy::default(), to_stderr());
-        // The first event is the run as it is. Check the attempt after it, so that no change is missed.
+        // The first event is the run's current state. Check the attempt only after receiving it, so that no
+        // change is missed in between.
         let run = events.next().await?;
         if run.outcome.is_none() && self.fetch_attempt(attempt).await?.outcome.is_none() {
             events.next().await?;
@@ -196,12 +196,12 @@ impl LogReader {
         Ok(())
     }
 
-    /// Writes the output from one stream.
+    /// Opens a log stream at `offset` and writes its output until the stream ends.
     async fn read_stream(&self, attempt: AttemptId, offset: &mut u64) -> Result<StreamEnd, Failure> {
         let operation = ReadLog { follow: Some(true), ..self.log_operation(attempt, *offset) };
         let mut follow = EventStream::new(&self.client, &operation, ReconnectPolicy::default(), to_stderr())
             .fail_if_output_unreachable();
-        // `Last-Event-ID` would override `tail`.
+        // Do not send `Last-Event-ID` together with `tail`, because the header would take precedence.
         if *offset > 0 && self.selection.tail.is_none() {
             follow = follow.after(*offset);
         }
@@ -218,7 +218,7 @@ impl LogReader {
         }
     }
 
-    /// Writes what is new in an event.
+    /// Passes a log event to the sink, skipping bytes and step events that were already written.
     fn handle_event(&self, attempt: AttemptId, event: &Event, offset: &mut u64) -> Result<(), Failure> {
         let number = || event.data.parse::<u64>().map_err(|error| self.client.bad_answer(error.to_string()));
         match event.kind.as_str() {
@@ -234,7 +234,7 @@ impl LogReader {
                     return Err(self.client.bad_answer(why));
                 }
                 *offset = begin.max(*offset);
-                // A piece may start before the requested offset.
+                // A chunk may start before `offset`. Skip the bytes that were already written.
                 let known = ((*offset - begin) as usize).min(bytes.len());
                 if known < bytes.len() {
                     self.sink.put(attempt, *offset, &bytes[known..])?;
@@ -255,7 +255,7 @@ impl LogReader {
         Ok(())
     }
 
-    /// Returns an event's offset and bytes. The event's id is the offset after them.
+    /// Decodes an output event into its start offset and bytes. The event's id is the end offset.
     fn decode_output(&self, event: &Event) -> Result<(u64, Vec<u8>), Failure> {
         let bytes =
             STANDARD.decode(&event.data).map_err(|error| self.client.bad_answer(error.to_string()))?;

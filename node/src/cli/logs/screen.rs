@@ -1,4 +1,4 @@
-//! Makes the output of jobs safe for a terminal: keeps colours and removes everything else that controls it.
+//! Makes job output safe for a terminal: keeps colour codes and removes all other control sequences.
 //!
 //! Only for terminals: files and pipes get every byte unchanged.
 
@@ -6,55 +6,56 @@ use common::ansi::{Scanner, Token};
 
 use super::super::table::is_terminal_control;
 
-/// Longest colour sequence to accept.
-const MAX_COLOURS: usize = 64;
+/// Maximum length in bytes of a colour sequence's parameters. Longer sequences are dropped.
+const MAX_COLOUR_PARAMS_BYTES: usize = 64;
 
-/// Converts bytes, in pieces of any size, to text that is safe to write to a terminal.
+/// A streaming filter that converts job output to terminal-safe text. Input may be split at any byte.
 #[derive(Debug)]
-pub struct Screen {
+pub struct TerminalFilter {
     scanner: Scanner,
-    /// The first bytes of an incomplete character.
+    /// The bytes of an incomplete UTF-8 character at the end of the previous chunk.
     partial: Vec<u8>,
     coloured: bool,
     /// True while the last line has no newline.
     open: bool,
 }
 
-impl Default for Screen {
+impl Default for TerminalFilter {
     fn default() -> Self {
         let (partial, coloured, open) = Default::default();
         Self { scanner: Scanner::for_terminal(), partial, coloured, open }
     }
 }
 
-impl Screen {
-    /// Returns the text to write for these bytes.
+impl TerminalFilter {
+    /// Filters the next chunk of output and returns the text to print.
     pub fn push(&mut self, bytes: &[u8]) -> String {
         self.partial.extend_from_slice(bytes);
         let bytes = std::mem::take(&mut self.partial);
         let mut out = String::with_capacity(bytes.len());
         for chunk in bytes.utf8_chunks() {
-            chunk.valid().chars().for_each(|c| self.character(c, &mut out));
+            chunk.valid().chars().for_each(|c| self.push_char(c, &mut out));
             let bad = chunk.invalid();
             if bad.is_empty() {
                 continue;
             }
-            // Only at the very end can a character be incomplete rather than invalid.
+            // Invalid bytes at the end of the input may be the start of a character that the next chunk
+            // completes.
             let at_end = bad.as_ptr_range().end == bytes.as_ptr_range().end;
             if at_end && std::str::from_utf8(bad).is_err_and(|error| error.error_len().is_none()) {
                 self.partial = bad.to_vec();
             } else {
-                self.character('\u{fffd}', &mut out);
+                self.push_char('\u{fffd}', &mut out);
             }
         }
         out
     }
 
-    /// Returns the text that ends the output: resets the colour and ends the last line.
+    /// Returns the text to print after the last chunk: a colour reset and a final newline, where needed.
     pub fn end(&mut self) -> String {
         let mut out = String::new();
         if !std::mem::take(&mut self.partial).is_empty() {
-            self.character('\u{fffd}', &mut out);
+            self.push_char('\u{fffd}', &mut out);
         }
         self.scanner = Scanner::for_terminal();
         if std::mem::take(&mut self.coloured) {
@@ -66,7 +67,7 @@ impl Screen {
         out
     }
 
-    fn character(&mut self, c: char, out: &mut String) {
+    fn push_char(&mut self, c: char, out: &mut String) {
         self.scanner.advance(c, |token| match token {
             Token::Char(c) => {
                 out.push(if is_terminal_control(c) && !matches!(c, '\n' | '\r' | '\t') {
@@ -76,7 +77,7 @@ impl Screen {
                 });
                 self.open = c != '\n';
             }
-            Token::Csi { action: b'm', raw_params, .. } if raw_params.len() <= MAX_COLOURS => {
+            Token::Csi { action: b'm', raw_params, .. } if raw_params.len() <= MAX_COLOUR_PARAMS_BYTES => {
                 self.coloured = true;
                 out.extend(["\u{1b}[", raw_params, "m"]);
             }
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     fn shown(pieces: &[&[u8]]) -> String {
-        let mut screen = Screen::default();
+        let mut screen = TerminalFilter::default();
         let text: String = pieces.iter().map(|piece| screen.push(piece)).collect();
         text + &screen.end()
     }

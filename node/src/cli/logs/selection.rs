@@ -1,4 +1,4 @@
-//! The options that select a part of a log, and the query that asks for it.
+//! The command-line options that select part of a log, and their conversion to an API request.
 
 use api::operations::logs::ReadLog;
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
@@ -10,7 +10,7 @@ pub struct LogSelection {
     /// Print only this step: its number from 1, its name, or a part of its name.
     #[arg(long, value_name = "STEP")]
     pub step: Option<String>,
-    /// Print only what was written since then: an age such as 10m or 1h30m, or a time such as 14:05,
+    /// Print only output written since this time: an age such as 10m or 1h30m, or a time such as 14:05,
     /// "2026-01-31 14:05" or 2026-01-31T13:05:00Z. A time without a zone is local.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = |text: &str| parse_since(text, &Local::now()))]
     pub since: Option<u64>,
@@ -28,7 +28,8 @@ impl LogSelection {
         self.step.is_some() || self.since.is_some()
     }
 
-    /// Only the first request for a job asks for its last lines. Later ones continue at `from`.
+    /// Builds the request for an attempt's log. `--tail` applies only to a job's first request; later
+    /// requests resume at `from`.
     pub fn to_operation(&self, attempt: AttemptId, from: u64, is_first: bool) -> ReadLog {
         ReadLog {
             job: attempt.job.to_string(),
@@ -46,7 +47,7 @@ impl LogSelection {
 /// Parses an age or a time into milliseconds since 1970.
 fn parse_since<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<u64, String> {
     let text = text.trim();
-    // Numbers this large are timestamps from `date +%s` or the API, not ages of over 30 years.
+    // Treat very large numbers as Unix timestamps in milliseconds or seconds, not as ages of over 30 years.
     match text.parse::<u64>() {
         Ok(millis @ 1_000_000_000_000..) => return Ok(millis),
         Ok(seconds @ 1_000_000_000..) => return Ok(seconds * 1000),

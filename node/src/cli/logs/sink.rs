@@ -1,4 +1,4 @@
-//! Where output goes: unchanged, made safe for a terminal, or as JSON.
+//! Writes job output to stdout: unchanged, filtered for a terminal, or as JSON.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Write as _};
@@ -10,14 +10,14 @@ use common::duration;
 use domain::AttemptId;
 use serde_json::json;
 
-use super::screen::Screen;
+use super::screen::TerminalFilter;
 use crate::cli::{Failure, output, table};
 use api::dto::StepEvent;
 use api::logs::text::{LineTimestamper, timestamp};
 
 /// Receives the output of attempts, in order.
 pub trait Sink {
-    /// Writes the bytes at an offset of an attempt's output.
+    /// Writes a chunk of an attempt's output. `offset` is the chunk's byte position in the log.
     fn put(&self, attempt: AttemptId, offset: u64, bytes: &[u8]) -> Result<(), Failure>;
 
     /// Sets the time of the output that follows, in milliseconds since 1970.
@@ -28,19 +28,19 @@ pub trait Sink {
         Ok(())
     }
 
-    /// Finishes the output before something else is written.
+    /// Flushes buffered output. Called before anything else is printed to the same stream.
     fn end(&self) -> Result<(), Failure>;
 }
 
-/// Returns the sink for the standard output: JSON objects with `json`, else bytes, made safe if it is a
-/// terminal and not `raw`. Each piece of bytes comes after the `label`.
+/// Returns the sink for stdout. It writes JSON lines with `json`, and otherwise text with `label` before each
+/// chunk. Text for a terminal is filtered unless `raw` is set.
 #[must_use]
 pub fn for_stdout(json: bool, raw: bool, label: Rc<RefCell<String>>) -> Box<dyn Sink> {
     if json {
         return Box::<JsonSink>::default();
     }
     let terminal = std::io::stdout().is_terminal();
-    // With `troupe logs | less`, step headings would reach the terminal while the output goes to the pager.
+    // Hide step headings if only stderr is a terminal. In `troupe logs | less`, they would bypass the pager.
     let shows_steps = terminal || !std::io::stderr().is_terminal();
     Box::new(TextSink {
         screen: (terminal && !raw).then(RefCell::default),
@@ -79,13 +79,13 @@ impl Sink for JsonSink {
 
 #[derive(Default)]
 struct TextSink {
-    screen: Option<RefCell<Screen>>,
+    screen: Option<RefCell<TerminalFilter>>,
     label: Rc<RefCell<String>>,
     now: Cell<Option<u64>>,
     stamps: RefCell<LineTimestamper>,
     within_line: Cell<bool>,
     shows_steps: bool,
-    /// The step that started last, and when.
+    /// The attempt, step number and time of the last step event, used to compute a step's duration.
     started: Cell<Option<(AttemptId, u32, u64)>>,
 }
 
@@ -114,7 +114,7 @@ impl Sink for TextSink {
         let started = self.started.replace(Some((attempt, event.step, event.at)));
         let started = started.filter(|(of, step, _)| (*of, *step) == (attempt, event.step));
         if self.shows_steps {
-            // Both streams may go to one file.
+            // Start the heading on a new line, because stdout and stderr may go to the same file.
             let newline = if self.within_line.take() { "\n" } else { "" };
             let heading = table::sanitize(&heading(event, started.map(|(.., at)| at)));
             let _ignored = writeln!(std::io::stderr(), "{newline}{heading}");

@@ -11,10 +11,12 @@ use api::operations::run_list::ListRuns;
 use api::page;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A commit that was built on another branch may never be built on this one.
+/// Caps the wait for a run on the current branch if the commit already has runs on another branch. The commit
+/// may never be built again.
 const MAX_WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
 
-/// Returns at least one run, oldest first. Waits up to `wait` for the forge to report a push.
+/// Returns the runs of the `HEAD` commit, oldest first. Waits up to `wait` for the forge's webhook to start a
+/// run, and fails if there is none.
 pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, Failure> {
     let git = Git::in_dir(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
@@ -40,21 +42,23 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     Ok(relevant_runs(found))
 }
 
-/// After a fast-forward, the finished runs of another branch say nothing about the push to this one.
+/// Returns true if `found` is empty or holds only finished runs of other branches. After a fast-forward
+/// merge, such runs say nothing about the push to the current branch.
 fn is_push_missing(found: &[RunView], branch: Option<&str>) -> bool {
     found.iter().all(|run| run.outcome.is_some() && branch.is_some_and(|branch| run.git_ref != branch))
 }
 
-/// True only if git would know of a push. It does not without a remote, or in a clone of a single branch.
+/// Returns true if `HEAD` has definitely not been pushed. Returns false if git cannot tell, as in a
+/// single-branch clone or a repository without a remote.
 async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
     let fetched = git.try_run(&["config", "--get-regexp", r"^remote\..*\.fetch$"]).await?;
-    // Git does not record which tags were pushed.
+    // Count a tagged commit as pushed, because git does not record which tags were pushed.
     let refs = ["for-each-ref", "--count=1", "--contains=HEAD", "refs/remotes", "refs/tags"];
     Ok(fetched.is_some_and(|specs| specs.contains('*')) && git.run(&refs).await?.is_empty())
 }
 
-/// Drops runs that a later one repeats. Also drops finished runs that merely used the commit, such as last
-/// night's schedule, unless there are no others.
+/// Keeps the newest run for each workflow, event and ref, and returns the runs oldest first. Drops finished
+/// runs of events other than pushes and pull requests, such as schedules, unless no other runs remain.
 fn relevant_runs(mut newest_first: Vec<RunView>) -> Vec<RunView> {
     let mut seen = BTreeSet::new();
     newest_first.retain(|run| {

@@ -9,7 +9,7 @@ use api::dto::RunView;
 use api::operations::run_list::ListRuns;
 
 /// Longest title to show on a terminal, in characters.
-const MAX_TITLE: usize = 40;
+const MAX_TITLE_CHARS: usize = 40;
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
@@ -69,7 +69,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
 }
 
 fn row_for_terminal(run: RunView) -> Vec<String> {
-    let title = match run.title.char_indices().nth(MAX_TITLE) {
+    let title = match run.title.char_indices().nth(MAX_TITLE_CHARS) {
         Some((end, _)) => format!("{}…", &run.title[..end]),
         None => table::or_dash(Some(&run.title)),
     };
@@ -78,7 +78,7 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
     vec![label(&run), status(&run).to_owned(), title, run.name, branch, run.event, took, created]
 }
 
-/// Scripts cut these columns by position, so they must stay as they are.
+/// Formats a run for piped output. Scripts select these columns by position, so do not change their order.
 fn row_for_pipe(run: RunView) -> Vec<String> {
     let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
     let outcome = run.outcome.unwrap_or_else(|| "open".to_owned());

@@ -1,4 +1,4 @@
-//! `troupe run show`.
+//! `troupe run show`: prints a run's details, jobs and annotations, and optionally its attempts and steps.
 
 use domain::{JobId, RunId};
 use serde_json::json;
@@ -46,7 +46,7 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
     Ok(exit_code(run.outcome.as_deref()))
 }
 
-/// Returns the row for an annotation.
+/// Formats an annotation as a table row: level, job, location and message.
 #[must_use]
 pub fn annotation_row(run: &RunView, one: &AnnotationView) -> Vec<String> {
     let job = run.jobs.iter().find(|job| job.id == one.job);
@@ -98,7 +98,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
     ])
 }
 
-/// An action with the beginning of its commit.
+/// Formats an action's `uses` value with the short hash of the commit it resolved to.
 fn format_action(action: &ActionView) -> String {
     format!("{} at {}", action.uses, short_commit(&action.commit))
 }
@@ -113,7 +113,7 @@ fn format_outcome(run: &RunView) -> String {
     run.outcome.clone().unwrap_or_else(|| open.to_owned())
 }
 
-/// Says whether the run waits for approval, or who approved it.
+/// Describes who approved the run, or how to approve it. Empty if the run needs no approval.
 fn format_approval(run: &RunView) -> String {
     match (&run.approved_by, run.needs_approval) {
         (Some(by), _) => format!("by {by}"),
@@ -122,7 +122,7 @@ fn format_approval(run: &RunView) -> String {
     }
 }
 
-/// Says for how long the run has been paused, and by whom; empty if it is not.
+/// Describes how long the run has been paused and by whom. Empty if the run is not paused.
 fn format_pause(run: &RunView) -> String {
     let by =
         run.paused_by.as_ref().filter(|by| !by.is_empty()).map(|by| format!(" by {by}")).unwrap_or_default();
@@ -144,12 +144,12 @@ fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {
     let whole =
         [attempt.id.clone(), dash(), or_dash(attempt.outcome.as_ref()), dash(), dash(), node, took, reason];
     let mut rows = vec![whole.to_vec()];
-    // A step that ran when the attempt was lost has no end time.
+    // A step that was running when its attempt was lost has no end time, so use the attempt's.
     let end = attempt.finished_at;
     for (index, step) in attempt.steps.iter().enumerate() {
         rows.push(vec![
             attempt.id.clone(),
-            // Numbered from 1, as in reasons.
+            // Number steps from 1, to match the step numbers in failure reasons.
             format!("{} {}", index + 1, table::sanitize(&step.name))
                 .trim_end()
                 .chars()

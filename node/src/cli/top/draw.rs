@@ -1,4 +1,4 @@
-//! Draws a view. All text passes through [`text`], so that none of it can control the terminal.
+//! Draws the `troupe top` screen. All text goes through [`text`], which replaces terminal control characters.
 
 use common::duration;
 use ratatui::Frame;
@@ -14,15 +14,15 @@ use crate::cli::nodes::{self, NodeNames};
 use crate::cli::{colour, jobs, run_view, table, times};
 use api::dto::{JobView, NodeView, RunView};
 
-/// With fewer lines for the panes, only the one with the focus is drawn.
+/// If fewer lines are available, only the focused pane is drawn.
 const MIN_LINES_FOR_ALL_PANES: u16 = 14;
-/// Widest column but the last, which gets the rest.
-const MAX_COLUMN: usize = 26;
+/// Maximum width of a table column. The last column is exempt and takes the remaining space.
+const MAX_COLUMN_WIDTH: usize = 26;
 const COLUMN_GAP: u16 = 2;
-/// Widest bar of slots. With more slots, a cell stands for several.
-const MAX_BAR: usize = 16;
+/// Maximum width of a node's slot usage bar. If the node has more slots, the bar is scaled down.
+const MAX_SLOT_BAR_WIDTH: usize = 16;
 
-/// The content of a pane. A narrow terminal loses the columns on the right.
+/// The title and table of one pane. Columns that do not fit the terminal are dropped from the right.
 struct PaneContent {
     pane: Pane,
     title: String,
@@ -63,7 +63,7 @@ fn draw_overview(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
 
 fn draw_run(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
     let Some(run) = view.run() else { return frame.render_widget(text("loading"), area) };
-    // The table may cut the reason off, so repeat it for the selected job.
+    // Repeat the selected job's reason below the table, where it has more room.
     let job = run.jobs.get(view.selected(Pane::Jobs));
     let notes =
         [job.map(|job| format!("troupe logs {}", job.id)), job.and_then(jobs::reason), run.error.clone()];
@@ -101,7 +101,7 @@ fn column_widths(list: &PaneContent, mut space: u16) -> Vec<u16> {
         }
         let widest = list.rows.iter().map(|row| row[index].width()).fold(name.len(), usize::max);
         let width =
-            if index + 1 == list.columns.len() { space } else { space.min(widest.min(MAX_COLUMN) as u16) };
+            if index + 1 == list.columns.len() { space } else { space.min(widest.min(MAX_COLUMN_WIDTH) as u16) };
         widths.push(width);
         space = (space - width).saturating_sub(COLUMN_GAP);
     }
@@ -220,7 +220,7 @@ fn format_count(shown: usize, has_more: bool) -> String {
 }
 
 fn slot_bar(busy: usize, slots: usize) -> String {
-    let width = slots.min(MAX_BAR);
+    let width = slots.min(MAX_SLOT_BAR_WIDTH);
     let filled = (busy.min(slots) * width).div_ceil(slots.max(1));
     "■".repeat(filled) + &"·".repeat(width - filled)
 }

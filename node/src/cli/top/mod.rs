@@ -1,6 +1,6 @@
 //! `troupe top`: a live view of the cluster on the terminal.
 //!
-//! This file connects keys, answers and the screen. `view` and `draw` do no I/O.
+//! This file has the event loop, which handles key presses and API responses. `view` and `draw` do no I/O.
 
 mod draw;
 mod snapshot;
@@ -21,7 +21,7 @@ use snapshot::Snapshot;
 use terminal::Terminal;
 use view::{KeyAction, View};
 
-/// Pause between an answer and the next request.
+/// Delay between the end of one refresh and the start of the next.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
@@ -29,7 +29,7 @@ pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
     if json || is_dumb || !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
         return Err(Failure::NoTerminal);
     }
-    // Report a wrong address or token as every other command does.
+    // Fetch once before taking over the terminal, so that a wrong address or token is reported normally.
     let mut view = View::new(Snapshot::fetch(client, None).await?);
     let interrupts = Interrupts::listen()?;
     let mut terminal = Terminal::open()?;

@@ -1,4 +1,4 @@
-//! Fetches what `top` shows.
+//! Fetches the nodes, queue and runs that `troupe top` displays.
 
 use std::time::Duration;
 
@@ -14,30 +14,31 @@ use api::operations::runs::GetRun;
 
 /// Maximum number of entries to fetch from each list.
 const MAX_ENTRIES: usize = 100;
-/// A node that takes longer to answer all requests counts as gone.
+/// Timeout for all requests of one refresh. A node that exceeds it is treated as unreachable.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
-/// The part of that time in which the node must reach the leader.
+/// Timeout for the request that identifies the leader. After it, the view shows "no leader".
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub struct Snapshot {
-    /// The node that answered, and when.
+    /// Address of the node that responded. `at` is the time of the response.
     pub addr: String,
     pub at: u64,
     pub leader: Option<String>,
     pub nodes: Vec<NodeView>,
-    /// Queued jobs in the order in which they are due, then held jobs.
+    /// Queued jobs in queue order, followed by held jobs.
     pub queue: Vec<JobView>,
     pub has_more_queued: bool,
     /// Open runs, then finished ones; both newest first.
     pub runs: Vec<RunView>,
     pub has_more_open: bool,
-    /// The requested run with its jobs, unless it was removed.
+    /// The run that the user has opened, with its jobs. `None` if no run is open or it was deleted.
     pub run: Option<RunView>,
 }
 
 impl Snapshot {
-    /// Tries each address once, starting with the one that answered last.
+    /// Fetches a snapshot, starting at the client's current address. After a temporary failure it tries the
+    /// other addresses, each once.
     pub async fn fetch(client: &Client, run: Option<&str>) -> Result<Self, Failure> {
         let mut untried = client.addr_count();
         loop {
@@ -45,7 +46,7 @@ impl Snapshot {
             let fetched = tokio::time::timeout(FETCH_TIMEOUT, Self::fetch_from(&node, run)).await;
             let timed_out = |_| Err(Failure::Unreachable { tried: format!("{} (timed out)", node.addr()) });
             let fetched = fetched.unwrap_or_else(timed_out);
-            // A node without a leader may be cut off, so ask another one next time.
+            // A node that failed or sees no leader may be partitioned, so use another node next time.
             if !fetched.as_ref().is_ok_and(|snapshot| snapshot.leader.is_some()) {
                 client.use_next_addr();
             }
@@ -93,10 +94,10 @@ impl Snapshot {
     }
 }
 
-/// Returns the queued jobs that are due first, and whether there are more.
+/// Returns the jobs at the front of the queue, and whether more are queued.
 async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
     match client.get(&GetQueue { limit: Some(MAX_ENTRIES) }).await {
-        // The node runs release 0.1.
+        // Release 0.1 has no queue endpoint, so fall back to the job list.
         Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => {
             fetch_newest_jobs(client, "queued").await
         }
@@ -113,11 +114,12 @@ async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }
 
-/// Returns the leader's id if the node reaches it. `GetCluster` would name the last known one, even if it is dead.
+/// Returns the leader's id, or `None` if the node cannot reach a leader. Uses `ListMembers`, because
+/// `GetCluster` reports the last known leader even if it is dead.
 async fn fetch_leader(client: &Client) -> Result<Option<String>, Failure> {
     let asked = client.get(&ListMembers {});
     let Ok(members) = tokio::time::timeout(LEADER_TIMEOUT, asked).await else { return Ok(None) };
-    // Only an answer from the leader says how far behind members are.
+    // `behind` is set only if the leader itself responded, which proves that it is alive.
     let leads = |member: &MemberView| member.role == MemberRole::Leader && member.behind.is_some();
     Ok(members?.items.into_iter().find(leads).map(|member| member.id))
 }

@@ -9,11 +9,11 @@ use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// How soon the reader of keys notices that it should end.
+/// How often the input thread checks whether it should exit.
 const KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Terminal {
-    /// The library's destructor prints its errors, which panics once the terminal is closed.
+    /// Never dropped, because ratatui's destructor prints its errors and panics if the terminal is closed.
     screen: ManuallyDrop<DefaultTerminal>,
     events: mpsc::Receiver<io::Result<Event>>,
     _reader: JoinSet<()>,
@@ -40,7 +40,7 @@ impl Terminal {
         self.screen.draw(draw).map(drop)
     }
 
-    /// Waits for a key or a change of size.
+    /// Waits for the next terminal event, such as a key press or a resize.
     pub async fn event(&mut self) -> io::Result<Event> {
         self.events.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?
     }

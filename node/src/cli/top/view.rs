@@ -1,4 +1,4 @@
-//! What `top` shows and has selected, and how keys and new data change that.
+//! The UI state of `troupe top`, and how key presses and refreshed data update it.
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::widgets::TableState;
@@ -14,7 +14,7 @@ pub enum Pane {
     Nodes,
     Queue,
     Runs,
-    /// The jobs of the opened run, which replace the other panes.
+    /// The jobs of the opened run. This pane is shown instead of the other three.
     Jobs,
 }
 
@@ -28,7 +28,7 @@ pub enum KeyAction {
 #[derive(Debug)]
 pub struct View {
     pub snapshot: Snapshot,
-    /// Why the snapshot is out of date.
+    /// The error from the last refresh. While it is set, `snapshot` is stale.
     pub error: Option<String>,
     /// Id of the run whose jobs are shown.
     pub opened: Option<String>,
@@ -61,8 +61,8 @@ impl View {
         table
     }
 
-    /// Keeps each selection on its entry while rows move. On the first row it stays, so that new runs remain
-    /// in sight.
+    /// Replaces the snapshot, and keeps the same entry selected in each pane even if its row moved. A
+    /// selection on the first row stays there, so that new runs remain visible.
     pub fn update(&mut self, snapshot: Snapshot) {
         let selected = [Pane::Nodes, Pane::Queue, Pane::Runs].map(|pane| (pane, self.selected_id(pane)));
         (self.snapshot, self.error) = (snapshot, None);
@@ -131,7 +131,7 @@ impl View {
     }
 }
 
-/// Returns the run's part of a job's or a run's id.
+/// Extracts the run id from a job id (`RUN.INDEX`). Returns a run id unchanged.
 pub fn run_id(id: &str) -> &str {
     id.split_once('.').map_or(id, |(run, _)| run)
 }
