@@ -1,17 +1,17 @@
-//! Who may propose a command: a node that speaks for itself, only the leader, or a person with a right.
+//! Who may propose a command: a node on its own behalf, only the leader, or a person with an API token.
 
 use crate::{DeliveryId, NodeId, Right};
 
 /// Who may propose a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authority {
-    /// This node, about itself.
+    /// Only the named node. The command reports on that node itself.
     Node(NodeId),
-    /// The node that expands this delivery.
+    /// Only the node that was assigned to expand this delivery.
     Expander(DeliveryId),
-    /// Any member. It has verified the request itself, or the command does no harm.
+    /// Any member. Either the member has verified the request itself, or the command is harmless.
     Member,
-    /// A member that received the secret of the join token with this hash.
+    /// A member that was shown a join token. Holds the hash of the token's secret.
     JoinToken([u8; 32]),
     /// Only the leader. Never accepted from another node.
     Leader,

@@ -5,7 +5,7 @@ use crate::{
     TokenId,
 };
 
-/// The first release whose nodes name the person for whom they forward a command.
+/// From this release on, a node that forwards a person's command also sends that person's token.
 const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
 
 /// Who sends a command to the leader. Created by [`ClusterState::requester`].
@@ -40,24 +40,24 @@ pub enum Denial {
 }
 
 impl ClusterState {
-    /// Describes who sends a command. `member` is None for a sender outside the cluster. `secret` is the
-    /// SHA-256 of the secret that came with the command. Searches all tokens, so call it only once for many
-    /// commands of one sender.
+    /// Identifies the sender of a command. `member` is None for a sender outside the cluster. `secret` is the
+    /// SHA-256 of the token secret that came with the command. Scans all tokens, so reuse the result for a
+    /// batch of commands.
     #[must_use]
     pub fn requester(&self, member: Option<NodeId>, secret: Option<[u8; 32]>) -> Requester {
         let token = secret.and_then(|hash| self.find_token(&hash)).map(|(token, _)| token);
         Requester { member, secret, token }
     }
 
-    /// Whether every member names the person for whom it forwards a command. Until then, a person's command
-    /// that a member forwards without a name is accepted, because nodes of release 0.1 send it that way.
+    /// Returns whether every member sends the person's token with the commands it forwards. Nodes of release
+    /// 0.1 do not, so forwarded commands without a token are accepted until the cluster is upgraded.
     #[must_use]
     pub fn forwards_tokens(&self) -> bool {
         self.release >= FORWARDS_TOKENS_SINCE
     }
 
-    /// Checks whether this asker may propose this command. Returns the token that allows it, if one is
-    /// needed.
+    /// Checks that `asker` may propose the command. Returns the API token that allows it, if the command
+    /// needs a token.
     pub fn authorise(&self, asker: &Requester, command: &Command) -> Result<Option<TokenId>, Denial> {
         if let Some(member) = asker.member.filter(|member| self.removed.contains(member)) {
             return Err(Denial::Removed(member));
@@ -82,8 +82,8 @@ impl ClusterState {
         }
     }
 
-    /// Checks the token behind an entry again when the entry is applied. The token may have been revoked
-    /// since.
+    /// Checks the entry's API token again at apply time. The token may have been revoked since the entry was
+    /// proposed.
     pub(crate) fn recheck_token(&self, entry: &Entry) -> Result<(), Refusal> {
         let (Some(token), Authority::Person(needed)) = (*entry.by, entry.command.authority()) else {
             return Ok(());
@@ -95,7 +95,7 @@ impl ClusterState {
         })
     }
 
-    /// Checks whether a token has a right at the replicated time.
+    /// Checks that the token exists, has not expired by the replicated time, and has the needed right.
     pub fn token_allows(&self, token: TokenId, needed: Right) -> Result<(), Denial> {
         let record = self.tokens.get(&token).ok_or(Denial::UnknownToken)?;
         if record.expires_at.is_some_and(|end| end <= self.now) {
@@ -107,7 +107,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// False if nobody expands the delivery now. Its fence then decides whether the command is accepted.
+    /// Returns false if no node is expanding the delivery. Such a command is left to the fence check in
+    /// `apply`.
     fn is_assigned_elsewhere(&self, delivery: DeliveryId, member: NodeId) -> bool {
         let state = self.deliveries.get(&delivery).map(|delivery| &delivery.state);
         matches!(state, Some(DeliveryState::Expanding { node, .. }) if *node != member)

@@ -4,7 +4,7 @@ use common::pattern::Dialect;
 
 const MAX_BYTES: usize = 255;
 
-/// Says what is wrong with a pattern.
+/// Validates a ref pattern. The error is a message for the user.
 pub(crate) fn check(pattern: &str) -> Result<(), String> {
     if pattern.len() > MAX_BYTES || matches!(pattern, "" | "!") {
         return Err(format!("a pattern needs 1 to {MAX_BYTES} bytes"));
@@ -15,8 +15,8 @@ pub(crate) fn check(pattern: &str) -> Result<(), String> {
     }
 }
 
-/// Whether patterns include a full ref. The last one that matches decides. A list that is empty or begins with
-/// an exclusion starts from all refs.
+/// Returns whether the patterns include a full ref. The last matching pattern decides. If none matches, the
+/// ref is included only if the list is empty or begins with an exclusion.
 pub(crate) fn include(patterns: &[String], git_ref: &str) -> bool {
     let decides = |pattern: &&String| {
         let pattern = pattern.strip_prefix('!').unwrap_or(pattern);

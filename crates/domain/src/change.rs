@@ -1,13 +1,13 @@
-//! The changes of runs, jobs and nodes that applying an entry yields. The API shows them as events.
+//! Changes to runs, jobs and nodes, recorded while an entry is applied. The API publishes them as events.
 //!
-//! They are not part of the state, and contain no text, so that recording one is cheap.
+//! Changes are not part of the state. They contain no strings, so recording a change is cheap.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::{JobId, JobState, LogIndex, NodeId, Outcome, ParseIdError, RepoId, RunId, Timestamp};
 
-/// Orders all changes of a cluster. Equal on all nodes. Shown as `INDEX-ORDINAL`.
+/// A change's position in the cluster's history. The same on all nodes. Shown as `INDEX-ORDINAL`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangeId {
     pub index: LogIndex,
@@ -16,7 +16,7 @@ pub struct ChangeId {
 }
 
 impl ChangeId {
-    /// The position after all changes of an entry.
+    /// Returns an id that sorts after all changes of the entry at `index`.
     #[must_use]
     pub fn end_of(index: LogIndex) -> Self {
         Self { index, ordinal: u32::MAX }
@@ -41,7 +41,7 @@ impl FromStr for ChangeId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change {
     pub id: ChangeId,
-    /// Replicated time.
+    /// The replicated time at which the entry was applied.
     pub at: Timestamp,
     pub subject: ChangeSubject,
 }
@@ -59,7 +59,7 @@ pub enum ChangeSubject {
         state: JobState,
         /// Number of the current or last attempt. 0 before the first one.
         attempt: u16,
-        /// Node of that attempt. Meaningless before the first one.
+        /// The node of the current or last attempt. Meaningless if `attempt` is 0.
         node: NodeId,
         how: JobChange,
     },
@@ -87,17 +87,17 @@ pub enum RunChange {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobChange {
-    /// The job is new, or has another state.
+    /// The job was created, or its state changed.
     State,
-    /// The job is new and finished: a partial rerun took it over.
+    /// A partial rerun created the job as finished, with the results of the earlier run.
     Reused,
     AwaitsReview,
     Approved,
-    /// The job is placed, running or an open group, and was told to end.
+    /// A placed or running job, or an open group, was asked to stop.
     CancelRequested,
     Paused,
     Resumed,
-    /// Its node reported progress of the steps.
+    /// The job's node reported step progress.
     Steps,
 }
 
@@ -105,7 +105,7 @@ pub enum JobChange {
 pub enum NodeChange {
     /// The node is new, has restarted, or is back after it was lost.
     Registered,
-    /// A drain began, ended, or got another deadline.
+    /// A drain began or ended, or its deadline changed.
     Drain,
     Lost,
     Removed,

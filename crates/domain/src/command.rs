@@ -19,22 +19,22 @@ use crate::{
     SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache,
 };
 
-/// A command with its proposer's time. Replicated time never goes back: `apply` uses this time or the last
-/// one, whichever is later.
+/// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
+/// but never moves it back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The proposer's clock.
     pub at: Timestamp,
-    /// The API token of the person who asked for the command. Written only once all nodes can read it. It
-    /// comes before the command, which is long, so that the writer learns early which format version the
-    /// entry needs.
+    /// The API token of the person who asked for the command. Written only once all nodes can read this
+    /// field. It precedes the long `command` field, so that the encoder finds out early which format version
+    /// the entry needs.
     pub by: SinceFormat<2, Option<TokenId>>,
-    /// Shared with its proposer, which may have to send it again.
+    /// In an `Arc` because the proposer keeps the command for retries.
     pub command: Arc<Command>,
 }
 
 impl Entry {
-    /// An entry that a node proposes by itself, not for a person.
+    /// Creates an entry without an API token, for commands that a node proposes on its own.
     #[must_use]
     pub fn new(at: Timestamp, command: Command) -> Self {
         Self { at, command: Arc::new(command), by: SinceFormat::default() }
@@ -44,8 +44,9 @@ impl Entry {
 type RegisterNode = crate::NodeRegistration;
 type Report = crate::AttemptReport;
 
-/// Defines [`Command`] and its encoding. A command with one tag is encoded as its position and its fields. The
-/// position after the last of these stands for a second tag, which is the position among the other commands.
+/// Defines [`Command`] and its encoding. A `one_tag` command is encoded as its index in that list, then its
+/// fields. A `two_tags` command begins with an escape tag, the first index past the `one_tag` list, followed
+/// by its index among the `two_tags` commands.
 macro_rules! commands {
     (one_tag { $($short:ident,)* } two_tags { $($release:ident { $($long:ident,)* })* }) => {
         commands!(@type $(FIRST $short)* $($($release $long)*)*);
@@ -65,25 +66,26 @@ macro_rules! commands {
         })*
 
         impl Command {
-            /// The name used in tests and logs.
+            /// Returns the command's name, for logs and tests.
             #[must_use]
             pub fn name(&self) -> &'static str {
                 match self { $(Self::$name(_) => stringify!($name),)* }
             }
 
-            /// The first release whose nodes can read this command. It is refused until the cluster has agreed on it.
+            /// Returns the first release that can read this command. The command is refused until the cluster
+            /// has agreed on that release.
             #[must_use]
             pub fn since(&self) -> Release {
                 match self { $(Self::$name(command) => command.since().max(Release::$release),)* }
             }
 
-            /// Who may propose this command.
+            /// Returns who may propose this command.
             #[must_use]
             pub fn authority(&self) -> Authority {
                 match self { $(Self::$name(command) => command.authority(),)* }
             }
 
-            /// Whether the command asks for new work. All others continue or end work that was accepted before.
+            /// Returns whether the command adds new work. Other commands only continue or end accepted work.
             #[must_use]
             pub fn brings_work(&self) -> bool {
                 match self { $(Self::$name(_) => $name::ADDS_WORK,)* }
@@ -124,8 +126,8 @@ macro_rules! commands {
     };
 }
 
-// The order is the encoding, which golden bytes in raft-store check. Add a command only at the very end, under the
-// release that introduces it.
+// The order of this list determines the encoding, which golden tests in raft-store check. Add a command only
+// at the very end, under the release that introduces it.
 commands! {
     one_tag {
         InitCluster, RegisterNode, SetDrain, LoseNode, PutRepo, RemoveRepo, CreateToken, RevokeToken,
@@ -135,7 +137,7 @@ commands! {
         Tick, PutVariable, RemoveVariable, PutEnvironment, RemoveEnvironment, ReviewJob, EndBackoff,
     }
     two_tags {
-        // It needs no earlier agreement: the command itself says that every node can read it.
+        // `RaiseRelease` needs no prior agreement: it is proposed only once every node can read it.
         FIRST { RaiseRelease, }
         SECOND {
             Reseal, AnnounceKeys, PutEnvironmentSecret, RemoveEnvironmentSecret, AddCopies, DropCopies,
@@ -151,8 +153,8 @@ commands! {
 }
 
 impl ClusterState {
-    /// Checks that the cluster has agreed on a release that knows this command. Otherwise returns the needed
-    /// release and the agreed one.
+    /// Fails if the command needs a later release than the cluster has agreed on. The error holds the needed
+    /// release and the agreed release.
     pub fn check_release(&self, command: &Command) -> Result<(), (Release, Release)> {
         let needed = command.since();
         if self.release < needed { Err((needed, self.release)) } else { Ok(()) }

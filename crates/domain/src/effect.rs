@@ -17,8 +17,8 @@ pub enum Effect {
         attempt: AttemptId,
         fence: Fence,
     },
-    /// The attempt's node will pause or resume it. Only for metrics, because nodes act on the state by
-    /// themselves.
+    /// The attempt's node is about to pause or resume it. Used only for metrics: nodes watch the state and
+    /// act on their own.
     PauseAttempt {
         attempt: AttemptId,
         /// False to resume.
@@ -29,7 +29,7 @@ pub enum Effect {
         attempt: AttemptId,
         paused: bool,
     },
-    /// A delivery waits to be given to a node.
+    /// A delivery is waiting to be assigned to a node.
     WakeExpansion,
     /// Tell the node to expand the delivery.
     StartExpansion {
@@ -41,11 +41,11 @@ pub enum Effect {
     WakeOutbox,
     /// There are notifications to send, or a rule has changed.
     WakeNotifier,
-    /// A rule had too many pending messages. Only for metrics.
+    /// A rule's oldest notification was dropped because too many were pending. Used only for metrics.
     NotificationDropped {
         rule: std::sync::Arc<str>,
     },
-    /// There are jobs to decide.
+    /// There are jobs in state `Deciding`.
     WakeDecider,
     /// A schedule has changed, or a job waits for its next try.
     WakeClock,

@@ -1,9 +1,8 @@
 //! Versions of the stored format, and fields that exist only from a certain version on.
 //!
-//! The bytes of a record state their format version. In each version, a record has exactly the fields that
-//! existed then. Older bytes are read as they were written, and later fields get their defaults. A record is
-//! written in the lowest version that can hold its values. Older releases can therefore read it as long as
-//! nobody uses a new field.
+//! An encoded record carries its format version, and contains exactly the fields that exist in that version.
+//! When an older record is read, the later fields get their defaults. A record is written in the lowest
+//! version that can hold its values, so older releases can read it as long as no later field is set.
 
 use std::cell::Cell;
 use std::hash::{Hash, Hasher};
@@ -11,16 +10,16 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The stored format version of this build. Once a field is added, it is one more than the version of the
-/// last release. docs/operations/upgrade.md lists the versions and the commits that they were released with.
+/// The highest format version that this build reads and writes. The first field added after a release raises
+/// it by one. docs/operations/upgrade.md lists the versions and the commits that released them.
 pub const FORMAT: u8 = 3;
-/// The version of the first release.
+/// The format version of release 0.1.
 pub const FIRST_FORMAT: u8 = 1;
 
 /// A field that was added in format version `SINCE`.
 ///
-/// Older bytes give it the default value. While it has the default value, it does not change the hash of its
-/// record, so that nodes with and without the field agree.
+/// Records of an older version decode to the default value. A default value does not enter the record's hash,
+/// so nodes with and without the field compute the same hash.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SinceFormat<const SINCE: u8, T>(pub T);
 
@@ -54,39 +53,39 @@ impl<const SINCE: u8, T: Hash + Default + PartialEq> Hash for SinceFormat<SINCE,
 }
 
 thread_local! {
-    /// The version that this thread reads or writes. serde cannot pass it down.
+    /// The format version being read or written. A thread-local, because serde cannot pass context down.
     static VERSION: Cell<u8> = const { Cell::new(FORMAT) };
     /// The highest version that any field of the current record has needed so far.
     static NEEDED: Cell<u8> = const { Cell::new(FIRST_FORMAT) };
     /// The version of the last record that was written. The next record usually needs the same one.
-    static LAST: Cell<u8> = const { Cell::new(FIRST_FORMAT) };
+    static LAST_WRITTEN: Cell<u8> = const { Cell::new(FIRST_FORMAT) };
 }
 
-/// Calls a function that reads or writes records of this format version.
+/// Runs `work`, which reads or writes records, with the thread's format version set to `version`.
 pub fn in_version<R>(version: u8, work: impl FnOnce() -> R) -> R {
-    struct Back(u8);
-    impl Drop for Back {
+    struct RestoreVersion(u8);
+    impl Drop for RestoreVersion {
         fn drop(&mut self) {
             VERSION.set(self.0);
         }
     }
-    let _back = Back(VERSION.replace(version));
+    let _back = RestoreVersion(VERSION.replace(version));
     work()
 }
 
 /// Writes a record in the lowest format version that can hold it.
 ///
-/// Calls `write` with a version, and calls it again if the record needs another one. The first output is then
-/// void. Returns any other error of `write`.
+/// Calls `write` with a guessed version, and again if the record turns out to need a different version. The
+/// output of the earlier call must then be discarded. Other errors from `write` are returned.
 pub fn write_format<R, E>(mut write: impl FnMut(u8) -> Result<R, E>) -> Result<R, E> {
-    let mut version = LAST.get();
+    let mut version = LAST_WRITTEN.get();
     loop {
         let around = NEEDED.replace(FIRST_FORMAT);
         let written = in_version(version, || write(version));
         let needed = NEEDED.replace(around);
-        // After any other error, the record is incomplete and does not show which version it needs.
+        // An unrelated error stops the write early, so `needed` may be too low. Do not retry then.
         if needed == version || needed < version && written.is_err() {
-            LAST.set(version);
+            LAST_WRITTEN.set(version);
             return written;
         }
         version = needed;

@@ -1,7 +1,7 @@
 //! All typed ids of Troupe. No bare integer or string crosses a module boundary as an id.
 //!
 //! The proposer of a command generates its ids (128 bits, ordered by time, shown as ULIDs). `apply` never
-//! draws a random id. It therefore stays deterministic, and ids stay unique across Raft groups.
+//! generates a random id, so it stays deterministic, and ids stay unique across Raft groups.
 
 use std::fmt;
 use std::str::FromStr;
@@ -72,11 +72,11 @@ ulid_id!(
     RunId, "run id"
 );
 ulid_id!(
-    /// An accepted delivery: the durable fact that something happened.
+    /// Identifies an accepted webhook, dispatch or schedule tick.
     DeliveryId, "delivery id"
 );
 ulid_id!(
-    /// A registered repository.
+    /// Identifies a registered repository.
     RepoId, "repository id"
 );
 ulid_id!(
@@ -84,15 +84,15 @@ ulid_id!(
     TokenId, "token id"
 );
 ulid_id!(
-    /// The cluster itself. Every message between nodes carries this id.
+    /// Identifies the cluster. Every message between nodes carries this id.
     ClusterId, "cluster id"
 );
 
-/// The bits of a run's id that its numeric form leaves out.
-const UNNUMBERED_BITS: u32 = 72;
+/// The number of low bits that are dropped from a run id to get its numeric form.
+const NON_NUMERIC_BITS: u32 = 72;
 
 impl RepoId {
-    /// The id as a number: its last 52 bits, which are random. JavaScript keeps such numbers exactly.
+    /// Returns the id's last 52 bits, which are random. A number of this size is exact in JavaScript.
     #[must_use]
     pub fn numeric(self) -> u64 {
         (self.0 % (1 << 52)) as u64
@@ -100,27 +100,28 @@ impl RepoId {
 }
 
 impl RunId {
-    /// The id as `github.run_id`: its time and the next 8 bits. Until the year 2093 that has 15 digits, which
-    /// JavaScript and expressions keep exactly. None for an id without a time.
+    /// Returns the value of `github.run_id`: the id's timestamp and the next 8 bits. It has 15 digits until
+    /// the year 2093, so it is exact in JavaScript and in expressions. Returns None for an id without a
+    /// timestamp.
     #[must_use]
     pub fn numeric(self) -> Option<u64> {
-        Some((self.0 >> UNNUMBERED_BITS) as u64).filter(|number| *number > 0)
+        Some((self.0 >> NON_NUMERIC_BITS) as u64).filter(|number| *number > 0)
     }
 
-    /// This id with the numeric form that follows the one of `earlier`, unless its own is greater.
+    /// Returns this id, raised if necessary so that its numeric form is greater than that of `earlier`.
     #[must_use]
     pub fn after(self, earlier: Self) -> Self {
-        let rest = self.0 & ((1 << UNNUMBERED_BITS) - 1);
+        let rest = self.0 & ((1 << NON_NUMERIC_BITS) - 1);
         self.max(Self(Self::lowest_with_number(earlier.numeric().unwrap_or(0) + 1).0 | rest))
     }
 
-    /// The lowest id with this numeric form.
+    /// Returns the lowest id with this numeric form.
     pub(crate) fn lowest_with_number(number: u64) -> Self {
-        Self(u128::from(number) << UNNUMBERED_BITS)
+        Self(u128::from(number) << NON_NUMERIC_BITS)
     }
 }
 
-/// How a request names a run: by its id, or by what its jobs see as `github.run_id`.
+/// Names a run in a request: by its id, or by its `github.run_id` number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunKey {
     Id(RunId),
@@ -152,7 +153,7 @@ impl fmt::Display for RunKey {
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// Milliseconds from `earlier` to `self`, or 0 if `earlier` is later.
+    /// Returns milliseconds from `earlier` to `self`, or 0 if `earlier` is later.
     #[must_use]
     pub fn millis_since(self, earlier: Timestamp) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -189,11 +190,11 @@ impl FromStr for NodeId {
     }
 }
 
-/// A random number generated at every start of a node process. Tells the starts of one node apart.
+/// A random number generated at every start of a node's process, so that restarts can be detected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BootId(pub u64);
 
-/// Identifies a key that seals secrets, without revealing anything about it. Shown as 8 hex digits.
+/// Identifies a key that encrypts secrets. The id reveals nothing about the key. Shown as 8 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub [u8; 4]);
 

@@ -1,5 +1,5 @@
-//! The invariants of the replicated state, numbered as in docs/internals/invariants.md. Unit tests, the simulation and
-//! the chaos tests check them.
+//! The invariants of the replicated state, numbered as in docs/internals/invariants.md. Unit tests, the
+//! simulation and the chaos tests check them.
 
 mod queue;
 mod storage;
@@ -34,7 +34,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     at_most_one_open_attempt(state)?;
     no_job_before_its_needs(state)?;
     cancelled_runs_stop_their_jobs(state)?;
-    counts_are_right(state)?;
+    open_job_counts_match(state)?;
     finished_runs_are_finished(state)?;
     nothing_is_held_by_a_lost_node(state)?;
     drain_records_are_consistent(state)?;
@@ -42,11 +42,11 @@ pub fn check_state(state: &ClusterState) -> Check {
     member_names_are_unique(state)?;
     paused_runs_queue_no_jobs(state)?;
     undecided_is_the_deciding_jobs(state)?;
-    groups_have_only_open_members(state)?;
+    concurrency_members_are_unfinished(state)?;
     waiting_jobs_are_held(state)?;
     reused_jobs_need_only_reused_jobs(state)?;
     notifications_belong_to_rules(state)?;
-    queue::tally_is_right(state)?;
+    queue::tally_matches_recount(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;
     storage::copies_match_used_blobs(state)?;
@@ -66,7 +66,7 @@ pub fn check_step(before: &ClusterState, after: &ClusterState) -> Check {
     removal_is_permanent(before, after)
 }
 
-/// the queue holds exactly the jobs in state `Queued`, each at its place.
+/// the queue holds exactly the jobs in state `Queued`, each under its current key.
 pub fn queue_is_the_queued_jobs(state: &ClusterState) -> Check {
     let queued: Vec<QueueKey> = {
         let jobs = state.jobs.iter().filter(|(_, job)| job.state == JobState::Queued);
@@ -96,8 +96,8 @@ pub fn held_is_the_placed_and_running_jobs(state: &ClusterState) -> Check {
     }
 }
 
-/// a job has at most one open attempt. It is the last one, and it is open only while the job is placed
-/// or running. Each attempt has a higher fence than the one before.
+/// only a job's last attempt can be open, and only while the job is placed or running. Each attempt has
+/// a higher fence than the previous attempt.
 pub fn at_most_one_open_attempt(state: &ClusterState) -> Check {
     let mut last: Option<(AttemptId, crate::Fence)> = None;
     for (id, attempt) in state.attempts.iter() {
@@ -135,12 +135,11 @@ pub fn capacity_is_never_exceeded(before: &ClusterState, after: &ClusterState) -
     Ok(())
 }
 
-/// J-1: a job leaves `Waiting` only when all jobs it needs are finished, and its group is open or finished.
-/// `Waiting(n)` counts what is missing. A cancelled job may leave earlier, and a reused one need not wait for
-/// its group.
+/// J-1: a job leaves `Waiting` only when all jobs it needs are finished and its group is open or finished.
+/// `Waiting(n)` counts the unmet dependencies. Cancelled and reused jobs may finish earlier.
 pub fn no_job_before_its_needs(state: &ClusterState) -> Check {
     for (id, job) in state.jobs.iter() {
-        let open = state.open_needs(*id, job);
+        let open = state.count_unmet_needs(*id, job);
         let right = match job.state {
             JobState::Waiting(n) => n == open && open > 0,
             JobState::Finished(_) => open == 0 || job.cancel_requested || state.reused.contains(id),
@@ -156,7 +155,7 @@ pub fn no_job_before_its_needs(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// J-3: in a cancelled run, every unfinished job is either `lasting` or was told to end.
+/// J-3: in a cancelled run, every unfinished job was asked to stop, unless it is meant to run after a cancel.
 pub fn cancelled_runs_stop_their_jobs(state: &ClusterState) -> Check {
     let cancelled = |id: &JobId| state.runs.get(&id.run).is_some_and(|run| run.cancel_requested);
     for (id, job) in state.jobs.iter().filter(|(id, job)| job.outcome().is_none() && cancelled(id)) {
@@ -167,8 +166,8 @@ pub fn cancelled_runs_stop_their_jobs(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// C-1: the number of open jobs is right, both in total and for each run.
-pub fn counts_are_right(state: &ClusterState) -> Check {
+/// C-1: the open job counters of the cluster and of each run match the jobs table.
+pub fn open_job_counts_match(state: &ClusterState) -> Check {
     let mut per_run = BTreeMap::new();
     for (id, job) in state.jobs.iter() {
         *per_run.entry(id.run).or_insert(0_u32) += u32::from(job.outcome().is_none());
@@ -212,8 +211,7 @@ pub fn nothing_is_held_by_a_lost_node(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// N-3: only a node that drains has a deadline for it. A node's `leave` belongs to the process that is
-/// registered.
+/// N-3: only a draining node has a drain deadline. A node's shutdown drain (`leave`) has its current boot id.
 pub fn drain_records_are_consistent(state: &ClusterState) -> Check {
     for (id, node) in state.nodes.iter() {
         if node.drain_until.is_some() && !node.drain {
@@ -226,7 +224,8 @@ pub fn drain_records_are_consistent(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// T-1: related tables agree: specifications, attempts, keys, names.
+/// T-1: related tables are consistent. For example, every job has a specification, and no record refers to a
+/// removed run.
 pub fn tables_agree(state: &ClusterState) -> Check {
     let attempts: usize = state.jobs.iter().map(|(_, job)| usize::from(job.attempts)).sum();
     let jobs: usize = state.runs.iter().map(|(_, run)| usize::from(run.jobs)).sum();
@@ -284,7 +283,7 @@ pub fn pending_deliveries_are_those_not_expanded(state: &ClusterState) -> Check 
     }
 }
 
-/// M-1: a removed id is neither registered nor admitted. Among the others, a name belongs to only one id.
+/// M-1: a removed node is neither registered nor admitted, and no two members have the same name.
 pub fn member_names_are_unique(state: &ClusterState) -> Check {
     let mut owners = BTreeMap::new();
     let registered = state.nodes.iter().map(|(id, node)| (*id, &node.name));
@@ -300,8 +299,7 @@ pub fn member_names_are_unique(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// M-2: a removed node stays removed. A used join token keeps the record of its use as long as it is
-/// remembered.
+/// M-2: a removed node stays removed, and the record of a used join token never changes.
 pub fn removal_is_permanent(before: &ClusterState, after: &ClusterState) -> Check {
     if let Some((id, _)) = before.removed.iter().find(|(id, _)| !after.removed.contains(id)) {
         return violation("M-2", format!("node {id} had been removed"));
@@ -357,9 +355,9 @@ pub fn undecided_is_the_deciding_jobs(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// G-1: every holder of a concurrency group, and everyone waiting for it, exists, is not finished, and
-/// appears in it once.
-pub fn groups_have_only_open_members(state: &ClusterState) -> Check {
+/// G-1: every run or job that holds or waits for a concurrency group exists, is unfinished, and appears in
+/// the group only once.
+pub fn concurrency_members_are_unfinished(state: &ClusterState) -> Check {
     for (id, group) in state.groups.iter() {
         let mut seen = std::collections::BTreeSet::new();
         for claimant in std::iter::once(&group.holder).chain(group.waiting.iter()) {
@@ -408,7 +406,7 @@ fn reused_jobs_need_only_reused_jobs(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// T-2: each pending message belongs to a rule, and no rule has more than the limit.
+/// T-2: each pending notification belongs to a rule, and no rule has more than `MAX_NOTIFICATIONS`.
 fn notifications_belong_to_rules(state: &ClusterState) -> Check {
     let of_rule = |name: &str| state.notifications_of(name).count().min(limits::MAX_NOTIFICATIONS);
     let allowed: usize = state.rules.iter().map(|(name, _)| of_rule(name)).sum();
@@ -418,7 +416,7 @@ fn notifications_belong_to_rules(state: &ClusterState) -> Check {
     }
 }
 
-/// J-2: a finished job, attempt or run never changes. It may be forgotten.
+/// J-2: a finished job, attempt or run never changes, although it may be removed.
 pub fn finished_never_changes(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, job) in before.jobs.iter().filter(|(_, job)| job.outcome().is_some()) {
         if after.jobs.get(id).is_some_and(|now| now != job) {

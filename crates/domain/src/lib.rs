@@ -64,13 +64,12 @@ pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope,
 /// The log index at which a command is applied.
 pub type LogIndex = u64;
 
-/// Shared text, for fields that many records have in common.
+/// Converts a string to an `Arc<str>`. An empty string needs no allocation.
 fn shared_str(text: &str) -> std::sync::Arc<str> {
-    // The default needs no allocation.
     if text.is_empty() { std::sync::Arc::default() } else { text.into() }
 }
 
-/// As [`shared_str`], for lists.
+/// Copies a slice into an `Arc`. An empty slice needs no allocation.
 fn shared_list<T: Clone>(items: &[T]) -> std::sync::Arc<[T]> {
     if items.is_empty() { std::sync::Arc::default() } else { items.into() }
 }

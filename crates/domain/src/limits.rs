@@ -2,24 +2,24 @@
 
 use crate::Release;
 
-/// For the specifications of all jobs of a proposed run together.
+/// Maximum total size of the job specifications in a proposed run.
 pub const MAX_SPEC_BYTES: usize = 2 * 1024 * 1024;
-/// Includes groups.
+/// Groups (matrices and called workflows) count as jobs here.
 pub const MAX_JOBS_PER_RUN: usize = 2048;
-/// For commands other than those that bring the jobs of workflows, which may have twice [`spec_bytes`].
+/// Maximum size of a command. Commands that carry workflow jobs may instead have twice [`spec_bytes`].
 pub const MAX_COMMAND_BYTES: usize = 512 * 1024;
-/// For the specification of an ad hoc job.
+/// Maximum size of an ad hoc job's specification.
 pub const MAX_AD_HOC_BYTES: usize = 256 * 1024;
 /// A workflow job fails after it was queued for this long, if no member has its labels (24 hours).
 pub const MISSING_LABELS_MILLIS: u64 = 24 * 3600 * 1000;
 
-/// [`MAX_SPEC_BYTES`], or what the nodes of an earlier release accept.
+/// Returns [`MAX_SPEC_BYTES`], or the lower limit that applies before release 0.3.
 #[must_use]
 pub fn spec_bytes(release: Release) -> usize {
     if release < Release::THIRD { 256 * 1024 } else { MAX_SPEC_BYTES }
 }
 
-/// [`MAX_JOBS_PER_RUN`], or what the nodes of an earlier release accept.
+/// Returns [`MAX_JOBS_PER_RUN`], or the lower limit that applies before release 0.3.
 #[must_use]
 pub fn jobs_per_run(release: Release) -> usize {
     if release < Release::THIRD { 256 } else { MAX_JOBS_PER_RUN }
@@ -30,7 +30,7 @@ pub const MAX_ATTEMPTS: u16 = 5;
 pub const MAX_BACKOFF_SECONDS: u32 = 3600;
 /// Longest wait timer of an environment (30 days), as on GitHub.
 pub const MAX_WAIT_SECONDS: u32 = 30 * 24 * 3600;
-/// Entries of each list that gives a right: refs, repositories, events and workflow files.
+/// Maximum length of an allow-list of refs, repositories, events or workflow files.
 pub const MAX_LIST_ENTRIES: usize = 100;
 
 pub(crate) fn check_list<T>(list: &[T]) -> Result<(), String> {
@@ -40,100 +40,102 @@ pub(crate) fn check_list<T>(list: &[T]) -> Result<(), String> {
     }
 }
 
-/// Placements in one command.
+/// Maximum number of items, such as placements, in one batch command.
 pub const MAX_BATCH: usize = 1024;
-/// For delivery and idempotency keys.
+/// Maximum length of a delivery key or an idempotency key.
 pub const MAX_KEY_BYTES: usize = 255;
 /// How long delivery and idempotency keys are remembered (24 hours).
 pub const KEY_WINDOW_MILLIS: u64 = 24 * 3600 * 1000;
 pub const MAX_TOKEN_NAME_BYTES: usize = 100;
-/// Includes expired tokens that are still shown.
+/// Maximum number of API tokens, including expired tokens that are still listed.
 pub const MAX_TOKENS: usize = 10_000;
-/// How long an expired token is still shown (24 hours).
+/// How long an expired token stays in the token list (24 hours).
 pub const EXPIRED_TOKEN_RETENTION_MILLIS: u64 = 24 * 3600 * 1000;
 /// Longest lifetime of a join token (7 days).
 pub const MAX_JOIN_TOKEN_MILLIS: u64 = 7 * 24 * 3600 * 1000;
-/// Includes used join tokens.
+/// Used join tokens count towards this limit too.
 pub const MAX_JOIN_TOKENS: usize = 1000;
-/// For the address of a node.
+/// Maximum length of a joining node's cluster address.
 pub const MAX_ADDRESS_BYTES: usize = 255;
-/// For the payload of an event.
+/// Maximum size of an event's uncompressed `payload` field.
 pub const MAX_PAYLOAD_BYTES: usize = 64 * 1024;
-/// For the complete payload of an event, compressed.
+/// Maximum size of an event's complete payload after compression.
 pub const MAX_COMPRESSED_PAYLOAD_BYTES: usize = 256 * 1024;
-/// Warnings of one run.
+/// Maximum number of warnings stored for one run.
 pub const MAX_WARNINGS: usize = 20;
-/// Actions of other repositories that are shown with a run.
+/// Maximum number of actions from other repositories that are recorded for one run.
 pub const MAX_PINNED_ACTIONS: usize = 200;
-/// For the names and values of a job's outputs together.
+/// Maximum total size of a job's output names and values.
 pub const MAX_OUTPUT_BYTES: usize = 64 * 1024;
-/// Annotations of one attempt.
+/// Maximum number of annotations per attempt.
 pub const MAX_ANNOTATIONS: usize = 50;
-/// For the texts of all annotations of one attempt together.
+/// Maximum total size of the annotation texts of one attempt.
 pub const MAX_ANNOTATION_BYTES: usize = 64 * 1024;
-/// Per repository, and per environment.
+/// Applies to each repository and to each environment separately.
 pub const MAX_SECRETS: usize = 100;
-/// Keys for secrets of one node: the current one and older ones.
+/// Maximum number of encryption keys on one node, counting the current key and older keys.
 pub const MAX_KEYS: usize = 16;
-/// Per repository, and per environment.
+/// Applies to each repository and to each environment separately.
 pub const MAX_VARIABLES: usize = 500;
-/// For the value of one variable.
+/// Maximum size of one variable's value.
 pub const MAX_VARIABLE_BYTES: usize = 48 * 1024;
-/// For all variables of one repository or environment together.
+/// Maximum total size of the variable values in one repository or environment.
 pub const MAX_VARIABLES_BYTES: usize = 256 * 1024;
-/// Per repository.
+/// Maximum number of environments per repository.
 pub const MAX_ENVIRONMENTS: usize = 100;
 pub const MAX_ENVIRONMENT_NAME_BYTES: usize = 255;
-/// Runs of one repository that wait for an approval. If there are more, the oldest one is cancelled.
+/// Maximum number of runs per repository that wait for approval. A further run cancels the oldest.
 pub const MAX_UNAPPROVED: usize = 100;
 pub const MAX_SEALED_BYTES: usize = 64 * 1024;
-/// For the names of caches and concurrency groups.
+/// Maximum length of names such as cache keys, artifact names, images and concurrency groups.
 pub const MAX_NAME_BYTES: usize = 512;
-/// Per repository.
+/// Maximum number of caches per repository.
 pub const MAX_CACHES: usize = 1000;
-/// Segments of one repository's build cache. They count towards [`MAX_CACHES`].
+/// Maximum number of build cache segments per repository. Segments also count towards [`MAX_CACHES`].
 pub const MAX_SEGMENTS: usize = 250;
-/// Per repository.
+/// Maximum number of cron schedules per repository.
 pub const MAX_SCHEDULES: usize = 100;
-/// Workflows of one repository that follow others.
+/// Maximum number of workflows with a `workflow_run` trigger per repository.
 pub const MAX_WORKFLOW_RUN_TRIGGERS: usize = 20;
-/// Longest chain of runs that follow each other through `workflow_run`.
+/// Longest chain of runs that trigger each other through `workflow_run`.
 pub const MAX_WORKFLOW_RUN_DEPTH: usize = 3;
-/// For the summaries of one repository's workflows together.
+/// Maximum total size of a repository's workflow summaries.
 pub const MAX_SUMMARY_BYTES: usize = 64 * 1024;
-/// Notification rules.
+/// Maximum number of notification rules in the cluster.
 pub const MAX_RULES: usize = 100;
-/// For each list of a rule: repositories, branch patterns, mail addresses.
+/// Maximum length of each list in a notification rule: repositories, branch patterns and mail addresses.
 pub const MAX_RULE_ITEMS: usize = 50;
-/// Pending messages of one rule. If there are more, the oldest one is dropped.
+/// Maximum number of pending notifications per rule. A further notification drops the oldest.
 pub const MAX_NOTIFICATIONS: usize = 250;
-/// A message that fails when it is older than this is given up (3 days).
+/// A notification that fails to send is not retried once it is older than this (3 days).
 pub const NOTIFICATION_MILLIS: u64 = 3 * 24 * 3600 * 1000;
-/// Latest results of one repository. If there are more, the oldest one is forgotten.
+/// Maximum number of workflow and ref pairs per repository whose latest result is kept. The oldest is evicted
+/// first.
 pub const MAX_SERIES: usize = 2000;
-/// Per job.
+/// Maximum number of steps per job.
 pub const MAX_STEPS: usize = 256;
-/// Per attempt.
+/// Maximum number of artifacts that one attempt can upload.
 pub const MAX_ARTIFACTS: usize = 1000;
 /// A browser stays signed in for this long: 7 days.
 pub const SESSION_MILLIS: u64 = 7 * 24 * 3600 * 1000;
-/// Sessions and sign-in links of one token.
+/// Sign-in links count as sessions here.
 pub const MAX_SESSIONS_PER_TOKEN: usize = 256;
-/// Longest secret of a token that can sign in, in bytes.
+/// Maximum length of a session's pad. A token with a longer secret cannot sign in a browser.
 pub const MAX_PAD_BYTES: usize = 256;
-/// For the names of attributes, taints, pools, groups and kinds of devices.
+/// Maximum length of the name of an attribute, taint, pool, repository group or device kind.
 pub const MAX_IDENTIFIER_BYTES: usize = 63;
-/// For each of these lists of a node or job: attributes, taints, kinds of devices.
+/// Maximum number of attributes, taints or device kinds on one node or job. Each list counts separately.
 pub const MAX_NODE_PROPERTIES: usize = 64;
-/// Devices of one kind, on a node or for a job.
+/// Maximum number of devices of one kind that a node offers or a job requests.
 pub const MAX_DEVICES: usize = 256;
-/// Per job.
+/// Maximum number of node preferences (`prefer` expressions) per job.
 pub const MAX_PREFERENCES: usize = 8;
-/// For each of a node's lists of images and of sources.
+/// Maximum number of images, and of fetched repositories, that a node can announce.
 pub const MAX_CONTENTS: usize = 256;
-/// For the repositories, patterns, labels and pools of the queue's policy together.
+/// Maximum total number of repositories, patterns, labels and pools in the queue's policy.
 pub const MAX_POLICY_ITEMS: usize = 1000;
-/// In the cluster. Each plan examines all of them.
+/// Maximum number of reservations in the cluster. Every plan examines all reservations.
 pub const MAX_RESERVATIONS: usize = 256;
-/// A job may go ahead of all shares after it has waited this long, and each share has one such job in this time.
+/// A job that has been queued this long may go ahead of all fair shares. Each share can use this for only one
+/// job in a period of this length.
 pub const OUT_OF_TURN_MILLIS: u64 = 3600 * 1000;

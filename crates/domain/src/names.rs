@@ -1,4 +1,4 @@
-//! Patterns for the names of repositories: a name, or the beginning of names followed by `*`.
+//! Patterns for repository names: an exact name, or a prefix followed by `*`.
 
 use crate::limits;
 
@@ -11,7 +11,7 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     common::pattern::Dialect::Prefix.matches(pattern, name)
 }
 
-/// Says what is wrong with a list of patterns.
+/// Validates a list of name patterns. The error is a message for the user.
 pub(crate) fn check_patterns(patterns: &[String]) -> Result<(), String> {
     limits::check_list(patterns)?;
     let is_wrong = |pattern: &&String| {

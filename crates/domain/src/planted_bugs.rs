@@ -1,6 +1,6 @@
-//! Bugs in the state machine that the chaos tests and the simulation must find. They exist only with the
-//! feature `test-faults`, which no released binary has. Whoever runs the process plants them. Only
-//! `diverging` is meant to be planted in fewer than all nodes.
+//! Deliberate bugs in the state machine, which the chaos tests and the simulation must detect. They exist
+//! only with the `test-faults` feature, which released binaries lack, and are enabled per process. Enable
+//! them on all nodes, except `diverging`, which is meant for only some.
 
 #[cfg(feature = "test-faults")]
 mod bugs {
@@ -19,8 +19,8 @@ mod bugs {
         DIVERGING.load(Relaxed)
     }
 
-    /// Plants exactly these bugs. `unfenced` accepts reports with any fence. `again` applies the end of an
-    /// attempt a second time.
+    /// Turns two bugs on or off. `unfenced` accepts reports with any fence. `again` applies an attempt's
+    /// final report a second time.
     pub fn plant(unfenced: bool, again: bool) {
         UNFENCED.store(unfenced, Relaxed);
         AGAIN.store(again, Relaxed);

@@ -16,7 +16,8 @@ pub struct JobCounts {
 }
 
 impl ClusterState {
-    /// The attempts that a node is expected to hold, and whether each must stop.
+    /// Returns the attempts that a node should be running. The flag is true if the attempt was cancelled or
+    /// preempted and must stop.
     pub fn holdings(&self, node: NodeId) -> impl Iterator<Item = (HeldAttempt, bool)> {
         self.held_jobs(node).map(|(job, record)| {
             (
@@ -26,7 +27,7 @@ impl ClusterState {
         })
     }
 
-    /// The jobs of a run, in order.
+    /// Returns the jobs of a run, in order.
     pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
         let jobs = self.runs.get(&run).map_or(0, |run| run.jobs);
         (0..jobs).filter_map(move |index| {
@@ -35,22 +36,22 @@ impl ClusterState {
         })
     }
 
-    /// The attempts of a job, first to last.
+    /// Returns the attempts of a job, first to last.
     pub fn attempts_of(&self, job: JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
         self.attempts.range(AttemptId { job, number: 0 }..=AttemptId { job, number: u16::MAX })
     }
 
-    /// The members of a group of a run.
+    /// Returns the direct members of the group at index `group` in the run.
     pub fn members(&self, run: RunId, group: u16) -> impl Iterator<Item = (JobId, &Job)> {
         self.jobs_of(run).filter(move |(_, job)| job.group == Some(group))
     }
 
-    /// A job, and then the groups around it from the inside out.
+    /// Returns the job, followed by its enclosing groups from the innermost to the outermost.
     pub(crate) fn with_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
         std::iter::successors(Some(id), |id| self.jobs.get(id)?.group.map(|index| JobId { index, ..*id }))
     }
 
-    /// The jobs that are placed or running on a node.
+    /// Returns the jobs that are placed or running on a node.
     pub fn held_jobs(&self, node: NodeId) -> impl Iterator<Item = (JobId, &Job)> {
         let first = JobId { run: RunId(0), index: 0 };
         let last = JobId { run: RunId(u128::MAX), index: u16::MAX };
@@ -59,7 +60,7 @@ impl ClusterState {
             .filter_map(|((_, job), ())| Some((*job, self.jobs.get(job)?)))
     }
 
-    /// The resources and slots that the jobs of a node take.
+    /// Returns the resources and the number of slots that a node's jobs occupy.
     #[must_use]
     pub fn used(&self, node: NodeId) -> (Resources, u16) {
         let (used, least) = (self.tally.used(node), Resources::DEFAULT.memory_mib);
@@ -80,7 +81,7 @@ impl ClusterState {
         self.tokens.iter().find(|(_, token)| token.hash == *hash).map(|(id, token)| (*id, token))
     }
 
-    /// The token behind a sender of the form `token:ID`.
+    /// Looks up the token that a sender string of the form `token:ID` names.
     #[must_use]
     pub fn token_of_sender(&self, sender: &str) -> Option<&Token> {
         self.tokens.get(&sender.strip_prefix("token:")?.parse().ok()?)

@@ -1,8 +1,9 @@
 //! Releases of Troupe, and what a cluster may use while its nodes run different ones.
 //!
 //! A node that does not know a command cannot apply it, and must stop. The state therefore holds the release
-//! that all nodes have agreed on (`apply/releases.rs`). New commands, new fields and all changes to what
-//! `apply` does wait for it. Until it is raised, each node can go back to its previous build.
+//! that all nodes have agreed on (`apply/releases.rs`). Commands, fields and `apply` behaviour of a later
+//! release stay off until the agreed release is raised. Until then, any node can be downgraded to its
+//! previous build.
 
 use std::fmt;
 
@@ -18,19 +19,19 @@ pub struct Release {
 impl Release {
     /// The first release. New clusters begin with it.
     pub const FIRST: Self = Self { major: 0, minor: 1 };
-    /// Release 0.2. It records the reasons of more outcomes, and orders runs by their deliveries.
+    /// Release 0.2. Adds reasons for more outcomes, and orders runs by when their deliveries were accepted.
     pub const SECOND: Self = Self { major: 0, minor: 2 };
-    /// The third release. The cluster agrees on its settings, and nodes say when they cannot work.
+    /// Release 0.3. Adds cluster-wide settings, and lets nodes report that they cannot run jobs.
     pub const THIRD: Self = Self { major: 0, minor: 3 };
 
-    /// The release of this build.
+    /// Returns the release of this build.
     #[must_use]
     pub fn current() -> Self {
         Self::from_version(env!("CARGO_PKG_VERSION"))
     }
 
-    /// The release of a version that a node reports. An unreadable version counts as the first release, so
-    /// that no node can stop the cluster with it.
+    /// Parses the version that a node reports. An invalid version counts as release 0.1, so that a node
+    /// cannot stop the cluster by reporting it.
     #[must_use]
     pub fn from_version(version: &str) -> Self {
         let mut parts = version.split('.').map(str::parse);

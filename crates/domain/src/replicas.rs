@@ -1,4 +1,4 @@
-//! Decides whether a blob has enough copies, and which nodes get the next ones.
+//! Decides whether a blob has enough copies, and which nodes get further copies.
 
 use std::hash::Hasher;
 use std::ops::Bound;
@@ -7,14 +7,15 @@ use siphasher::sip::SipHasher13;
 
 use crate::{ClusterState, CopyLocation, Digest, Node, NodeId};
 
-/// A label that begins with this names the node's zone.
-const ZONE: &str = "zone=";
-/// Nodes examined to find the second node of a log. This keeps a placement cheap in a large cluster.
+/// Prefix of the label that names a node's zone.
+const ZONE_LABEL_PREFIX: &str = "zone=";
+/// Maximum number of nodes examined when choosing the node that copies a live log. Keeps placements cheap in
+/// a large cluster.
 const MAX_FOLLOWER_CANDIDATES: usize = 16;
 
 impl Node {
     fn zone(&self) -> Option<&str> {
-        self.labels.iter().find_map(|label| label.strip_prefix(ZONE))
+        self.labels.iter().find_map(|label| label.strip_prefix(ZONE_LABEL_PREFIX))
     }
 
     fn shares_zone(&self, other: &Self) -> bool {
@@ -22,13 +23,13 @@ impl Node {
     }
 }
 
-/// How many copies each blob needs with the nodes of one state.
+/// The number of copies that each blob needs, given the cluster's current nodes.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplicaPolicy<'a> {
     state: &'a ClusterState,
     /// Copies needed on nodes that are not lost.
     live: usize,
-    /// Copies needed on nodes that do not drain either.
+    /// Copies needed on nodes that are neither lost nor draining.
     staying: usize,
 }
 
@@ -47,14 +48,15 @@ impl<'a> ReplicaPolicy<'a> {
         places.contains(&CopyLocation::Bucket) || self.survives_node_loss(places) && staying >= self.staying
     }
 
-    /// Like [`ReplicaPolicy::are_enough`], but copies on nodes that drain count, too.
+    /// Like [`ReplicaPolicy::are_enough`], but also counts copies on draining nodes.
     #[must_use]
     pub fn survives_node_loss(&self, places: &[CopyLocation]) -> bool {
         places.contains(&CopyLocation::Bucket) || self.holders(places).count() >= self.live.max(1)
     }
 
-    /// The nodes that could take one more copy, best first: those that do not drain, then those in a zone
-    /// without a copy. The digest orders the rest, which spreads copies evenly.
+    /// Returns the nodes that could take another copy, best first. Prefers nodes that are not draining, then
+    /// nodes in a zone without a copy. A hash of the digest and the node id breaks ties, which spreads copies
+    /// evenly.
     #[must_use]
     pub fn candidates(&self, digest: &Digest, places: &[CopyLocation]) -> Vec<NodeId> {
         let any_helps = !self.survives_node_loss(places);
@@ -64,7 +66,7 @@ impl<'a> ReplicaPolicy<'a> {
         free.into_iter().map(|(id, _)| *id).collect()
     }
 
-    /// The node whose copy is needed least, if the others are enough.
+    /// Returns the node whose copy is needed least. Returns None if no copy can be spared.
     #[must_use]
     pub fn surplus(&self, digest: &Digest, places: &[CopyLocation]) -> Option<NodeId> {
         let holders = places.iter().filter_map(|place| self.state.live_node(*place));
@@ -90,7 +92,7 @@ impl<'a> ReplicaPolicy<'a> {
 }
 
 impl ClusterState {
-    /// Whether a place is the bucket, or a member that is not lost.
+    /// Returns whether the location is the bucket or a member that is not lost.
     #[must_use]
     pub fn is_live(&self, place: CopyLocation) -> bool {
         place == CopyLocation::Bucket || self.live_node(place).is_some()
@@ -101,8 +103,8 @@ impl ClusterState {
         self.nodes.get(&id).filter(|node| !node.lost).map(|node| (id, node))
     }
 
-    /// The node that copies the growing logs of `first`: the next one by id, if possible one that does not
-    /// drain and is in another zone.
+    /// Picks the node that keeps live copies of the logs written on `first`. Takes the next node in id order,
+    /// and prefers nodes that are not draining and are in another zone.
     pub(crate) fn log_follower(&self, first: NodeId) -> Option<NodeId> {
         let own = self.nodes.get(&first)?;
         let before = std::iter::once_with(|| self.nodes.range(..first)).flatten();

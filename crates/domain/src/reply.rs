@@ -6,7 +6,7 @@ use crate::{DeliveryId, Fence, JobId, NodeId, RepoId, RunId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The change was made, now or before.
+    /// The command was applied, or its change had already been made.
     Done,
     Delivery {
         id: DeliveryId,
@@ -57,15 +57,15 @@ pub enum Refusal {
     NameTaken { what: String, name: String, owner: String },
     #[error("{what} was done already")]
     AlreadyDone { what: String },
-    /// The proposed runs contain numbers that other runs have taken since.
+    /// The proposed runs were built with run numbers that other runs have taken in the meantime.
     #[error("the next run's number is {present} by now, not {given}")]
     NumbersTaken {
-        /// The first number, as the proposer expected it.
+        /// The first run number that the proposer assumed.
         given: u64,
         /// The next free number.
         present: u64,
     },
-    /// A limit of the queue's policy. `scope` is its scope in words.
+    /// The queue's policy allows no more open jobs. `scope` describes what is limited, such as a repository.
     #[error("too many open jobs for {scope}: {open} open and {more} new, the limit is {limit}")]
     TooManyOpen { scope: String, open: u32, more: u32, limit: u32 },
 }

@@ -1,7 +1,7 @@
 //! Settings that concern the whole cluster (docs/adr/0030).
 //!
-//! Each node announces the values of its configuration. The cluster adopts a value when all voters have it,
-//! and keeps it until they all have another one.
+//! Each node announces the values in its configuration. The cluster adopts a value when all voters have
+//! announced it, and keeps that value until all voters agree on another.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
-/// Append-only.
+/// A setting's value. The variant order is part of the stored format, so add variants only at the end.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Value {
     Number(u64),
@@ -35,7 +35,7 @@ impl fmt::Display for Value {
 /// Values by the name of their setting, such as `queue.retention_hours`.
 pub type Values = BTreeMap<Arc<str>, Value>;
 
-/// A type that settings have.
+/// A Rust type that a setting's value can have.
 pub trait SettingType: Sized {
     fn into_value(self) -> Value;
     fn from_value(value: &Value) -> Option<Self>;
@@ -69,7 +69,7 @@ impl<T: SettingType> Setting<T> {
         Self { name, kind: PhantomData }
     }
 
-    /// An entry of [`Values`].
+    /// Builds the entry of [`Values`] that gives this setting a value.
     pub fn with(&self, value: T) -> (Arc<str>, Value) {
         (self.name.into(), value.into_value())
     }

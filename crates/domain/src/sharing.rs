@@ -1,5 +1,5 @@
-//! Deduplicates values that many records have in common. A new run or job shares equal values with the record
-//! before it, and a key in `key_ages` shares its text with `keys`.
+//! Deduplicates values that many records have in common. A new run or job reuses the allocations of the
+//! preceding record where the values are equal. A key in `key_ages` reuses its string from `keys`.
 //!
 //! Sharing is invisible: the shared values are equal, so records, hashes and encodings stay the same.
 //! Decoding creates new copies for each log entry and for each record of a snapshot. Without sharing, a
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::{ClusterState, Job, JobId, Node, NodeId, Run, RunId, Timestamp};
 
 impl ClusterState {
-    /// Stores a node, and replaces its old record. Shared labels stay in the processor's cache.
+    /// Inserts or replaces a node. Shares equal labels with the preceding node, which saves CPU cache misses.
     pub fn put_node(&mut self, id: NodeId, mut node: Node) {
         if let Some((_, other)) = self.nodes.before(&id) {
             node.labels.share(&other.labels);
@@ -18,7 +18,7 @@ impl ClusterState {
         self.nodes.insert(id, node);
     }
 
-    /// Stores a run, and replaces its old record.
+    /// Inserts or replaces a run. Shares equal fields with the preceding run.
     pub fn put_run(&mut self, id: RunId, mut run: Run) {
         if let Some((_, other)) = self.runs.before(&id)
             && !share(&mut run.kind, &other.kind)
@@ -32,7 +32,8 @@ impl ClusterState {
         self.runs.insert(id, run);
     }
 
-    /// Stores a job, and replaces its old record.
+    /// Inserts or replaces a job. Shares equal fields with the preceding job, or with the same job of the
+    /// previous run.
     pub fn put_job(&mut self, id: JobId, mut job: Job) {
         if let Some((_, other)) = self.jobs.before(&id)
             && !share(&mut job.kind, &other.kind)
@@ -43,13 +44,14 @@ impl ClusterState {
         self.jobs.insert(id, job);
     }
 
-    /// The job with the same index in the run before. Jobs next to each other in one run usually differ.
+    /// Returns the job with the same index in the previous run. That job is more likely to be equal than a
+    /// neighbour in the same run.
     fn same_job_of_previous_run(&self, id: JobId) -> Option<&Job> {
         let (run, _) = self.runs.before(&RunId(id.run.0.checked_sub(1)?))?;
         self.jobs.get(&JobId { run: *run, index: id.index })
     }
 
-    /// Stores a key by age. Shares its text with the same key in `keys`.
+    /// Adds a key to `key_ages`, reusing the string that `keys` already holds.
     pub fn put_key_age(&mut self, (at, mut key): (Timestamp, Arc<str>), (): ()) {
         if let Some(known) = self.keys.get_key(&key) {
             key = Arc::clone(known);
@@ -58,7 +60,7 @@ impl ClusterState {
     }
 }
 
-/// Replaces a value with the other copy if both are equal. Returns whether they are.
+/// Points `mine` at the allocation of `other` if their values are equal. Returns whether they are equal.
 pub(crate) fn share<T: PartialEq + ?Sized>(mine: &mut Arc<T>, other: &Arc<T>) -> bool {
     let equal = Arc::ptr_eq(mine, other) || **mine == **other;
     if equal {

@@ -8,7 +8,8 @@ use siphasher::sip::SipHasher13;
 
 use crate::{ClusterId, JobId, Release, Table, Tally, Timestamp};
 
-/// A job's key in the stored queue. Ordered by priority, then jobs that were tried before, then age, then id.
+/// A job's key in the stored queue. Sorts by priority, then puts retried jobs first, then sorts by age and
+/// id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueKey {
     /// 127 - priority, so that a higher priority comes first.
@@ -22,7 +23,7 @@ pub struct QueueKey {
 /// Names and values that a job hands to later jobs.
 pub type Outputs = Arc<[(String, String)]>;
 
-/// The kind and the id of each device that a job has.
+/// The devices assigned to a job, as pairs of kind and id.
 pub type Devices = Arc<[(Arc<str>, Arc<str>)]>;
 
 /// Calls a macro with all tables of the state, each as `/// documentation`, `name: Record(Key => Value),`.
@@ -35,33 +36,28 @@ macro_rules! tables {
         $call! {
             /// Nodes that have registered and were not removed.
             nodes: Node($crate::NodeId => $crate::Node),
-            /// Repositories.
             repos: Repo($crate::RepoId => $crate::Repo),
             /// Repositories by name.
             repo_names: RepoName($crate::RepoName => $crate::RepoId),
-            /// API tokens.
             tokens: Token($crate::TokenId => $crate::Token),
-            /// Accepted deliveries.
             deliveries: Delivery($crate::DeliveryId => $crate::Delivery),
             /// Deliveries that are not expanded, in order of acceptance.
             pending_deliveries: PendingDelivery($crate::DeliveryId => ()),
-            /// Runs.
             runs: Run($crate::RunId => $crate::Run),
             /// Jobs, without their specifications.
             jobs: Job($crate::JobId => $crate::Job),
             /// Encoded specifications of the jobs.
             specs: Spec($crate::JobId => $crate::SpecBytes),
-            /// Attempts.
             attempts: Attempt($crate::AttemptId => $crate::Attempt),
-            /// Jobs in state `Queued`. `ClusterState::turns` has them in the order in which they start.
+            /// Jobs in state `Queued`. For the order in which they start, use `ClusterState::turns`.
             queue: Queued($crate::QueueKey => ()),
             /// Jobs in state `Placed` or `Running`, by node.
             held: Held(($crate::NodeId, $crate::JobId) => ()),
             /// Delivery and idempotency keys. Forgotten after [`crate::limits::KEY_WINDOW_MILLIS`].
             keys: Key(::std::sync::Arc<str> => $crate::KeyRecord),
-            /// The same keys by age, so that old ones can be forgotten.
+            /// The entries of `keys`, ordered by age so that they can be expired.
             key_ages: KeyAge(($crate::Timestamp, ::std::sync::Arc<str>) => ()),
-            /// Commit statuses to send, at most one for each run. A newer one replaces an older one.
+            /// Commit statuses waiting to be sent. Only the latest status of each run is kept.
             outbox: Notice($crate::RunId => $crate::PendingStatus),
             /// Tokens with which nodes may join. Remembered for a day after they expire.
             join_tokens: JoinToken($crate::TokenId => $crate::JoinToken),
@@ -71,9 +67,10 @@ macro_rules! tables {
             removed: Removed($crate::NodeId => $crate::RemovedNode),
             /// Runs that someone paused.
             paused_runs: Pause($crate::RunId => $crate::Pause),
-            /// Attempts that are paused with their run, and since when by their nodes' clocks.
+            /// Paused attempts, each with the time it was paused according to its node's clock.
             paused_attempts: Standstill($crate::AttemptId => $crate::Timestamp),
-            /// JSON objects of contexts. They tell apart jobs with the same specification.
+            /// Each job's `matrix`, `strategy` and `inputs` contexts as JSON. Jobs that share a specification
+            /// differ only in these.
             contexts: Contexts($crate::JobId => ::std::sync::Arc<str>),
             /// Outputs of finished jobs.
             outputs: Output($crate::JobId => $crate::Outputs),
@@ -86,87 +83,93 @@ macro_rules! tables {
             once_undecided: OnceUndecided($crate::JobId => ($crate::SpecBytes, ::std::sync::Arc<str>)),
             /// Runs that wait for an approval.
             unapproved: Unapproved($crate::RunId => ()),
-            /// Who approved a run. Kept as long as the run.
+            /// Who approved each run. Kept until the run is removed.
             approved: Approved($crate::RunId => ::std::sync::Arc<str>),
             /// Concurrency groups. One run or job of each group runs at a time.
             groups: Group($crate::GroupId => $crate::ConcurrencyGroup),
-            /// Triggers of a repository's workflows that do not come from its forge.
+            /// The triggers found in the workflows on each repository's default branch.
             triggers: Trigger($crate::RepoId => $crate::Triggers),
             /// Secrets of repositories, by name.
             secrets: Secret(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Sealed),
-            /// Caches.
             caches: Cache($crate::CacheId => $crate::CacheEntry),
             /// Variables of repositories, by name.
             variables: Variable(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
             /// Environments of repositories, by name in lower case.
             environments: Environment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Environment),
-            /// Reviews of jobs for these environments. Kept as long as their runs. An open review belongs to
-            /// a held job.
+            /// Reviews of jobs whose environment requires approval. Kept until the run is removed. A job with
+            /// an open review is in state `Held`.
             reviews: Review($crate::JobId => $crate::Review),
-            /// Held jobs, and when they may go on: after a failure, or after the wait timer of their environment.
+            /// The time until which each job is held by a retry backoff or by its environment's wait timer.
             backoffs: Backoff($crate::JobId => $crate::Timestamp),
-            /// The keys for secrets that each node says it has. The node seals with the first one.
+            /// The ids of the encryption keys that each node has announced. A node encrypts with its first
+            /// key.
             secret_keys: SecretKeys($crate::NodeId => ::std::sync::Arc<[$crate::KeyId]>),
-            /// The number of the last run of each workflow, by path. The empty path has the number after
-            /// which all other workflows begin.
+            /// The last run number of each workflow, by path. The entry with the empty path is the starting
+            /// value for workflows that have no entry yet.
             workflow_runs: WorkflowRuns(($crate::RepoId, ::std::sync::Arc<str>) => u64),
             /// Secrets of environments, by the environment's name in lower case and the secret's name.
             environment_secrets: EnvironmentSecret(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::Sealed),
-            /// The API tokens with which people asked for runs.
+            /// The API token that requested each run, for runs that a person started.
             askers: RunAsker($crate::RunId => $crate::TokenId),
-            /// Warnings that did not keep a run from running.
+            /// Each run's non-fatal warnings.
             warnings: RunWarnings($crate::RunId => ::std::sync::Arc<[::std::sync::Arc<str>]>),
             /// The actions of other repositories that a run uses.
             actions: RunActions($crate::RunId => ::std::sync::Arc<[$crate::PinnedAction]>),
             /// The blobs that are in use, and where their copies are.
             copies: BlobCopies($crate::Digest => $crate::Copies),
-            /// Logs that their own node has not sealed yet, each with the follower: the node that copies it live.
+            /// Logs that the attempt's own node has not sealed yet. The value is the node that keeps a live
+            /// copy.
             open_logs: OpenLog($crate::AttemptId => ::std::option::Option<$crate::NodeId>),
-            /// Sealed logs. One that is also open was sealed from a copy, and may lack its last lines.
+            /// Sealed logs. A log that is also in `open_logs` was sealed from a copy, and may lack its last
+            /// lines.
             logs: Log($crate::AttemptId => $crate::SealedLog),
-            /// Artifacts. Step summaries and artifacts of the first release are files of their attempts.
+            /// Uploaded artifacts. Step summaries and artifacts from release 0.1 are in the attempt's record
+            /// instead.
             artifacts: Upload($crate::ArtifactKey => $crate::ArtifactEntry),
-            /// The stored bytes of these artifacts, by repository. Ad hoc jobs count together.
+            /// The total stored size of each repository's artifacts. The key None stands for all ad hoc jobs.
             artifact_bytes: ArtifactBytes(::std::option::Option<$crate::RepoId> => u64),
-            /// Placed or running jobs that take no slot, because they only wait for copies of their output.
+            /// Placed or running jobs that have freed their slot and only wait for their output to be
+            /// replicated.
             copying: Copying($crate::JobId => ()),
             /// Browsers that are signed in, and sign-in links, by the hash of the cookie or code.
             sessions: Session($crate::Digest => $crate::Session),
-            /// Jobs that a partial rerun took over, each with its original. Retention may have removed that one.
+            /// Maps each job that a partial rerun reused to the original job. Retention may have removed the
+            /// original.
             reused: Reused($crate::JobId => $crate::JobId),
-            /// Reruns, each with the run that it continues.
+            /// Maps each rerun to the original run, whose id and number its jobs see.
             first_runs: FirstRun($crate::RunId => $crate::FirstRun),
-            /// The number of additional runs that share the artifact with this id. Its bytes count once.
+            /// For each artifact id, the number of additional runs that share the artifact. Its size counts
+            /// only once.
             artifact_shares: ArtifactShares($crate::LogIndex => u32),
             /// Notification rules, by name.
             rules: Rule(::std::sync::Arc<str> => $crate::RuleRecord),
-            /// Messages that wait to be sent.
+            /// Notifications waiting to be sent.
             notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>),
             /// The last result of each workflow on each ref. Used to detect recoveries.
             latest_results: LatestResult($crate::RunSeries => $crate::LatestResult),
             /// The queue's policy, once someone has set one.
             stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>),
-            /// The history of each fair share.
+            /// Each fair share's recent average usage.
             accounts: Account($crate::Scope => $crate::ShareHistory),
-            /// The times of recent events whose rate is limited, by their numbers.
+            /// The times of recent rate-limited events, by meter and sequence number.
             metered: Metered(($crate::Meter, u64) => $crate::Timestamp),
             /// Pools, attributes, taints, disks and devices of nodes.
             traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeProperties>),
-            /// The images and sources that nodes have.
+            /// The images and repositories that each node has on its disk.
             contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::NodeContents>),
             /// The devices of placed and running jobs.
             devices: Devices($crate::JobId => $crate::Devices),
-            /// Queued jobs for which room is kept on a node.
+            /// Maps a queued job to the node on which capacity is reserved for it.
             reservations: Reservation($crate::JobId => $crate::NodeId),
-            /// Placed and running jobs that must stop, each with the job that it makes room for.
+            /// Maps each job that is being preempted to the job that needs its capacity.
             preempted: Preempted($crate::JobId => $crate::JobId),
-            /// The values that nodes have in their configurations for settings of the whole cluster.
+            /// The values that each node has configured for the cluster-wide settings.
             announced_settings: AnnouncedSettings($crate::NodeId => ::std::sync::Arc<$crate::settings::Values>),
-            /// The last value of each such setting that all voters had.
+            /// For each cluster-wide setting, the last value on which all voters agreed.
             settings: Setting(::std::sync::Arc<str> => $crate::settings::Value),
             /// Repositories whose forge refused their last commit status.
             refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus),
-            /// When a node last sent a whole backup.
+            /// When a node last delivered a complete backup.
             last_backup: LastBackup(() => $crate::Timestamp),
             /// Jobs whose commit status must be sent, each with the index of the entry that changed it.
             job_outbox: JobNotice($crate::JobId => $crate::Fence),
@@ -174,7 +177,8 @@ macro_rules! tables {
             environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
             /// Unfinished jobs whose wait timer has started.
             wait_timers: WaitTimer($crate::JobId => ()),
-            /// The limits of secrets, by the environment's name in lower case, or an empty one, and the secret's name.
+            /// Restrictions on which runs get a secret. The key holds the environment's name in lower case
+            /// (empty for a repository secret) and the secret's name.
             secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits),
         }
     };
@@ -203,7 +207,7 @@ macro_rules! cluster_state {
         }
 
         impl ClusterState {
-            /// The content hashes of all tables, in order.
+            /// Returns the content hashes of all tables, in order.
             fn table_hashes(&self) -> impl Iterator<Item = u64> {
                 [$(self.$table.content_hash()),*].into_iter()
             }
@@ -226,13 +230,12 @@ impl<'de> Deserialize<'de> for ClusterState {
     }
 }
 
-/// The number of tables that always count in the state hash. Later tables count only once they contain
-/// something.
-const FIRST_TABLES: usize = 15;
+/// The number of tables that always enter the state hash. Later tables enter it only if they are not empty.
+const ALWAYS_HASHED_TABLES: usize = 15;
 
 impl ClusterState {
-    /// The hash of the whole state. Equal on all nodes at the same log index. Cheap, because each table keeps
-    /// its own hash.
+    /// Returns the hash of the whole state, which is equal on all nodes at the same log index. Cheap, because
+    /// each table keeps its own hash.
     #[must_use]
     pub fn hash(&self) -> u64 {
         let mut hasher = SipHasher13::new();
@@ -240,11 +243,11 @@ impl ClusterState {
             hasher.write_u128(cluster.0);
         }
         hasher.write_u64(self.now.0);
-        self.table_hashes().take(FIRST_TABLES).for_each(|part| hasher.write_u64(part));
+        self.table_hashes().take(ALWAYS_HASHED_TABLES).for_each(|part| hasher.write_u64(part));
         hasher.write_u64(self.ad_hoc_number);
         hasher.write_u64(u64::from(self.open_jobs));
         for (number, part) in
-            self.table_hashes().skip(FIRST_TABLES).enumerate().filter(|(_, part)| *part != 0)
+            self.table_hashes().skip(ALWAYS_HASHED_TABLES).enumerate().filter(|(_, part)| *part != 0)
         {
             hasher.write_u64(number as u64);
             hasher.write_u64(part);

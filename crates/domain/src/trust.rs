@@ -1,27 +1,28 @@
 //! Decides how far a run is trusted, and what runs of each level may use (docs/operations/security.md).
 //!
-//! The only code that asks whether commits come from a fork.
+//! No other module may base a decision on `Event::from_fork`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Event, EventKind, Repo, RepoName, branches, limits, names};
 
-/// Who can have chosen the code or the input of a run. From least to most trusted.
+/// How far a run is trusted, judged by who could have chosen its code or input. Ordered from least to most
+/// trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TrustLevel {
-    /// The commits are from somebody who may not push, or Dependabot has started the run.
+    /// The commits come from someone without push access, or Dependabot started the run.
     Fork,
-    /// The repository's own code, started by an event that strangers can cause.
+    /// The repository's own code, started by an event that people without push access can cause.
     OutsideEvent,
-    /// Everybody who may push.
+    /// Code that anyone with push access could have written.
     Branch,
-    /// Those who may push to the default branch, or to another ref that the repository lists.
+    /// Code on the default branch, or on another ref that the repository lists as protected.
     ProtectedRef,
 }
 
 macro_rules! resources {
     ($($resource:ident: $name:literal from $level:ident,)*) => {
-        /// Something that not every run may use.
+        /// A resource that only runs with a high enough trust level may use.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Resource {
             $($resource,)*
@@ -30,7 +31,7 @@ macro_rules! resources {
         impl Resource {
             pub const ALL: &[Self] = &[$(Self::$resource,)*];
 
-            /// The name of its row in docs/operations/security.md.
+            /// Returns the resource's name as listed in docs/operations/security.md.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self {
@@ -67,22 +68,23 @@ const DEPENDABOT: &str = "dependabot[bot]";
 impl TrustLevel {
     pub const ALL: [Self; 4] = [Self::Fork, Self::OutsideEvent, Self::Branch, Self::ProtectedRef];
 
-    /// The level of an event's runs. `is_protected` is about the ref that they build, which must contain their commit.
-    /// `cause` is the level of the run that they follow, if that is known.
+    /// Determines the trust level of an event's runs. `is_protected` must be true only if the ref being built
+    /// is protected and contains the commit. `cause` is the level of the triggering run of a `workflow_run`
+    /// event, if known.
     #[must_use]
     pub fn decide(event: &Event, is_protected: bool, cause: Option<Self>) -> Self {
         let of_ref = if is_protected { Self::ProtectedRef } else { Self::Branch };
         if event.from_fork {
             Self::Fork
         } else if event.kind == EventKind::WorkflowRun {
-            // Such a run usually works on what the other one has made.
+            // A `workflow_run` run usually consumes the triggering run's output, so it inherits that level.
             cause.map_or(Self::OutsideEvent, |cause| cause.clamp(Self::OutsideEvent, of_ref))
         } else if event.sender == DEPENDABOT && !event.kind.builds_default_branch() {
             Self::Fork
         } else if event.kind.is_outside() {
             Self::OutsideEvent
         } else if event.kind.builds_pull_request() {
-            // Once it is merged it builds its base, but its workflow may still check out its branch.
+            // A merged pull request builds its base, but the workflow may still check out the head branch.
             Self::Branch
         } else {
             of_ref
@@ -94,14 +96,14 @@ impl TrustLevel {
         self >= resource.lowest_level()
     }
 
-    /// Whether its runs may restore a cache that a run of the level `writer` has saved. Outside events have the secrets
-    /// of the default branch, so they do not trust branches.
+    /// Returns whether a run of this level may restore a cache saved at the level `writer`. Runs of outside
+    /// events get the default branch's secrets, so they must not restore caches from ordinary branches.
     #[must_use]
     pub fn restores_from(self, writer: Self) -> bool {
         self == Self::Fork || writer == self || writer == Self::ProtectedRef
     }
 
-    /// The name used in the API. The set of names is part of the API.
+    /// Returns the name used in the API. Clients depend on these names.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -119,21 +121,22 @@ impl std::fmt::Display for TrustLevel {
     }
 }
 
-/// What the expansion has found out about an event, from the git server and the state.
+/// Facts about an event that the expansion has checked against the git server and the cluster state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VerifiedFacts {
     pub level: TrustLevel,
-    /// Whether the ref that is built is protected. Outside events build such a ref, too.
+    /// Whether the ref being built is protected. Can also be true at the level `OutsideEvent`.
     pub is_protected: bool,
     /// Full ref of the default branch.
     pub default_ref: String,
-    /// For an event that builds the default branch: the head of the pull request that it is about, if any.
+    /// The head commit of the pull request that the event concerns, if any. Set only for events that build
+    /// the default branch.
     pub pull_request_head: String,
 }
 
 impl EventKind {
-    /// Whether somebody who may not push can cause it. For events of the default branch, this is GitHub's list of those
-    /// that only read caches.
+    /// Returns whether someone without push access can cause this kind of event. Among events that build the
+    /// default branch, these are the kinds to which GitHub gives read-only caches.
     #[must_use]
     pub fn is_outside(self) -> bool {
         match self {
@@ -150,7 +153,8 @@ impl EventKind {
 }
 
 impl Event {
-    /// The level of its runs. Those from before release 0.3 have none stored, and never count as protected.
+    /// Returns the trust level of the event's runs. Events from before release 0.3 have no stored level, and
+    /// never count as protected.
     #[must_use]
     pub fn trust(&self) -> TrustLevel {
         let unstored = || TrustLevel::decide(self, false, Some(TrustLevel::Branch));
@@ -162,14 +166,15 @@ impl Event {
         self.trust().allows(resource)
     }
 
-    /// Whether its runs build or follow commits that nobody with the right to push has seen. Dependabot has that right.
+    /// Returns whether the event's runs build or follow commits that nobody with push access has seen.
+    /// Dependabot counts as having push access.
     #[must_use]
     pub fn needs_approval(&self) -> bool {
         self.from_fork
     }
 
-    /// Whether it is about a pull request whose head is on no branch of the repository. Strangers must not decide what
-    /// runs, so the workflow files then come from the base.
+    /// Returns whether the event builds a pull request from a fork. Its workflow files are then read from the
+    /// base, so that outsiders cannot choose what runs.
     #[must_use]
     pub fn has_foreign_head(&self) -> bool {
         self.from_fork && self.kind.builds_pull_request()
@@ -179,13 +184,14 @@ impl Event {
         self.kind.builds_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
     }
 
-    /// Whether the results of its runs say something about its ref. Strangers must not change a badge.
+    /// Returns whether the event's runs count towards the status of its ref. Pull requests and outside events
+    /// do not, so that outsiders cannot change a badge.
     #[must_use]
     pub fn counts_for_ref(&self) -> bool {
         !self.concerns_pull_request() && self.trust() != TrustLevel::OutsideEvent
     }
 
-    /// The commit that gets the statuses of its runs. Empty for none.
+    /// Returns the commit on which the runs' statuses are posted, or an empty string if there is none.
     #[must_use]
     pub fn status_commit(&self) -> &str {
         match &*self.verified {
@@ -196,17 +202,18 @@ impl Event {
         }
     }
 
-    /// Whether the ref that is built matches one of these patterns. An empty list matches every event.
+    /// Returns whether the ref that is built matches one of these patterns. An empty list matches every
+    /// event.
     #[must_use]
     pub fn matches_refs(&self, refs: &[String]) -> bool {
-        // Before release 0.3, nobody checked the refs of these events.
+        // Before release 0.3, the refs of these events were not verified.
         let is_claimed = self.verified.is_none()
             && matches!(self.kind, EventKind::Create | EventKind::Deployment | EventKind::DeploymentStatus);
         refs.is_empty() || !is_claimed && branches::include(refs, self.ref_and_commit().0)
     }
 }
 
-/// How the refs of runs begin. The first two can be protected.
+/// The prefixes that a run's ref can have. Only the first two, branches and tags, can be protected.
 const NAMESPACES: [&str; 5] =
     ["refs/heads/", "refs/tags/", "refs/pull/", "refs/merge-requests/", "refs/pull-requests/"];
 
@@ -214,7 +221,7 @@ fn is_branch_or_tag(git_ref: &str) -> bool {
     NAMESPACES[..2].iter().any(|start| git_ref.starts_with(start))
 }
 
-/// A list of patterns with their full refs, so that nobody takes `v*` for tags.
+/// Formats patterns for a message, with `refs/heads/` spelled out so that `v*` is not mistaken for tags.
 #[must_use]
 pub fn full_refs(patterns: &[String]) -> String {
     let full = |pattern: &String| {
@@ -224,7 +231,7 @@ pub fn full_refs(patterns: &[String]) -> String {
     Vec::from_iter(patterns.iter().map(full)).join(", ")
 }
 
-/// Says what is wrong with a list of branch names, full refs and patterns that gives a right.
+/// Validates an allow-list of branch names, full refs and patterns. The error is a message for the user.
 pub(crate) fn check_refs(patterns: &[String]) -> Result<(), String> {
     limits::check_list(patterns)?;
     for pattern in patterns {
@@ -241,24 +248,27 @@ pub(crate) fn check_refs(patterns: &[String]) -> Result<(), String> {
     }
 }
 
-/// Whom a repository trusts, and what its runs may reach. The default is what releases before 0.3 did.
+/// Whom a repository trusts, and what its runs may access. The defaults match the behaviour before release
+/// 0.3.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TrustSettings {
-    /// Patterns of the branches and tags that are protected beside the default branch.
+    /// Patterns of the branches and tags that are protected in addition to the default branch.
     pub protected_refs: Vec<String>,
-    /// Paths on its git server that its stored credentials may fetch, or their beginnings followed by `*`. None for all.
+    /// Repository paths on the git server that may be fetched with the stored credentials. An entry may be a
+    /// prefix followed by `*`. None allows all paths.
     pub submodules: Option<Vec<String>>,
-    /// Repositories that may use its actions if it shares them, in the same form. None for all.
+    /// Name patterns of the repositories that may use this repository's shared actions. None allows all.
     pub action_users: Option<Vec<String>>,
-    /// If false, all runs but those of forks have the same named volumes.
+    /// If false, all runs share the same named volumes, except runs from forks.
     pub separates_volumes: bool,
-    /// The ids that its forge has for it and for its owner. Those in webhooks prove nothing.
+    /// The forge's ids for the repository and its owner. Stored here because ids in webhooks cannot be
+    /// trusted.
     pub forge_id: Option<u64>,
     pub forge_owner_id: Option<u64>,
 }
 
 impl TrustSettings {
-    /// Returns the name of a wrong field, and the reason.
+    /// Validates the settings. The error holds the name of the invalid field and the reason.
     pub(crate) fn check(&self) -> Result<(), (&'static str, String)> {
         let names = |list: &Option<Vec<String>>| names::check_patterns(list.as_deref().unwrap_or_default());
         check_refs(&self.protected_refs).map_err(|why| ("protected_refs", why))?;
@@ -275,14 +285,14 @@ impl TrustSettings {
 /// Which of a repository's named volumes a job gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VolumeScope {
-    /// None: they are empty, and end with the job.
+    /// The volumes start empty and are removed when the job ends.
     Job,
     Branches,
     ProtectedRefs,
 }
 
 impl Repo {
-    /// Whether a full ref is protected.
+    /// Returns whether a full ref is protected.
     #[must_use]
     pub fn protects(&self, git_ref: &str, default_ref: &str) -> bool {
         let listed = &self.trust.protected_refs;
@@ -299,15 +309,16 @@ impl Repo {
         } else if event.trust() == TrustLevel::ProtectedRef {
             VolumeScope::ProtectedRefs
         } else if event.verified.as_ref().is_some_and(|verified| verified.is_protected) {
-            // It has the environments and secrets of that ref, so it must not run what a branch has left.
+            // This run gets the protected ref's environments and secrets, so it must not execute files that a
+            // branch's run left in a volume.
             VolumeScope::Job
         } else {
             VolumeScope::Branches
         }
     }
 
-    /// Patterns of the repositories that a run may fetch submodules and large files from with the stored credentials.
-    /// `own` is this one's path on its server.
+    /// Returns patterns of the repositories from which a run may fetch submodules and LFS files with the
+    /// stored credentials. `own` is this repository's path on its git server.
     #[must_use]
     pub fn credential_scope(&self, event: &Event, own: &str) -> Vec<String> {
         match &self.trust.submodules {
@@ -320,7 +331,8 @@ impl Repo {
         }
     }
 
-    /// Whether a run of the repository `user` may fetch this one's actions with its credentials.
+    /// Returns whether a run of the repository `user` may fetch this repository's actions with its stored
+    /// credentials.
     #[must_use]
     pub fn shares_actions_with(&self, user: &RepoName, event: &Event) -> bool {
         let is_listed = |users: &[String]| users.iter().any(|one| names::matches(one, user.as_str()));

@@ -1,6 +1,7 @@
-//! Decides whether a job whose needs are finished may begin, or is held for one of the reasons in [`HoldReason`].
+//! Decides whether a job whose needs are finished may begin, or is held for one of the reasons in
+//! [`HoldReason`].
 //!
-//! The reason is never stored. It follows from the rest of the state.
+//! The reason is not stored, but computed from the rest of the state.
 
 use super::ApplyContext;
 use crate::{ClusterState, GroupMember, Job, JobForm, JobId, JobState};
@@ -11,7 +12,7 @@ pub enum HoldReason {
     Paused,
     /// Nobody has approved the run yet.
     Approval,
-    /// The run waits for another one in its concurrency group.
+    /// Another run or job holds the run's concurrency group.
     RunGroup,
     /// The job's environment requires a review.
     Review,
@@ -19,7 +20,7 @@ pub enum HoldReason {
     WaitTimer,
     /// The job failed and waits for its next try.
     Backoff,
-    /// The job's matrix already runs as many jobs as it may.
+    /// The job's matrix has reached `max-parallel`.
     Parallel,
     /// The job waits for another job or run in its concurrency group.
     JobGroup,
@@ -42,7 +43,7 @@ impl HoldReason {
 }
 
 impl ClusterState {
-    /// Why a job whose needs are finished is held. None if it may begin.
+    /// Returns why a job whose needs have finished is held, or None if it may start.
     #[must_use]
     pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {
         let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
@@ -74,12 +75,13 @@ impl ClusterState {
             .then_some(HoldReason::JobGroup)
     }
 
-    /// Whether the job's matrix already runs as many jobs as it may.
+    /// Returns whether the job's matrix has reached `max-parallel`.
     fn is_matrix_full(&self, id: JobId, job: &Job) -> bool {
         !self.blocking_matrix_members(id, job).is_empty()
     }
 
-    /// The active members of the job's matrix, if no other member may start now. Otherwise empty.
+    /// Returns the other active members of the job's matrix if they have reached `max-parallel`. Otherwise
+    /// returns an empty list.
     pub(crate) fn blocking_matrix_members(&self, id: JobId, job: &Job) -> Vec<JobId> {
         let Some(group) = job.group else { return Vec::new() };
         let of = self.jobs.get(&JobId { index: group, ..id }).map(|group| group.form);
@@ -94,9 +96,10 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Begins a job, unless something holds it.
+    /// Moves a ready job to `Queued`, or a ready group to `Open`, unless there is a reason to hold it. Ends
+    /// the job instead if the policy lists its labels as missing, or its environment does not allow its ref.
     pub(super) fn admit(&mut self, id: JobId) {
-        if self.end_without_labels(id) || self.fail_unless_ref_is_listed(id) {
+        if self.end_if_labels_missing(id) || self.fail_unless_ref_is_listed(id) {
             return;
         }
         if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_concurrency_group(id.run) {
@@ -110,7 +113,7 @@ impl ApplyContext<'_> {
             (false, JobForm::Group { .. }) => JobState::Open,
             (false, _) => JobState::Queued,
         };
-        // Joining the group may have cancelled this job, if its own run was the one to cancel.
+        // Joining a concurrency group can cancel the job's own run, and so finish this job.
         if job.state != to && !matches!(job.state, JobState::Finished(_)) {
             self.move_job(id, to);
         }

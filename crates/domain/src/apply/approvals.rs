@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared_str};
 
-/// Approves a run, which can then begin. Succeeds if the run does not wait for an approval. Refused if it
-/// is finished.
+/// Approves a run so that it can start. Does nothing if the run needs no approval. Refused if the run is
+/// finished.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApproveRun {
     pub run: RunId,
@@ -37,7 +37,8 @@ impl ApplyCommand for ApproveRun {
 }
 
 impl ApplyContext<'_> {
-    /// Cancels the oldest unapproved run if there are too many, so that strangers cannot fill the queue.
+    /// Cancels the repository's oldest unapproved run if there are too many, so that forks cannot fill the
+    /// queue.
     pub(super) fn evict_oldest_unapproved(&mut self, new: RunId) {
         let repo = |id: &RunId| self.state.runs.get(id).and_then(|run| run.repo);
         let waiting = self.state.unapproved.iter().map(|(id, ())| *id);

@@ -1,4 +1,5 @@
-//! Adds and removes artifacts. The order of the log decides which of two uploads gets a name.
+//! Adds and removes artifacts. If two uploads use the same name, their order in the Raft log decides which
+//! wins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,12 +22,12 @@ pub struct PutArtifact {
     /// The node that runs the attempt and has the blobs.
     pub node: NodeId,
     pub name: Arc<str>,
-    /// Unique within the attempt. An upload that is repeated, for example after a restart of the node, has the
-    /// same number and does not conflict with itself.
+    /// The upload's number, unique within the attempt. A retried upload, for example after a node restart,
+    /// reuses the number so that it does not conflict with itself.
     pub upload: u64,
-    /// Boxed, because the largest command sets the size of all.
+    /// Boxed to keep the `Command` enum small.
     pub pack: Box<Pack>,
-    /// Whether it may replace an artifact of the run with the same name.
+    /// Whether the upload may replace an artifact with the same name in the run.
     pub overwrite: bool,
     /// None keeps the artifact as long as its run.
     pub retention_days: Option<u32>,
@@ -102,7 +103,7 @@ impl PutArtifact {
     }
 }
 
-/// An open attempt deletes the artifact of its run with this name.
+/// Deletes the run's artifact with this name, on behalf of one of the run's open attempts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteArtifact {
     pub attempt: AttemptId,
@@ -143,7 +144,7 @@ impl ApplyCommand for ExpireArtifacts {
         for key in &self.artifacts {
             let Some(last) = state.artifacts.get(key).copied() else { continue };
             if last.expires_at.is_some_and(|at| at <= state.now) {
-                // Also remove the older uploads that it replaced, or they would reappear.
+                // Also remove the older uploads that this artifact replaced, or they would reappear.
                 state.remove_artifacts(key.0.job.run, |name, id| name == &*key.1 && id <= last.id);
             }
         }
@@ -152,15 +153,15 @@ impl ApplyCommand for ExpireArtifacts {
 }
 
 impl ClusterState {
-    /// The artifacts that an attempt uploaded, by name.
+    /// Returns the artifacts that an attempt uploaded, sorted by name.
     pub fn artifacts_of(&self, attempt: AttemptId) -> impl Iterator<Item = (&str, &ArtifactEntry)> {
         let own =
             self.artifacts.range((attempt, shared_str(""))..).take_while(move |(key, _)| key.0 == attempt);
         own.map(|((_, name), entry)| (&**name, entry))
     }
 
-    /// The named artifacts that the jobs of a run see: the last upload of each name. Attempts that are tried
-    /// again do not count.
+    /// Returns the named artifacts that a run's jobs can download: the last upload of each name. Ignores
+    /// uploads from attempts whose job is retried.
     #[must_use]
     pub fn artifacts_of_run(&self, run: RunId) -> BTreeMap<&str, (AttemptId, &ArtifactEntry)> {
         let counts = |id: &AttemptId| {
@@ -173,8 +174,8 @@ impl ClusterState {
         all.into_iter().map(|((id, name), entry)| (&**name, (*id, entry))).collect()
     }
 
-    /// The bytes that count towards the quota when this attempt uploads: those of its repository, but not of its
-    /// job's earlier attempts. A job must not fail because it was tried again.
+    /// Returns how much of the repository's artifact quota is used, from this attempt's point of view.
+    /// Excludes the job's earlier attempts, so that a retry cannot fail because of its own earlier uploads.
     #[must_use]
     pub fn artifact_quota_used(&self, attempt: AttemptId) -> u64 {
         let earlier =
@@ -183,7 +184,7 @@ impl ClusterState {
         all.saturating_sub(earlier.map(|(_, entry)| entry.pack.stored_bytes()).sum())
     }
 
-    /// None for an ad hoc run, or an unknown one.
+    /// Returns a run's repository, or None for an ad hoc or unknown run.
     #[must_use]
     pub fn repo_of(&self, run: RunId) -> Option<RepoId> {
         self.runs.get(&run).and_then(|run| run.repo)
@@ -205,8 +206,8 @@ impl ClusterState {
         }
     }
 
-    /// Removes the artifacts of lost attempts that have no copy left. They were never acknowledged, so they must not
-    /// count as lost data.
+    /// Removes lost attempts' artifacts that have no copy left. These uploads were never acknowledged, so
+    /// they must not be reported as lost data.
     pub(super) fn forget_uncopied_uploads(&mut self) {
         for (key, entry) in self.artifacts.clone().iter() {
             if self.attempts.get(&key.0).is_some_and(|attempt| attempt.outcome == Some(Outcome::Lost))

@@ -1,4 +1,4 @@
-//! Ends attempts, and queues jobs again whose attempt was lost.
+//! Ends attempts, and requeues jobs whose attempt was lost.
 
 use super::{ApplyContext, truncate_reason};
 use crate::{Effect, JobId, JobState, Outcome};
@@ -41,7 +41,7 @@ impl ApplyContext<'_> {
         self.settle(id.run);
     }
 
-    /// Marks the current attempt as ended.
+    /// Records the outcome of the job's current attempt. Does not change the job's state.
     pub(super) fn end_attempt(&mut self, id: JobId, outcome: Outcome, reason: &str) {
         let Some(attempt) = self.state.jobs.get(&id).map(|job| job.attempt_id(id)) else { return };
         let now = self.state.now;

@@ -1,5 +1,5 @@
-//! Caches: stored once, and found by scope and key. They are removed when others need the space, or together
-//! with their last copy.
+//! Saves, evicts and removes caches. A cache is removed when its repository exceeds its limits, or when its
+//! last copy is gone.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,12 +10,13 @@ use crate::{
     TrustLevel, limits, shared_str,
 };
 
-/// Records a cache that a job saved. An existing cache with the same key stays, unless its node is lost.
-/// If the repository's caches become too large, the least recently used ones are removed.
+/// Records a cache that a job saved. An existing cache with the same key is kept, unless it has no live copy
+/// or was saved by a less trusted run. If the repository exceeds its limits, the least recently used caches
+/// are evicted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutCache {
     pub repo: RepoId,
-    /// `apply` replaces its times with the replicated time.
+    /// `apply` overwrites `created_at` and `used_at` with the replicated time.
     pub entry: CacheEntry,
     /// Limit for the size of all caches of the repository.
     pub max_bytes: u64,
@@ -148,7 +149,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// Removes the caches whose bytes only this node had.
+    /// Removes the caches that have no copy left after this node's removal.
     pub(super) fn forget_caches_of(&mut self, node: NodeId) {
         let of_node =
             self.state.caches.iter().filter(|(_, entry)| match self.state.copies.get(&entry.digest) {
@@ -163,7 +164,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// Whether the cache's bytes are available. A copy on a lost node does not count.
+    /// Returns whether the cache has a copy in the bucket or on a node that is not lost.
     #[must_use]
     pub fn is_cache_available(&self, entry: &CacheEntry) -> bool {
         match self.copies.get(&entry.digest) {
@@ -172,13 +173,14 @@ impl ClusterState {
         }
     }
 
-    /// Whether there is a cache that a run of this level cannot replace.
+    /// Returns whether the cache exists, is available, and cannot be replaced by a run at this trust level.
     #[must_use]
     pub fn has_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
-        self.caches.get(id).is_some_and(|there| self.is_cache_available(there) && !there.yields_to(level))
+        self.caches
+            .get(id)
+            .is_some_and(|there| self.is_cache_available(there) && !there.is_replaceable_by(level))
     }
 
-    /// The caches of a repository.
     pub fn caches_of(&self, repo: RepoId) -> impl Iterator<Item = (&CacheId, &CacheEntry)> {
         let all = self.caches.range((repo, shared_str(""), shared_str(""), [0; 32])..);
         all.take_while(move |(id, _)| id.0 == repo)

@@ -1,4 +1,4 @@
-//! Ends a delivery before it has runs.
+//! Cancels a delivery that has not been expanded into runs yet.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{Authority, DeliveryId, DeliveryState, Reply, Right};
 
-/// Ends a delivery without runs. What a node still reports about its expansion is refused.
+/// Finishes a delivery without creating runs. Later results from the node that is expanding it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelDelivery {
     pub delivery: DeliveryId,
-    /// Who cancels it.
+    /// The person who cancels the delivery. Appears in the delivery's `reason`.
     pub sender: String,
 }
 
@@ -28,7 +28,7 @@ impl ApplyCommand for CancelDelivery {
                 let reason = truncate_reason(&format!("cancelled by {}", self.sender));
                 context.end_delivery(id, &delivery, Arc::new([]), reason);
             }
-            // Perhaps the same command, sent again after its answer was lost.
+            // Succeed, because this may be a retry of the same command after a lost reply.
             DeliveryState::Expanded { runs, .. } if runs.is_empty() => {}
             DeliveryState::Expanded { .. } => {
                 return Err(wrong_state(format!("delivery {id}"), "expanded into runs", "cancelling it"));

@@ -40,18 +40,18 @@ impl ApplyCommand for CancelRun {
 }
 
 impl ClusterState {
-    /// Whether a job runs even if its run is cancelled. True for `lasting` and undecided jobs, and for
-    /// members of a group that is one of these.
+    /// Returns whether a job still runs after its run is cancelled. True for `lasting` and undecided jobs,
+    /// and for jobs inside a `lasting` or undecided group.
     pub(crate) fn runs_after_cancel(&self, id: JobId) -> bool {
         self.with_groups(id)
             .any(|id| self.jobs.get(&id).is_some_and(|job| job.lasting || job.form == JobForm::Undecided))
     }
 
-    /// The jobs that a cancel without `force` would not end, without groups. Includes undecided jobs, whose
-    /// conditions are evaluated later.
+    /// Returns the jobs that would survive a cancel without `force`. Omits groups. Includes undecided jobs,
+    /// whose conditions are evaluated later.
     #[must_use]
     pub fn jobs_surviving_cancel(&self, run: RunId) -> Vec<JobId> {
-        // Cancel it in a copy, so that the answer cannot differ from what a cancel does.
+        // Apply the cancel to a copy of the state, so that the answer always matches a real cancel.
         let mut after = self.clone();
         after.apply(0, &Entry::new(self.now, CancelRun { run, force: false }.into()));
         let jobs = after.jobs_of(run).filter(|(_, job)| !matches!(job.form, JobForm::Group { .. }));
@@ -67,24 +67,24 @@ impl ApplyContext<'_> {
         {
             self.run_changed(id, RunChange::CancelRequested);
         }
-        // A paused container could not stop in an orderly way.
+        // Resume the run, because a paused container cannot shut down gracefully.
         if self.state.paused_runs.remove(&id).is_some() {
             self.run_changed(id, RunChange::Resumed);
         }
         let jobs: Vec<_> = self.state.jobs_of(id).map(|(id, _)| id).collect();
         for job in jobs {
-            self.cancel_one(job, force, why);
+            self.cancel_job_or_group(job, force, why);
         }
     }
 
     /// Cancels a job, or all members of a group, even if they are `lasting`. The caller must settle the run
     /// afterwards.
     pub(super) fn cancel_job(&mut self, id: JobId, why: &str) {
-        self.cancel_one(id, true, why);
+        self.cancel_job_or_group(id, true, why);
     }
 
-    /// Skips `lasting` jobs, unless `force` is set.
-    fn cancel_one(&mut self, id: JobId, force: bool, why: &str) {
+    /// Cancels a job or a group's members. Leaves jobs that run after a cancel alone, unless `force` is set.
+    fn cancel_job_or_group(&mut self, id: JobId, force: bool, why: &str) {
         if !force && self.state.runs_after_cancel(id) {
             return;
         }
@@ -112,7 +112,7 @@ impl ApplyContext<'_> {
                 self.state.jobs.update(&id, |job| job.cancel_requested = true);
                 let members: Vec<_> = self.state.members(id.run, id.index).map(|(id, _)| id).collect();
                 for member in members {
-                    self.cancel_one(member, force, why);
+                    self.cancel_job_or_group(member, force, why);
                 }
             }
         }

@@ -12,7 +12,7 @@ impl Job {
 }
 
 impl ApplyContext<'_> {
-    /// Appends a change to this entry's list.
+    /// Records a change, and gives it the next ordinal within the current entry.
     pub(super) fn record_change(&mut self, subject: ChangeSubject) {
         let index = self.fence.0;
         let last = self.changes.last().filter(|last| last.id.index == index);

@@ -43,7 +43,7 @@ impl ClusterState {
     /// gets a new id, and all members except `survivor` are removed. `others` lists members that may never
     /// have registered.
     ///
-    /// Acts like the entry at `index`, and is as deterministic.
+    /// Deterministic, and behaves as if it were the log entry at `index`.
     pub fn recover(
         &mut self,
         index: LogIndex,

@@ -11,18 +11,18 @@ use crate::{
     RepoId, Run, RunId,
 };
 
-/// Maximum clock difference between nodes, in milliseconds. It matters where runs are searched in the order
-/// of their ids.
+/// The assumed maximum clock skew between nodes. Run ids contain the time of the node that created them, so
+/// searches by run id allow for this much error.
 const MAX_CLOCK_SKEW_MILLIS: u64 = 60_000;
 
 impl ClusterState {
-    /// The key of a concurrency group in the state.
+    /// Returns the key of a run's concurrency group in the `groups` table.
     pub(crate) fn group_id(&self, run: RunId, of: &Concurrency) -> GroupId {
         let repo = self.runs.get(&run).and_then(|run| run.repo).unwrap_or(RepoId(0));
         (repo, of.group.to_lowercase().into())
     }
 
-    /// Whether a run waits for another one in its concurrency group.
+    /// Returns whether another run or job holds this run's concurrency group.
     pub(crate) fn waits_in_concurrency_group(&self, run: RunId) -> bool {
         let of = self.runs.get(&run).and_then(|run| run.concurrency.as_deref());
         let group = of.and_then(|of| self.groups.get(&self.group_id(run, of)));
@@ -31,9 +31,9 @@ impl ClusterState {
 }
 
 impl ClusterState {
-    /// Whether a job would wait for itself if it joined this group. This happens if the group waits for the
-    /// job's own run, for a group that contains the job, or for others that wait for those. Only a newcomer
-    /// can close such a cycle, so this is checked only when a job joins.
+    /// Returns whether the job would deadlock by joining this concurrency group. That happens if the group's
+    /// members wait, directly or indirectly, for the job's run or for a group that contains the job. Only
+    /// joining can close such a cycle, so no other check is needed.
     fn would_wait_for_itself(&self, id: JobId, group: &ConcurrencyGroup) -> bool {
         let mut around = BTreeSet::from([GroupMember { run: id.run, job: None }]);
         let mut inner = self.jobs.get(&id).and_then(|job| job.group);
@@ -54,7 +54,7 @@ impl ClusterState {
         false
     }
 
-    /// Adds everything that a claimant waits for, either itself or through its jobs.
+    /// Adds to `found` the runs and jobs that `claimant`, or any job inside it, is waiting for.
     fn add_blockers(&self, claimant: GroupMember, found: &mut Vec<GroupMember>) {
         let is_within = |other: &GroupMember| match (claimant.job, other.job) {
             _ if other.run != claimant.run => false,
@@ -79,9 +79,9 @@ impl ClusterState {
         self.add_matrix_blocker(claimant, found);
     }
 
-    /// A job may hold the concurrency group and still wait for another member of its matrix. If
-    /// the matrix runs one member at a time, that member is added. If it runs several, the job waits for
-    /// whichever ends first, so no single one is added.
+    /// Adds the matrix member that `claimant` is waiting for, if `max-parallel` is 1. A job can hold a
+    /// concurrency group and still wait for its matrix. With a higher limit, any member's end unblocks the
+    /// job, so none is added.
     fn add_matrix_blocker(&self, claimant: GroupMember, found: &mut Vec<GroupMember>) {
         let Some((id, job)) = claimant.job.and_then(|index| {
             let id = JobId { run: claimant.run, index };
@@ -97,18 +97,18 @@ impl ClusterState {
     }
 }
 
-/// A delivery that cannot be expanded for a while becomes a run after later deliveries did. Its place in a
-/// concurrency group still follows the order in which the deliveries were accepted.
+/// A delivery whose expansion is delayed creates its run after later deliveries did. These methods still
+/// order the runs in a concurrency group by when their deliveries were accepted.
 impl ClusterState {
-    /// The log index at which the run's delivery was accepted. None for reruns, and for deliveries of the
-    /// first release.
+    /// Returns the log index at which the run's delivery was accepted. Returns None for reruns, and for
+    /// deliveries accepted under release 0.1.
     fn delivery_index(&self, run: &Run) -> Option<LogIndex> {
         let delivery = self.deliveries.get(&run.delivery.filter(|_| run.rerun_of.is_none())?)?;
         Some(*delivery.accepted).filter(|index| *index > 0)
     }
 
-    /// Whether `one` comes from a later delivery than `other`, for the same ref.
-    fn is_later(&self, one: GroupMember, other: GroupMember) -> bool {
+    /// Returns whether `one` and `other` are runs of the same ref, and `one` comes from the later delivery.
+    fn is_from_later_delivery(&self, one: GroupMember, other: GroupMember) -> bool {
         let run = |claimant: GroupMember| self.runs.get(&claimant.run).filter(|_| claimant.job.is_none());
         let (Some(one), Some(other)) = (run(one), run(other)) else { return false };
         one.event.git_ref == other.event.git_ref
@@ -116,8 +116,8 @@ impl ClusterState {
             && self.delivery_index(other).is_some()
     }
 
-    /// Finds a run that has taken this run's place in their concurrency group. It comes from a later delivery
-    /// of the same ref, but was created first.
+    /// Finds a run that supersedes this run in their concurrency group: a run of the same ref that comes from
+    /// a later delivery but was created first.
     pub(crate) fn superseded_by(&self, id: RunId) -> Option<RunId> {
         let run = self.runs.get(&id)?;
         let (of, accepted) =
@@ -125,15 +125,17 @@ impl ClusterState {
         let own = GroupMember { run: id, job: None };
         let group = self.groups.get(&self.group_id(id, of));
         let waiting = group.iter().flat_map(|group| group.waiting.iter());
-        if let Some(newer) = waiting.copied().find(|other| self.is_later(*other, own)) {
+        if let Some(newer) = waiting.copied().find(|other| self.is_from_later_delivery(*other, own)) {
             return Some(newer.run);
         }
-        // A run that someone asked for by hand still gets its turn, if the newer run would not have cancelled
-        // it.
+        // Without `cancel-in-progress`, only pushes and pull requests are skipped. Other runs, such as manual
+        // dispatches, still wait for their turn.
         if !of.cancel_in_progress && !matches!(run.event.kind, EventKind::Push | EventKind::PullRequest) {
             return None;
         }
-        if let Some(newer) = group.map(|group| group.holder).filter(|other| self.is_later(*other, own)) {
+        if let Some(newer) =
+            group.map(|group| group.holder).filter(|other| self.is_from_later_delivery(*other, own))
+        {
             return Some(newer.run);
         }
         // An unapproved run never joined the group, so it supersedes nothing.
@@ -147,8 +149,8 @@ impl ClusterState {
                 && (other.repo, &other.path, &other.event.git_ref)
                     == (run.repo, &run.path, &run.event.git_ref)
         };
-        // Search from the newest run back to the time of the delivery. Run ids come from the clocks of
-        // several nodes, so allow for their difference.
+        // Search from the newest run back to the time of the delivery. Run ids come from different nodes'
+        // clocks, so allow for clock skew.
         let since = self.deliveries.get(&run.delivery?)?.accepted_at;
         let recent = |other: &Run| other.created_at.plus_millis(MAX_CLOCK_SKEW_MILLIS) >= since;
         let mut since = self.runs.iter().rev().take_while(|(_, other)| recent(other));
@@ -159,8 +161,8 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Adds a new run to its concurrency group, where it begins or waits. Cancels the run if a newer one has
-    /// taken its place.
+    /// Adds a new run to its concurrency group, where it starts or waits. Cancels the run instead if a later
+    /// run supersedes it.
     pub(super) fn join_run_group(&mut self, run: RunId) {
         if let Some(newer) = self.state.superseded_by(run) {
             self.cancel_jobs(run, true, &self.superseded_reason(newer));
@@ -202,9 +204,9 @@ impl ApplyContext<'_> {
             self.cancel_group_member(claimant, true, "");
             return false;
         }
-        // Join the line before cancelling others, so that this claimant is next.
+        // Join the waiting list before cancelling others, so that this run or job is the next holder.
         let mut waiting = group.waiting.to_vec();
-        let later = waiting.iter().position(|other| self.state.is_later(*other, claimant));
+        let later = waiting.iter().position(|other| self.state.is_from_later_delivery(*other, claimant));
         waiting.insert(later.unwrap_or(waiting.len()), claimant);
         self.state.groups.update(&id, |group| group.waiting = waiting.into());
         let why = self.superseded_reason(claimant.run);
@@ -214,13 +216,14 @@ impl ApplyContext<'_> {
             }
         }
         if of.cancel_in_progress {
-            // The newcomer waits until the holder's `lasting` jobs end, unless it would then wait for itself.
+            // Let the holder's `lasting` jobs finish, unless waiting for them would deadlock.
             self.cancel_group_member(group.holder, is_cycle, &why);
         }
         self.state.groups.get(&id).is_some_and(|group| group.holder == claimant)
     }
 
-    /// The reason given to runs and jobs that a newer run of their concurrency group cancels.
+    /// Builds the cancellation reason for runs and jobs that a newer run supersedes in their concurrency
+    /// group.
     pub(super) fn superseded_reason(&self, newer: RunId) -> String {
         let number = self.state.runs.get(&newer).map_or(0, |run| run.number);
         format!("run {number} ({newer}) took its place in its concurrency group")
@@ -235,7 +238,8 @@ impl ApplyContext<'_> {
         self.runs_to_settle.push(run);
     }
 
-    /// Removes a finished claimant from its group. The next one in line takes its place.
+    /// Removes a run or job from its concurrency group. If it held the group, the first waiter becomes the
+    /// holder.
     pub(super) fn leave_group(&mut self, claimant: GroupMember, of: &Concurrency) {
         let id = self.state.group_id(claimant.run, of);
         let Some(group) = self.state.groups.get(&id) else { return };

@@ -1,4 +1,4 @@
-//! What every command has and does while it is applied.
+//! The trait that every command implements, and the context in which commands are applied.
 
 use crate::{Authority, Change, ClusterState, Effect, Fence, JobId, Refusal, Release, Reply, RunId, TokenId};
 
@@ -9,7 +9,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(super) fence: Fence,
     pub(super) effects: Vec<Effect>,
     pub(super) changes: &'a mut Vec<Change>,
-    /// Runs that changed as a side effect of the command. They are settled after the command is done.
+    /// Runs that changed as a side effect of the command. `settle` is called for each after the command.
     pub(super) runs_to_settle: Vec<RunId>,
     /// The API token that asked for the command, if any.
     pub(super) token: Option<TokenId>,
@@ -17,30 +17,32 @@ pub(crate) struct ApplyContext<'a> {
 
 pub(crate) type ApplyResult = Result<Reply, Refusal>;
 
-/// What a command is and does. `command.rs` lists all commands.
+/// A command's authorization rule and its effect on the state. `command.rs` lists all commands.
 pub(crate) trait ApplyCommand {
-    /// Whether it asks for new work. Nodes that are short of disk space refuse such commands.
+    /// Whether the command adds new work. Nodes that are short of disk space refuse such commands.
     const ADDS_WORK: bool = false;
 
-    /// The first release that can read these values, if fields were added after the command itself.
+    /// Returns the first release that can read this command's field values. Override it when adding fields to
+    /// an existing command.
     fn since(&self) -> Release {
         Release::FIRST
     }
 
-    /// Who may propose the command.
+    /// Returns who may propose the command.
     fn authority(&self) -> Authority;
 
-    /// Must check everything first, and change the state only when nothing can be refused any more.
+    /// Applies the command. Must finish all checks before changing the state, because a refusal rolls nothing
+    /// back.
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult;
 }
 
 impl ApplyContext<'_> {
-    /// Whether features of the second release may be used.
+    /// Returns whether the cluster has agreed on release 0.2 or later.
     pub(super) fn has_release_0_2(&self) -> bool {
         self.state.release >= Release::SECOND
     }
 
-    /// Whether features of the third release may be used.
+    /// Returns whether the cluster has agreed on release 0.3 or later.
     pub(super) fn has_release_0_3(&self) -> bool {
         self.state.release >= Release::THIRD
     }

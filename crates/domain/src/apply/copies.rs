@@ -14,7 +14,8 @@ pub struct AddCopies {
 }
 
 impl ApplyCommand for AddCopies {
-    /// The node that asked for the copies reports them.
+    /// Any member may report copies, because the reporter is the node that requested them, not the node that
+    /// stores them.
     fn authority(&self) -> Authority {
         Authority::Member
     }
@@ -32,8 +33,8 @@ impl ApplyCommand for AddCopies {
 pub struct DropCopies {
     pub node: NodeId,
     pub digests: Vec<Digest>,
-    /// Drop a copy only if this many remain, so that two nodes never rely on each other's. None for copies
-    /// that are damaged or missing.
+    /// Drop a copy only if this many other copies remain, so that two nodes cannot each drop theirs in
+    /// reliance on the other. None drops unconditionally, for damaged or missing copies.
     pub keep: Option<u8>,
 }
 
@@ -59,26 +60,27 @@ fn remove_location(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocat
 }
 
 impl ClusterState {
-    /// Whether copies are made and recorded. Nodes of the first release know nothing of them.
+    /// Returns whether blobs are replicated, which requires release 0.2 on all nodes.
     #[must_use]
     pub fn replicates_blobs(&self) -> bool {
         self.release >= Release::SECOND
     }
 
-    /// The places that have a blob, including lost nodes.
+    /// Returns the locations that have a copy of the blob, including lost nodes.
     #[must_use]
     pub fn copy_locations(&self, digest: &Digest) -> &[CopyLocation] {
         self.copies.get(digest).map_or(&[], |copies| &copies.places)
     }
 
-    /// Each use of a blob by a log, artifact or cache. Cost: O(state).
+    /// Returns a blob for every reference from a log, artifact or cache, so blobs can repeat. Cost: O(state).
     pub fn used_blobs(&self) -> impl Iterator<Item = Blob> {
         let logs = self.logs.iter().map(|(_, log)| log.blob);
         let packs = self.artifacts.iter().flat_map(|(_, entry)| entry.pack.blobs());
         logs.chain(packs).chain(self.legacy_blobs().map(|(blob, _)| blob))
     }
 
-    /// The kinds of blobs that the first release knew, each with the node that made it.
+    /// Returns the blobs of attempt files and caches, each with the node that created it. Release 0.1 had
+    /// only these kinds of blob.
     pub fn legacy_blobs(&self) -> impl Iterator<Item = (Blob, NodeId)> {
         let attempts = self.attempts.iter().map(|(_, attempt)| attempt);
         let files =
@@ -98,7 +100,7 @@ impl ClusterState {
         }
     }
 
-    /// Counts one more use of a blob that `node` has.
+    /// Adds a reference to a blob, and records that `node` has a copy.
     pub(super) fn use_blob(&mut self, blob: Blob, node: NodeId) {
         if !self.replicates_blobs() {
             return;
@@ -114,7 +116,7 @@ impl ClusterState {
         }
     }
 
-    /// Counts one more use of a blob that is in use. Its copies stay where they are.
+    /// Adds a reference to a blob that is already listed, without recording a copy.
     pub(super) fn share_blob(&mut self, blob: Blob) {
         self.copies.update(&blob.digest, |copies| copies.uses += 1);
     }
@@ -129,7 +131,7 @@ impl ClusterState {
         }
     }
 
-    /// Records a copy, if the blob is in use and the place was not removed.
+    /// Records a copy. Does nothing if the blob is unused or the location is a removed node.
     pub(super) fn add_copy(&mut self, digest: &Digest, place: CopyLocation) {
         let was_removed = matches!(place, CopyLocation::Node(node) if self.removed.contains(&node));
         let known = self.copy_locations(digest);

@@ -1,4 +1,4 @@
-//! Accepts each delivery once, and removes those that started no run.
+//! Accepts and deduplicates deliveries, and removes deliveries that started no run.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -102,9 +102,8 @@ impl ApplyCommand for AcceptDelivery {
 }
 
 impl ApplyContext<'_> {
-    /// Whether a push with a known body is nevertheless a new push. It is if it starts at the commit where
-    /// the last push of its ref ended: someone moves a branch back and forth. Otherwise the same push was
-    /// sent again.
+    /// Returns whether a push whose body was seen before is still a new push. It is new if it starts at the
+    /// commit where the ref's last push ended, as when someone moves a branch back and forth.
     fn continues_last_push(&self, known: DeliveryId, by_ref: &Arc<str>, event: &Event) -> bool {
         let last = self.find_delivery_by_key(by_ref).filter(|(last, _)| *last != known);
         let ended = last.and_then(|(last, _)| Some(&self.state.deliveries.get(&last)?.event.commit));
@@ -148,8 +147,7 @@ impl ApplyContext<'_> {
         self.effects.push(Effect::WakeExpansion);
     }
 
-    /// Removes a delivery that led to no runs, together with its keys. Other deliveries are removed with
-    /// their last run.
+    /// Removes a delivery if its expansion created no runs. Other deliveries are removed with their last run.
     pub(super) fn forget_delivery_without_runs(&mut self, id: DeliveryId) {
         let delivery = self.state.deliveries.get(&id);
         if delivery

@@ -1,4 +1,4 @@
-//! Fails the jobs whose environment does not list their ref, and holds jobs for its wait timer.
+//! Enforces environment rules: fails jobs whose ref is not allowed, and holds jobs for the wait timer.
 
 use super::{ApplyContext, truncate_reason};
 use crate::{ClusterState, Effect, Job, JobId, JobState, Outcome, RepoId, Run, full_refs};
@@ -10,7 +10,7 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Returns whether the job has failed.
+    /// Fails the job if its environment does not allow the run's ref. Returns whether it did.
     pub(super) fn fail_unless_ref_is_listed(&mut self, id: JobId) -> bool {
         let Some((job, run)) = self.state.jobs.get(&id).zip(self.state.runs.get(&id.run)) else {
             return false;
@@ -29,8 +29,8 @@ impl ApplyContext<'_> {
         true
     }
 
-    /// Applies changed lists of refs to jobs that are ready but not placed yet.
-    pub(super) fn fail_jobs_of_other_refs(&mut self, repo: RepoId) {
+    /// Fails the repository's queued and held jobs whose environment no longer allows their ref.
+    pub(super) fn fail_jobs_with_unlisted_ref(&mut self, repo: RepoId) {
         let open = self.state.runs.iter().filter(|(_, run)| run.repo == Some(repo) && run.outcome.is_none());
         let jobs = open.flat_map(|(run, _)| self.state.jobs_of(*run));
         let ready = jobs.filter(|(_, job)| matches!(job.state, JobState::Queued | JobState::Held));
@@ -61,7 +61,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Starts the timer of a job that has not run yet, once. As on GitHub, it runs while the job waits for its review.
+    /// Starts the environment's wait timer, once, before a job's first attempt. As on GitHub, the timer also
+    /// runs while the job waits for a review.
     pub(super) fn start_wait_timer(&mut self, id: JobId) {
         let Some((job, run)) = self.state.jobs.get(&id).zip(self.state.runs.get(&id.run)) else { return };
         let millis = self.state.wait_millis(job, run);

@@ -11,7 +11,7 @@ use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, limits, share
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutEnvironmentSecret {
     pub repo: RepoId,
-    /// Must be registered.
+    /// The name of a registered environment.
     pub environment: String,
     /// Upper-case letters, digits and `_`. Must not start with a digit.
     pub name: String,
@@ -84,7 +84,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The secrets of an environment, by name.
+    /// Returns an environment's secrets, sorted by name.
     pub fn secrets_of_environment(
         &self,
         repo: RepoId,

@@ -1,4 +1,4 @@
-//! Variables of environments. For the jobs of an environment they override those of the repository.
+//! Variables of environments. In an environment's jobs, they override repository variables of the same name.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +10,9 @@ use crate::{Authority, ClusterState, Reply, RepoId, Right, shared_str};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutEnvironmentVariable {
     pub repo: RepoId,
-    /// Must be registered.
+    /// The name of a registered environment.
     pub environment: String,
-    /// Follows the rules for names of secrets.
+    /// Upper-case letters, digits and `_`. Must not start with a digit.
     pub name: String,
     pub value: String,
 }
@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The variables of an environment, by name.
+    /// Returns an environment's variables, sorted by name.
     pub fn variables_of_environment(
         &self,
         repo: RepoId,

@@ -18,11 +18,11 @@ pub struct PutEnvironment {
     pub name: String,
     /// If true, jobs for this environment wait for an approval.
     pub approval: bool,
-    /// If true, nobody can approve the jobs of a run that they asked for. None keeps the current setting.
+    /// If true, the token that requested a run cannot approve its jobs. None keeps the current setting.
     pub prevent_self_review: SinceFormat<2, Option<bool>>,
-    /// See [`crate::Environment::refs`]. None keeps the current ones.
+    /// See [`crate::Environment::refs`]. None keeps the current list.
     pub refs: SinceFormat<3, Option<Vec<String>>>,
-    /// None keeps the current time.
+    /// The duration of the wait timer. None keeps the current setting.
     pub wait_seconds: SinceFormat<3, Option<u32>>,
 }
 
@@ -72,18 +72,18 @@ impl ApplyCommand for PutEnvironment {
         };
         context.state.environments.insert(id, environment);
         if self.refs.is_some() {
-            context.fail_jobs_of_other_refs(repo);
+            context.fail_jobs_with_unlisted_ref(repo);
         }
         if self.approval && context.has_release_0_2() {
             context.hold_unreviewed(repo);
         }
         context.shorten_wait_timers();
-        context.release_reviewed_jobs();
+        context.release_jobs_needing_no_review();
         Ok(Reply::Done)
     }
 }
 
-/// Removes an environment and its secrets. Jobs that wait for its approval begin.
+/// Removes an environment with its secrets and variables. Jobs that wait for its review can then start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveEnvironment {
     pub repo: RepoId,
@@ -105,12 +105,12 @@ impl ApplyCommand for RemoveEnvironment {
         context.forget_environment_secrets(repo, Some(name));
         context.forget_environment_variables(repo, name);
         context.shorten_wait_timers();
-        context.release_reviewed_jobs();
+        context.release_jobs_needing_no_review();
         Ok(Reply::Done)
     }
 }
 
-/// The key of an environment in the state.
+/// Returns an environment's key in the `environments` table. Names are case-insensitive.
 pub(super) fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
     (repo, name.to_lowercase().into())
 }
@@ -141,12 +141,12 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The registered environment that a job is for.
+    /// Returns the job's environment, or None if the job names no registered environment.
     pub(super) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
         self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
     }
 
-    /// The environments of a repository, by name.
+    /// Returns a repository's environments, sorted by name.
     pub fn environments_of(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
         let all = self.environments.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|(_, environment)| environment)

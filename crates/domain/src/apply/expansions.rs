@@ -1,4 +1,4 @@
-//! Gives deliveries to nodes for expansion, and creates their runs once.
+//! Assigns deliveries to nodes for expansion, and creates each delivery's runs exactly once.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
 };
 
-/// The leader gives a pending delivery to a node. The entry's index becomes the fence.
+/// Assigns a pending delivery to a node for expansion. The entry's log index becomes the fence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignExpansion {
     pub delivery: DeliveryId,
@@ -33,8 +33,8 @@ impl ApplyCommand for AssignExpansion {
                 "giving it to a node",
             ));
         };
-        // Since the second release, the leader may retry a delivery early, before it expands a later one of
-        // the same ref.
+        // From release 0.2 on, the leader may retry a delivery early, so that it is expanded before a later
+        // delivery of the same ref.
         if not_before > context.state.now && !context.has_release_0_2() {
             return Err(wrong_state(
                 format!("delivery {id}"),
@@ -56,25 +56,25 @@ impl ApplyCommand for AssignExpansion {
     }
 }
 
-/// The node's result of an expansion. All runs are in one entry, which is applied once.
+/// Reports the result of a delivery's expansion. All its runs are created atomically, and only once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpandDelivery {
     pub delivery: DeliveryId,
-    /// The fence under which the node received the delivery.
+    /// The fence of the `AssignExpansion` that gave the delivery to the node.
     pub fence: Fence,
-    /// The commit that was read. For a dispatch, the commit that its ref resolved to.
+    /// The commit from which the workflows were read. For a dispatch, the commit that its ref resolved to.
     pub commit: String,
     /// The event's ref. Looked up if the event named none.
     pub git_ref: String,
     /// The event's payload. Generated if the event had none.
     pub payload: String,
     pub runs: Vec<NewRun>,
-    /// Why there are no runs. Must not contain secrets. Empty if there are some.
+    /// Why no run was created, or empty if there are runs. Must not contain secrets.
     pub reason: String,
     /// The triggers on the default branch, if the event is about that branch.
     pub triggers: Option<Triggers>,
-    /// The number of the first run, if the runs contain something computed from it. Refused if another
-    /// number is next.
+    /// The run number assumed for the first run. Set only if the runs contain values computed from it. The
+    /// command is refused if the repository's next run number is different.
     pub numbers_from: Option<u64>,
     /// See [`Event::merge`].
     pub merge: SinceFormat<3, Option<Arc<Merge>>>,
@@ -150,11 +150,11 @@ impl ApplyCommand for ExpandDelivery {
     }
 }
 
-/// The node could not expand the delivery, which now waits for its next try.
+/// Reports that an expansion failed, and schedules the delivery's next try.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeferDelivery {
     pub delivery: DeliveryId,
-    /// The fence under which the node received the delivery.
+    /// The fence of the `AssignExpansion` that gave the delivery to the node.
     pub fence: Fence,
     /// Why the expansion failed. Must not contain secrets.
     pub reason: String,
@@ -178,7 +178,7 @@ impl ApplyCommand for DeferDelivery {
 }
 
 impl ApplyContext<'_> {
-    /// `reason` says why there are no runs.
+    /// Marks a delivery as expanded. If `runs` is empty, `reason` says why.
     pub(super) fn end_delivery(
         &mut self,
         id: DeliveryId,
@@ -191,13 +191,14 @@ impl ApplyContext<'_> {
         self.state.pending_deliveries.remove(&id);
         // The next delivery of the same ref may have waited for this one.
         self.effects.push(Effect::WakeExpansion);
-        // These deliveries have no keys, because no request from outside caused them. Nothing else would
-        // remove them.
+        // A delivery without runs is normally removed when its keys expire. Schedule and `workflow_run`
+        // deliveries have no keys, so remove them here.
         let from_within = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule);
         if from_within && !has_runs {
             self.state.deliveries.remove(&id);
         }
-        // The delivery's keys may already be gone, for example after its git server was down for a long time.
+        // If the expansion was delayed for long, such as by a git server outage, the keys have already
+        // expired and cannot trigger the removal.
         if self.state.now.millis_since(delivery.accepted_at) > limits::KEY_WINDOW_MILLIS {
             self.forget_delivery_without_runs(id);
         }

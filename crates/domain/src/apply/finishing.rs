@@ -8,7 +8,7 @@ use crate::{
     SealedLog, limits,
 };
 
-/// Frees the slot and the resources of an attempt that only waits for the copies of its output.
+/// Frees an attempt's slot and resources while the attempt waits for its output to be replicated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreeSlot {
     pub attempt: AttemptId,
@@ -36,7 +36,7 @@ impl ApplyCommand for FreeSlot {
 /// Reports the end of an attempt together with its log and the copies of its output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishAttempt {
-    /// Must be [`Progress::Finished`]. Boxed, because the largest command sets the size of all.
+    /// Must be [`Progress::Finished`]. Boxed to keep the `Command` enum small.
     pub report: Box<AttemptReport>,
     /// None if the attempt has no log, or it could not be sealed yet.
     pub log: Option<SealedLog>,

@@ -1,5 +1,4 @@
-//! The only place where a job changes its state. This keeps the queue, the held jobs and the counts
-//! consistent.
+//! Changes job states, and keeps the queue, the `held` table and the counters consistent with them.
 
 use super::ApplyContext;
 use crate::queue::Sign;
@@ -21,7 +20,8 @@ impl ClusterState {
         self.reservations.remove(&key.job);
     }
 
-    /// Counts new jobs as open. The caller counts them in their run.
+    /// Adds new jobs to the cluster's and the repository's open job counts. The caller updates the run's
+    /// count.
     pub(super) fn add_open_jobs(&mut self, repo: Option<RepoId>, jobs: u16) {
         self.open_jobs += u32::from(jobs);
         self.count_open(Sign::Plus, repo, jobs.into());

@@ -54,12 +54,12 @@ impl ApplyCommand for CreateJoinToken {
     }
 }
 
-/// A node joins and uses up its token. Repeating the same request gives the same answer.
+/// Admits a node, and uses up its join token. Repeating the same request gives the same answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Join {
     /// SHA-256 of the token's secret.
     pub token_hash: [u8; 32],
-    /// Must never have been used before.
+    /// The joining node's id. Must not belong to a current or removed member.
     pub node: NodeId,
     /// Must not belong to another node.
     pub name: NodeName,
@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Why this id and this name cannot join. An id is never used again, and a name belongs to only one id.
+    /// Returns a refusal if the node's id was ever used before, or its name belongs to another member.
     fn join_refusal(&self, joining: &Join) -> Option<Refusal> {
         let Join { node, ref name, .. } = *joining;
         if self.state.removed.contains(&node) {

@@ -1,4 +1,4 @@
-//! Tracks each log from its placement until it is sealed.
+//! Tracks each attempt's log from the placement until the log is sealed (compressed and final).
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,13 @@ use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{AttemptId, Authority, ClusterState, CopyLocation, NodeId, Reply, SealedLog};
 
-/// Reports logs that were not sealed with the end of their attempts, for example because those were lost.
-/// Ignores attempts that are open or forgotten.
+/// Reports logs that were sealed after their attempts ended, for example because the attempts were lost.
+/// Ignores open and unknown attempts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealLogs {
-    /// The node with the blobs. It ran the attempts, or has copies of their logs.
+    /// The node that stores the sealed logs. It either ran the attempts or kept live copies of their logs.
     pub node: NodeId,
-    /// None if the node ran the attempt and has no log of it.
+    /// An attempt's entry is None if the node ran the attempt but has no log of it.
     pub logs: Vec<(AttemptId, Option<SealedLog>)>,
 }
 
@@ -33,7 +33,8 @@ impl ApplyCommand for SealLogs {
 }
 
 impl ClusterState {
-    /// The longest log wins: a lost node may return with lines that its follower never received.
+    /// Records a sealed log, unless a log at least as long is already recorded. A lost node may come back
+    /// with lines that the live copy never received.
     pub(super) fn seal_log(&mut self, id: AttemptId, log: Option<SealedLog>, by: NodeId) {
         let Some(attempt) = self.attempts.get(&id).filter(|attempt| attempt.outcome.is_some()) else {
             return;
@@ -59,7 +60,7 @@ impl ClusterState {
         }
     }
 
-    /// Assigns a follower to each open log that has none, or whose follower is lost.
+    /// Assigns a node to keep the live copy of each open log that has no such node, or whose node is lost.
     pub(super) fn replace_log_followers(&mut self) {
         for ((node, job), ()) in self.held.clone().iter() {
             let Some(id) = self.jobs.get(job).map(|record| record.attempt_id(*job)) else { continue };
@@ -70,7 +71,8 @@ impl ClusterState {
         }
     }
 
-    /// Closes the logs of a removed node. It cannot return, so what its followers sealed is final.
+    /// Marks a removed node's logs as final if they were sealed from a copy. The node cannot come back with
+    /// longer logs.
     pub(super) fn close_logs_of(&mut self, node: NodeId) {
         for (id, _) in self.open_logs.clone().iter() {
             if self.logs.contains(id) && self.attempts.get(id).is_some_and(|attempt| attempt.node == node) {

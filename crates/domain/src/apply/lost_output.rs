@@ -11,13 +11,14 @@ use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LostOutput {
     pub logs: Vec<AttemptId>,
-    /// Each with its name. Files of `x-troupe.artifacts` have an empty one.
+    /// The attempt and name of each artifact. Files listed in `x-troupe.artifacts` have an empty name.
     pub artifacts: BTreeSet<(AttemptId, String)>,
     pub caches: u64,
 }
 
 impl ClusterState {
-    /// The output that would be lost if only these blobs and unsealed logs remained. Skips forgotten output. Cost: O(state).
+    /// Returns the output that would be lost if only the blobs and unsealed logs accepted by the two
+    /// callbacks remained. Skips losses that were already acknowledged. Cost: O(state).
     #[must_use]
     pub fn output_lost_without(
         &self,
@@ -47,20 +48,21 @@ impl ClusterState {
         lost
     }
 
-    /// What [`ForgetLostOutput`] would forget. Cost: O(state).
+    /// Returns the output that [`ForgetLostOutput`] would remove. Cost: O(state).
     #[must_use]
     pub fn lost_output(&self) -> LostOutput {
-        // The state does not say who has a log that is not sealed.
+        // The state does not record which nodes have an unsealed log, so assume that those logs exist.
         self.output_lost_without(|blob| !self.is_gone(blob), |id| !self.logs.contains(&id))
     }
 
-    /// A copy on a lost node counts, because that node may come back.
+    /// Returns whether the blob has no copy left. A copy on a lost node still counts, because the node may
+    /// come back.
     fn is_gone(&self, blob: Blob) -> bool {
         self.copies.get(&blob.digest).is_some_and(|copies| copies.places.is_empty())
     }
 }
 
-/// Forgets the logs, artifacts and caches of which no member has a copy. Their runs stay.
+/// Acknowledges the loss of the logs, artifacts and caches that have no copy left. Their runs are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetLostOutput;
 
@@ -77,8 +79,8 @@ impl ApplyCommand for ForgetLostOutput {
         let state = &mut *context.state;
         for ((id, name), last) in before.artifacts.iter() {
             if last.pack.blobs().into_iter().any(|blob| before.is_gone(blob)) {
-                // Otherwise an artifact that it has overwritten would be seen again. Files without a name
-                // overwrite nothing.
+                // Also remove the older uploads that this artifact overwrote, or they would reappear. Unnamed
+                // artifacts overwrite nothing.
                 let is_hidden = |other: u64| other < last.id && !name.is_empty();
                 state.remove_artifacts(id.job.run, |of, other| {
                     of == &**name && (other == last.id || is_hidden(other))

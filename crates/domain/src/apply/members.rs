@@ -10,7 +10,7 @@ use crate::{Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, Remo
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveMember {
     pub node: NodeId,
-    /// Needed for nodes that never registered.
+    /// The node's name. Given here because the state has no name for a node that never registered.
     pub name: NodeName,
 }
 
@@ -44,7 +44,7 @@ impl ApplyCommand for RemoveMember {
 impl ApplyContext<'_> {
     pub(super) fn forget_member(&mut self, id: NodeId, name: &NodeName) {
         if self.state.nodes.contains(&id) {
-            self.lose_work(id, &format!("node {name} was removed"));
+            self.mark_node_lost(id, &format!("node {name} was removed"));
         }
         self.state.forget_copies_of(id);
         self.state.forget_uncopied_uploads();
@@ -69,7 +69,7 @@ pub(super) fn removed_node_refusal(id: NodeId, wanted: &str) -> Refusal {
 }
 
 impl ClusterState {
-    /// The name of a member. None if the id is unknown or was removed.
+    /// Returns a member's name, or None if the id is unknown or was removed.
     #[must_use]
     pub fn member_name(&self, id: NodeId) -> Option<&NodeName> {
         let registered = self.nodes.get(&id).map(|node| &node.name);

@@ -1,5 +1,5 @@
-//! Ends the jobs of workflows whose labels no member has: at once if the policy lists a label, otherwise after a day.
-//! Ad hoc jobs wait until somebody cancels them.
+//! Ends workflow jobs whose labels no member has. A job ends at once if the policy lists one of its labels as
+//! missing, and otherwise after a day. Ad hoc jobs wait until they are cancelled.
 
 use std::collections::BTreeMap;
 
@@ -41,19 +41,20 @@ impl ApplyCommand for ExpireJobs {
 }
 
 impl ClusterState {
-    /// Whether jobs with these labels expire because no member has all of them. Lost nodes count as members.
+    /// Returns whether no member, not even a lost node, has all these labels. Always false before release
+    /// 0.3.
     pub(crate) fn no_member_has_labels(&self, labels: &Labels) -> bool {
         self.release >= Release::THIRD && self.nodes.iter().all(|(_, node)| !node.labels.covers(labels))
     }
 
-    /// The labels of a workflow's job that has been queued for too long.
+    /// Returns the job's labels if it is a workflow job that has been queued for at least 24 hours.
     fn overdue_labels(&self, id: JobId, now: Timestamp) -> Option<&Labels> {
         let job = self.jobs.get(&id).filter(|job| job.state == JobState::Queued)?;
         let is_overdue = now.millis_since(job.queued_at) >= MISSING_LABELS_MILLIS;
         (is_overdue && self.repo_of(id.run).is_some()).then_some(&job.labels)
     }
 
-    /// The first jobs for [`ExpireJobs`]. Cost: O(queue).
+    /// Returns the next batch of jobs to pass to [`ExpireJobs`]. Cost: O(queue).
     #[must_use]
     pub fn expired_jobs(&self, now: Timestamp) -> Vec<JobId> {
         let mut known = BTreeMap::new();
@@ -69,9 +70,9 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Ends a job that is ready, if the policy says that the cluster will never have one of its labels. Returns
-    /// whether it did.
-    pub(super) fn end_without_labels(&mut self, id: JobId) -> bool {
+    /// Skips or fails a ready job if the policy lists one of its labels as missing and no member has its
+    /// labels. Returns whether the job ended.
+    pub(super) fn end_if_labels_missing(&mut self, id: JobId) -> bool {
         let (state, missing) = (&*self.state, &self.state.policy().missing_labels);
         if **missing == MissingLabels::default() || state.repo_of(id.run).is_none() {
             return false;
@@ -84,7 +85,7 @@ impl ApplyContext<'_> {
             "this cluster has no node with the label {label:?} ([missing_labels] in `troupe queue policy`)"
         );
         if outcome == Outcome::Skipped {
-            // The run may be green, so it must say that something was not tested.
+            // The run may still succeed, so warn that some jobs did not run.
             self.add_warning(id.run, &format!("jobs were skipped: {why}"));
         }
         self.end_unplaced(id, outcome, &why);
@@ -92,10 +93,10 @@ impl ApplyContext<'_> {
     }
 
     /// Applies a new policy to the jobs that are already queued.
-    pub(super) fn end_queued_without_labels(&mut self) {
+    pub(super) fn end_queued_with_missing_labels(&mut self) {
         if *self.state.policy().missing_labels != MissingLabels::default() {
             for (key, ()) in self.state.queue.clone().iter() {
-                self.end_without_labels(key.job);
+                self.end_if_labels_missing(key.job);
             }
         }
     }

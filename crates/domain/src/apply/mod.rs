@@ -1,6 +1,6 @@
 //! Applies commands, with one file for each family of commands. Deterministic in `(state, index, entry)`.
 //!
-//! Each function checks everything first. It changes the state only when nothing can be refused any more.
+//! Each command runs all its checks before it changes the state.
 
 mod admission;
 mod approvals;
@@ -130,7 +130,7 @@ impl ClusterState {
         self.apply_with_changes(index, entry, &mut Vec::new())
     }
 
-    /// As [`Self::apply`], and appends the changes of runs, jobs and nodes to `changes`.
+    /// Like [`Self::apply`], but also appends the changes to runs, jobs and nodes to `changes`.
     pub fn apply_with_changes(
         &mut self,
         index: LogIndex,

@@ -1,5 +1,5 @@
-//! What nodes announce about themselves for the planner. This is not part of their registration, which the first
-//! release must be able to read.
+//! Commands with which nodes announce their properties and disk contents to the planner. They are separate
+//! from registration, which nodes of release 0.1 must be able to read.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{Authority, BootId, NodeContents, NodeId, NodeProperties, Reply};
 
-/// Replaces a node's traits. Jobs that it already has stay.
+/// Replaces a node's properties. Jobs that are already placed on the node are not affected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceTraits {
     pub node: NodeId,
-    /// Must be the process that registered last.
+    /// Must match the node's latest registration.
     pub boot: BootId,
     pub traits: Arc<NodeProperties>,
 }
@@ -39,7 +39,7 @@ impl ApplyCommand for AnnounceTraits {
     }
 }
 
-/// Replaces the list of what a node has on its disk.
+/// Replaces the list of images and repositories that a node has on its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceContents {
     pub node: NodeId,

@@ -82,10 +82,11 @@ pub struct SetDrain {
     pub node: NodeId,
     /// True stops new placements. False allows them again.
     pub drain: bool,
-    /// When the node ends the jobs that it still runs. None lets them finish. Allowed only with `drain`.
+    /// The deadline at which the node stops its remaining jobs. None lets them finish. Allowed only with
+    /// `drain`.
     pub until: Option<Timestamp>,
-    /// If set, the drain ends with this process, and other drains of the node stay as they are. Refused
-    /// if the node has registered again since.
+    /// Set for a shutdown drain, which ends when the node restarts and leaves an administrator's drain
+    /// unchanged. Refused if the node has registered with another boot id since.
     pub boot: Option<BootId>,
 }
 
@@ -117,7 +118,7 @@ impl ApplyCommand for SetDrain {
     }
 }
 
-/// The leader saw the node's lease expire. The node's attempts end as `Lost`, and their jobs return to
+/// Marks a node as lost after its lease expired. The node's attempts end as `Lost`, and their jobs return to
 /// the front of the queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoseNode {
@@ -143,14 +144,15 @@ impl ApplyCommand for LoseNode {
         }
         let reason = format!("node {} was lost", node.name);
         context.node_changed(id, NodeChange::Lost);
-        context.lose_work(id, &reason);
+        context.mark_node_lost(id, &reason);
         Ok(Reply::Done)
     }
 }
 
 impl ApplyContext<'_> {
-    /// Marks a node as lost, together with its attempts and expansions.
-    pub(super) fn lose_work(&mut self, id: NodeId, reason: &str) {
+    /// Marks a node as lost, ends its attempts as `Lost`, and makes the deliveries it was expanding pending
+    /// again.
+    pub(super) fn mark_node_lost(&mut self, id: NodeId, reason: &str) {
         self.state.nodes.update(&id, |node| node.lost = true);
         self.state.end_reservation_on(id);
         for job in self.held_by(id) {
@@ -165,7 +167,7 @@ impl ApplyContext<'_> {
             let Some(delivery) = self.state.deliveries.get(&id).filter(|d| expanding(&d.state)) else {
                 continue;
             };
-            // The delivery keeps its place before later ones.
+            // Use the original acceptance time, so that the delivery stays ahead of later deliveries.
             let not_before = if self.has_release_0_2() { delivery.accepted_at } else { self.state.now };
             let state = DeliveryState::Pending { not_before, reason: shared_str(reason) };
             self.state.deliveries.update(&id, |d| d.state = state);

@@ -11,7 +11,7 @@ use crate::{
     Sealed, branches,
 };
 
-/// Adds a rule, or replaces the one with this name. Its pending messages then go to the new target.
+/// Adds or replaces a notification rule. A replaced rule's pending notifications go to the new target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRule {
     pub name: Arc<str>,
@@ -56,7 +56,7 @@ impl PutRule {
         }
         check_count("repos", rule.repos.len(), 0)?;
         check_count("branches", rule.branches.len(), 0)?;
-        // A misspelled name would go unnoticed until somebody misses a message.
+        // Refuse unknown repositories. A typo would otherwise go unnoticed until a notification is missed.
         if let Some(unknown) = rule.repos.iter().find(|name| !state.repo_names.contains(name)) {
             return Err(invalid("repos", format!("no repository {unknown} is registered")));
         }
@@ -108,7 +108,7 @@ impl ApplyCommand for RemoveRule {
     }
 }
 
-/// As [`crate::Reseal`], for the URL or secret of a rule.
+/// Replaces a rule's webhook URL or secret with the same value under another key, like [`crate::Reseal`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResealRule {
     pub old: Sealed,

@@ -1,4 +1,4 @@
-//! Creates the messages about a run in the entry that finishes it, and keeps them until they are sent.
+//! Creates notifications in the same log entry that finishes a run, and keeps them until they are sent.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ pub struct ReportNotification {
     pub result: SendResult,
 }
 
-/// The reasons must not contain secrets.
+/// The result of sending a notification. The error texts are stored, so they must not contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SendResult {
     Sent,
-    /// The message is tried again.
+    /// The send failed and will be retried.
     Failed(String),
     GivenUp(String),
 }
@@ -84,12 +84,12 @@ impl ApplyContext<'_> {
     }
 }
 
-/// What was known about a series when one of its runs finished.
+/// The last known result of a workflow on a ref, at the time when another of its runs finishes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PreviousResult {
     NoFailure,
     Failure,
-    /// The result of a later run.
+    /// A later run has already finished.
     Superseded,
 }
 
@@ -111,16 +111,18 @@ impl ClusterState {
         });
     }
 
-    /// The event at the start of a `workflow_run` chain. Later runs in the chain always have the default branch's
-    /// ref, so they do not say what was built.
+    /// Returns the event at the start of the run's `workflow_run` chain. Later runs in the chain always have
+    /// the default branch's ref, which does not say what was built.
     fn root_event(&self, run: &Run) -> Arc<Event> {
         let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
         Arc::clone(&chain.take(MAX_WORKFLOW_RUN_DEPTH + 1).last().unwrap_or(run).event)
     }
 
-    /// Makes a run the latest of its series, unless a later one has finished first.
+    /// Records the run as the latest result of its series, unless a later run has already finished. Returns
+    /// the previous result.
     fn record_result(&mut self, repo: RepoId, run: &Run, event: &Event, failed: bool) -> PreviousResult {
-        // Such runs have the ref of the default branch, whichever pull request they are about.
+        // Skip events such as `pull_request_target`. They carry the default branch's ref for every pull
+        // request.
         if event.concerns_pull_request() && !event.kind.builds_pull_request() {
             return PreviousResult::NoFailure;
         }
@@ -219,7 +221,7 @@ fn truncate_field(text: &str) -> String {
 }
 
 impl ClusterState {
-    /// The messages of a rule that wait to be sent, oldest first.
+    /// Returns a rule's pending notifications, oldest first.
     pub fn notifications_of(&self, rule: &str) -> impl Iterator<Item = (&NotificationId, &Notification)> {
         let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0) };
         let own = self.notifications.range(first..).take_while(move |(id, _)| &*id.rule == rule);

@@ -1,5 +1,5 @@
-//! Accounts for a job from its placement to the end of its attempt: capacity and devices on its node, limits and
-//! fair share.
+//! Tracks what a job occupies from its placement until its attempt ends: node capacity, devices, policy
+//! limits and fair share.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl ClusterState {
         }
     }
 
-    /// Gives back a job's room and devices. It still counts towards its limits.
+    /// Frees a job's node capacity and devices. The job still counts towards the policy's limits.
     pub(super) fn release_resources(&mut self, id: JobId, job: &Job) {
         self.tally.count_resources(Sign::Minus, id, job);
         self.devices.remove(&id);

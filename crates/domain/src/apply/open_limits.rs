@@ -1,11 +1,12 @@
-//! Applies the limits on open jobs to the runs of deliveries. A forge does not retry, so room is made where possible.
+//! Enforces the limits on open jobs when deliveries create runs. A forge does not resend a webhook, so
+//! unapproved runs are cancelled to make room where possible.
 
 use super::ApplyContext;
 use super::runs::RunOrigin;
 use crate::{ClusterState, NewRun, Refusal, RepoId, Scope};
 
 impl ApplyContext<'_> {
-    /// Changes nothing if the run does not fit.
+    /// Creates the run if it fits within the limits on open jobs. Otherwise fails and changes nothing.
     pub(super) fn create_within_limits(
         &mut self,
         run: &NewRun,
@@ -16,7 +17,8 @@ impl ApplyContext<'_> {
             self.create_run(run, origin);
             return Ok(());
         };
-        // The run may skip jobs, or cancel an older run. Only creating it shows how many jobs stay open.
+        // The run may skip jobs or cancel an older run, so create it tentatively, count, and roll back if
+        // needed.
         let before = self.state.clone();
         let (effects, changes, touched) = (self.effects.len(), self.changes.len(), self.runs_to_settle.len());
         self.create_run(run, origin);
@@ -33,7 +35,7 @@ impl ApplyContext<'_> {
         Err(refusal)
     }
 
-    /// Cancels runs that wait for an approval, so that strangers cannot use up a limit.
+    /// Cancels unapproved runs in scopes that are over their limit, so that forks cannot use up the limit.
     fn displace_unapproved(&mut self, repo: Option<RepoId>) {
         for (id, ()) in self.state.unapproved.clone().iter() {
             let overfull = self.state.overfull_scopes(repo);

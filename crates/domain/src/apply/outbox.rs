@@ -8,12 +8,12 @@ use crate::{Authority, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStat
 /// Maximum stored length of a forge's error message.
 const MAX_REASON_CHARS: usize = 300;
 
-/// A commit status was sent to the forge.
+/// Records that a run's commit status was sent to the forge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoticeSent {
     pub run: RunId,
-    /// Index of the entry that caused this status. If the status has changed since, the new one must
-    /// still be sent.
+    /// Log index of the entry that set the sent status. If the status has changed since, it stays in the
+    /// outbox.
     pub fence: Fence,
 }
 
@@ -25,7 +25,6 @@ impl ApplyCommand for NoticeSent {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { run, fence: sent } = *self;
-        // If the status has changed since, the new one must still be sent.
         if context.state.outbox.get(&run).is_some_and(|notice| notice.fence == sent) {
             context.state.outbox.remove(&run);
         }
@@ -33,11 +32,11 @@ impl ApplyCommand for NoticeSent {
     }
 }
 
-/// Says whether the forge of a repository accepts its commit statuses.
+/// Records whether a repository's forge accepts its commit statuses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportStatus {
     pub repo: RepoId,
-    /// None if the forge has accepted a status again.
+    /// The forge's error message. None if the forge accepts statuses again.
     pub refusal: Option<String>,
 }
 
@@ -61,11 +60,12 @@ impl ApplyCommand for ReportStatus {
     }
 }
 
-/// The commit status of a job was sent to the forge, or nobody needs it any more.
+/// Records that a job's commit status was sent to the forge, or is no longer needed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobStatusSent {
     pub job: JobId,
-    /// Index of the entry that caused this status. If the status has changed since, the new one must still be sent.
+    /// Log index of the entry that set the sent status. If the status has changed since, it stays in the
+    /// outbox.
     pub fence: Fence,
 }
 

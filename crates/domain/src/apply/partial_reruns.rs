@@ -1,7 +1,7 @@
-//! Runs some jobs of a finished run again, as a new run that takes over the others.
+//! Reruns some jobs of a finished run as a new run, which reuses the results of the other jobs.
 //!
-//! The new run gets its own records of the reused jobs, which share the blobs of logs and artifacts. So readers
-//! need not know about reruns, and retention may remove the old run.
+//! The new run gets its own records for the reused jobs, and shares their log and artifact blobs. Readers
+//! therefore need no special case for reruns, and retention may remove the old run.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use crate::{AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId,
 pub struct RerunJobs {
     /// Id of the new run.
     pub id: RunId,
-    /// Must be finished.
+    /// The run to repeat. Must be finished.
     pub of: RunId,
     pub scope: RerunScope,
     pub sender: String,
@@ -44,7 +44,7 @@ impl ApplyContext<'_> {
         let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
         let mut attempts = self.state.last_run_attempt(of);
         if self.has_release_0_3() {
-            // `of` may have been repeated before.
+            // The original run may have other reruns. Continue after the highest attempt number among them.
             let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
             attempts = others.map(|(run, _)| self.state.last_run_attempt(*run)).fold(attempts, u32::max);
         }
@@ -55,7 +55,7 @@ impl ApplyContext<'_> {
     /// Adds a job to a rerun. A reused job gets the results of the job `old`.
     pub(super) fn add_rerun_job(&mut self, id: JobId, new: Job, old: JobId, action: RerunAction) {
         if action != RerunAction::Fresh {
-            copy(&mut self.state.once_undecided, old, id);
+            copy_job_entry(&mut self.state.once_undecided, old, id);
         }
         let Some(was) = self.state.jobs.get(&old).filter(|_| action == RerunAction::Reused) else {
             return self.add_job(id, new, JobChange::State);
@@ -66,9 +66,9 @@ impl ApplyContext<'_> {
             state.share_attempt(AttemptId { job: old, number }, AttemptId { job: id, number });
         }
         state.share_artifacts(job.attempt_id(old), job.attempt_id(id));
-        copy(&mut state.outputs, old, id);
-        copy(&mut state.reasons, old, id);
-        copy(&mut state.reviews, old, id);
+        copy_job_entry(&mut state.outputs, old, id);
+        copy_job_entry(&mut state.reasons, old, id);
+        copy_job_entry(&mut state.reviews, old, id);
         state.reused.insert(id, state.reused.get(&old).copied().unwrap_or(old));
         state.count_finished_job(id.run);
         self.add_job(id, job, JobChange::Reused);
@@ -76,7 +76,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The highest `github.run_attempt` that the jobs of a run have seen.
+    /// Returns the highest `github.run_attempt` that the jobs of a run have seen.
     fn last_run_attempt(&self, run: RunId) -> u32 {
         let ran = self.jobs_of(run).filter(|(job, _)| !self.reused.contains(job));
         let max = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
@@ -96,7 +96,7 @@ impl ClusterState {
     }
 }
 
-fn copy<V: Clone + std::hash::Hash>(table: &mut Table<JobId, V>, from: JobId, to: JobId) {
+fn copy_job_entry<V: Clone + std::hash::Hash>(table: &mut Table<JobId, V>, from: JobId, to: JobId) {
     if let Some(value) = table.get(&from).cloned() {
         table.insert(to, value);
     }

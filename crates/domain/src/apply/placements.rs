@@ -1,4 +1,4 @@
-//! Places jobs on nodes. Plans are optimistic, so each placement is verified again here.
+//! Places jobs on nodes. A plan may be based on an outdated state, so each placement is checked again here.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub struct Place {
     pub placements: Vec<Placement>,
 }
 
-/// Gives one job to one node.
+/// Assigns one job to one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Placement {
     pub job: JobId,
@@ -42,7 +42,7 @@ impl ApplyCommand for Place {
             ));
         }
         let (mut placed, mut refused) = (0, Vec::new());
-        // Each lookup is a cache miss. A separate loop lets the processor overlap them.
+        // Each lookup misses the CPU cache. A separate loop lets the CPU overlap the misses.
         let repos: Vec<_> =
             placements.iter().map(|placement| context.state.repo_of(placement.job.run)).collect();
         for (placement, repo) in placements.iter().zip(repos) {

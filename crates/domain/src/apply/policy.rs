@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid};
 use crate::{Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Table};
 
-/// A lower limit stops no job. It holds back new ones until enough have ended.
+/// Replaces the queue's policy. Lowering a limit does not stop running jobs, but delays further jobs until
+/// usage is below the limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutPolicy {
     pub policy: Arc<Policy>,
@@ -30,7 +31,7 @@ impl ApplyCommand for PutPolicy {
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
             state.refresh_scopes();
-            context.end_queued_without_labels();
+            context.end_queued_with_missing_labels();
         }
         Ok(Reply::Done)
     }

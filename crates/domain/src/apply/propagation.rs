@@ -10,9 +10,9 @@ use crate::{
 };
 
 impl ClusterState {
-    /// Counts what a job still waits for: unfinished jobs that it needs, and its group while that is neither
-    /// open nor finished.
-    pub(crate) fn open_needs(&self, id: JobId, job: &Job) -> u16 {
+    /// Counts a job's unmet dependencies: the unfinished jobs it needs, plus one if its group has not opened
+    /// yet.
+    pub(crate) fn count_unmet_needs(&self, id: JobId, job: &Job) -> u16 {
         let of = |index: u16| self.jobs.get(&JobId { index, ..id });
         let needs = job.needs.iter().filter(|need| of(**need).is_some_and(|job| job.outcome().is_none()));
         let opens = |group: &Job| group.state == JobState::Open || group.outcome().is_some();
@@ -20,7 +20,8 @@ impl ClusterState {
         needs.count() as u16 + u16::from(group)
     }
 
-    /// The first of these jobs whose state depends on other jobs. Reads them leaf by leaf, because a run may have hundreds.
+    /// Returns the first job in `indices` that is waiting, held or an open group. Scans whole tree leaves
+    /// instead of looking up each job, because a run may have hundreds.
     fn next_unsettled(&self, run: RunId, mut indices: Range<u16>) -> Option<JobId> {
         while !indices.is_empty() {
             let leaf = self.jobs.leaf_from(&JobId { run, index: indices.start });
@@ -35,7 +36,8 @@ impl ClusterState {
         None
     }
 
-    /// Whether a job starts, given how the jobs before it ended.
+    /// Returns whether the job's condition is true, given the outcomes of its direct and indirect
+    /// dependencies.
     pub(super) fn condition_holds(&self, id: JobId, job: &Job) -> bool {
         is_condition_met(
             job.condition,
@@ -58,7 +60,7 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Begins, decides or skips a job whose needs are all finished.
+    /// Handles a job whose needs have all finished: admits it, skips it, or hands it to the leader to decide.
     pub(super) fn start_or_skip(&mut self, id: JobId) {
         let Some(job) = self.state.jobs.get(&id) else { return };
         if job.form == JobForm::Undecided {
@@ -90,7 +92,8 @@ impl ApplyContext<'_> {
         self.finish_run(run);
     }
 
-    /// Moves a job as far as the other jobs of its run allow. Returns whether this may affect the other jobs.
+    /// Advances a job's state as far as the run's other jobs allow. Returns whether the change may affect
+    /// those jobs.
     fn settle_job(&mut self, id: JobId) -> bool {
         let Some(job) = self.state.jobs.get(&id) else { return false };
         match job.state {
@@ -103,7 +106,7 @@ impl ApplyContext<'_> {
                     self.move_job(id, JobState::Finished(outcome));
                     return true;
                 }
-                let open = self.state.open_needs(id, job);
+                let open = self.state.count_unmet_needs(id, job);
                 if open == 0 {
                     self.start_or_skip(id);
                 } else if open != before {
@@ -120,13 +123,13 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// With fail-fast, cancels the other members after one has failed. Finishes the group with its last
-    /// member.
+    /// Cancels the remaining members of a fail-fast group after a failure, and finishes the group once all
+    /// members have finished. Returns whether the group finished.
     fn settle_group(&mut self, id: JobId) -> bool {
         let form = self.state.jobs.get(&id).map(|job| job.form);
         let members: Vec<_> =
             self.state.members(id.run, id.index).map(|(id, job)| (id, job.outcome())).collect();
-        // A failure that a partial rerun took over must not cancel the member that it runs again.
+        // Ignore failures that a partial rerun reused, or they would cancel the member being rerun.
         let first = members.iter().find(|(id, _)| {
             self.result(*id).is_some_and(Outcome::is_failure) && !self.state.reused.contains(id)
         });
@@ -167,13 +170,13 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// The outcome of a job as other jobs see it. The failure of a job that may fail does not count.
+    /// Returns the job's outcome as dependent jobs see it: with `may_fail`, a failure counts as a success.
     fn result(&self, id: JobId) -> Option<Outcome> {
         self.state.jobs.get(&id)?.result()
     }
 }
 
-/// The worst outcome. From worst to best: failed, timed out, lost, cancelled, succeeded, skipped.
+/// Returns the worst outcome. From worst to best: failed, timed out, lost, cancelled, succeeded, skipped.
 fn worst_outcome(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
     let badness = |outcome: &Outcome| match outcome {
         Outcome::Skipped => 0,
@@ -186,8 +189,8 @@ fn worst_outcome(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
     outcomes.max_by_key(badness).unwrap_or(Outcome::Skipped)
 }
 
-/// Whether a job with this condition starts, given how its ancestors ended. Like GitHub's status functions,
-/// this considers all ancestors, not only the direct ones.
+/// Evaluates a condition against the outcomes of a job's ancestors. Like GitHub's status functions, this
+/// considers indirect dependencies too.
 fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
     match condition {
         Condition::Always => true,

@@ -38,8 +38,9 @@ impl ApplyCommand for RaiseRelease {
 }
 
 impl ClusterState {
-    /// The lowest release of all nodes, if it is later than the agreed one. Lost nodes count, because they
-    /// can come back. None while an admitted node has not registered, because its release is unknown.
+    /// Returns the lowest release among all nodes, if it is later than the agreed release. Lost nodes count,
+    /// because they can come back. Returns None while an admitted node has not registered, because its
+    /// release is unknown.
     #[must_use]
     pub fn next_release(&self) -> Option<Release> {
         let all_are_known = self.admitted.iter().all(|(id, _)| self.nodes.contains(id));

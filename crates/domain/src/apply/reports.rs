@@ -21,10 +21,10 @@ pub struct AttemptReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     Started {
-        /// The node's clock.
+        /// When the container started, by the node's clock.
         at: Timestamp,
     },
-    /// All steps so far. Accepted only while the attempt runs.
+    /// The results of all steps so far. Accepted only while the job is placed or running.
     Steps {
         steps: Vec<StepResult>,
     },
@@ -43,14 +43,14 @@ pub enum Progress {
     },
     /// The container is paused, because its run is paused.
     Paused {
-        /// The node's clock.
+        /// When the container was paused, by the node's clock.
         at: Timestamp,
     },
     Resumed,
 }
 
 impl Progress {
-    /// The end of an attempt, with nothing but an outcome and a reason.
+    /// Creates a `Finished` report without steps, artifacts, outputs or annotations.
     #[must_use]
     pub fn finished(outcome: Outcome, reason: impl Into<String>) -> Self {
         Self::Finished {
@@ -157,8 +157,8 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// Takes a missing start time from the first step. The end of a short job may arrive before its start, or
-    /// instead of it.
+    /// Fills in a missing start time from the first step. A short job's `Finished` report may arrive before
+    /// its `Started` report, or without it.
     fn backfill_start_time(&mut self, report: &AttemptReport, steps: &[StepResult]) {
         let id = report.attempt.job;
         let first = steps.iter().map(|step| step.started_at).find(|at| at.0 > 0);
@@ -169,7 +169,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// A duplicate of the final report succeeds. Any other report is stale.
+    /// Handles a report about a finished job. Accepts a duplicate of the final report, and refuses any other
+    /// report.
     fn check_duplicate_report(&self, report: &AttemptReport) -> ApplyResult {
         let attempt = self.state.attempts.get(&report.attempt);
         match (&report.what, attempt) {

@@ -11,7 +11,7 @@ use crate::{
 /// Registers a repository, or changes the one with this name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRepo {
-    /// Used only if the repository is new, or replaces one with another source.
+    /// Used only if the repository is new, or if its clone URL now points to a different repository.
     pub id: RepoId,
     pub name: RepoName,
     pub clone_url: String,
@@ -25,21 +25,21 @@ pub struct PutRepo {
     pub approve_forks: bool,
     /// If true, each job of the repository gets a Docker engine of its own, and can become root on its node.
     pub docker: SinceFormat<2, bool>,
-    /// If true, workflows of other repositories may use its actions and workflows.
+    /// If true, other repositories may use this repository's actions and workflows.
     pub shares_actions: SinceFormat<2, bool>,
     /// If true, badges can be read without a token.
     pub public_badges: SinceFormat<2, bool>,
     pub checks: SinceFormat<3, CheckSettings>,
     pub trust: SinceFormat<3, TrustSettings>,
-    /// If true, the repository stays the same, even if its URL seems to lead to another one.
+    /// If true, a changed clone URL is treated as a rename, so the repository keeps its id and its data.
     pub renamed: SinceFormat<3, bool>,
-    /// The version that some of these values were copied from. Refused if the repository has changed
-    /// since. None if nothing was copied.
+    /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
+    /// is refused if the repository has changed since. None skips the check.
     pub expected_version: Option<Fence>,
 }
 
 impl PutRepo {
-    /// Registers a repository with the default of every setting.
+    /// Creates the command with default values for all other settings.
     #[must_use]
     pub fn new(id: RepoId, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
         let (
@@ -188,7 +188,7 @@ impl ApplyContext<'_> {
             self.forget_secrets(target);
             self.forget_environment_secrets(target, None);
         }
-        // The token or the URL may have been corrected.
+        // Clear the forge's last refusal, because this update may have corrected the token or the URL.
         self.state.refused_statuses.remove(&target);
         self.state.repo_names.insert(new.name.clone(), target);
         self.state.repos.insert(target, Repo { next_number, created_at, ..new });
@@ -198,12 +198,14 @@ impl ApplyContext<'_> {
         Ok(Reply::Repo { id: target, existed: existing.is_some() })
     }
 
-    /// Replaces a repository whose source has changed. The new id cuts it off from the old mirrors, caches, volumes and runs.
+    /// Replaces a repository whose clone URL points to a different source. With its new id, it cannot reach
+    /// the old mirrors, caches, volumes and runs.
     fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> ApplyResult {
         if id != old && self.state.repos.contains(&id) {
             return Err(invalid("id", "belongs to another repository"));
         }
-        // Keep the environments: their rules only restrict, and deployments must not silently lose their reviews.
+        // Keep the environments, so that deployments still require their reviews. Their rules grant nothing,
+        // so this is safe.
         let environments: Vec<_> = self.state.environments_of(old).cloned().collect();
         self.remove_repo(old)?;
         self.put_repo(id, new, None, false)?;
@@ -230,7 +232,7 @@ impl ApplyContext<'_> {
     }
 }
 
-/// Whether two clone URLs lead to the same repository, regardless of protocol and user.
+/// Returns whether two clone URLs lead to the same repository, regardless of protocol and user.
 pub fn is_same_source(one: &str, other: &str) -> bool {
     let (one, other) = (RepoLocation::from_url(one), RepoLocation::from_url(other));
     let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
@@ -239,7 +241,7 @@ pub fn is_same_source(one: &str, other: &str) -> bool {
     one.host == other.host && (one.path == other.path || is_same(&one, &other) || is_same(&other, &one))
 }
 
-/// The location of a repository, as forges compare it. Ports are ignored, because each protocol has its own.
+/// A clone URL, normalized for comparison. The port is dropped, because it differs between HTTP and SSH.
 struct RepoLocation {
     is_web: bool,
     host: String,
@@ -258,7 +260,8 @@ impl RepoLocation {
         Self { is_web: scheme.starts_with("http"), host: host.to_lowercase(), path: path.to_lowercase() }
     }
 
-    /// The path that SSH uses, if this is an HTTP URL of a Bitbucket Data Center.
+    /// Returns the part after `scm/` in a Bitbucket Data Center HTTP path, which equals the repository's SSH
+    /// path.
     fn path_after_scm(&self) -> Option<&str> {
         self.path.strip_prefix("scm/").or_else(|| self.path.split_once("/scm/").map(|(_, path)| path))
     }

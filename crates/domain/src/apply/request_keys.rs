@@ -1,4 +1,4 @@
-//! Remembers the keys of requests for a while, so that a repeated request does nothing new.
+//! Remembers delivery keys and idempotency keys for a day, so that repeated requests are not applied twice.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// The reply to a repeated request, if a request with this key created a run. Refused if that was another
-    /// request.
+    /// Returns the reply for a repeated request, if this idempotency key has already created a run. Fails if
+    /// the key was used for a different request.
     pub(super) fn find_run_by_key(
         &self,
         stored: &Arc<str>,
@@ -39,7 +39,8 @@ impl ApplyContext<'_> {
         self.state.key_ages.insert((at, key), ());
     }
 
-    /// Frees a key for another delivery. The old delivery is still forgotten at its usual time.
+    /// Frees a key for another delivery. Moves its record to a placeholder key, so that the old delivery
+    /// still expires on time.
     pub(super) fn release_key(&mut self, key: &Arc<str>, id: DeliveryId) {
         let Some(record) = self.state.keys.remove(key) else { return };
         self.state.key_ages.remove(&(record.at, Arc::clone(key)));

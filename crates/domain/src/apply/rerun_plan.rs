@@ -1,4 +1,4 @@
-//! Decides which jobs of a finished run a partial rerun runs again, and which it takes over.
+//! Decides which jobs a partial rerun runs again, and which results it reuses.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{not_found, wrong_state};
 use crate::{ClusterState, Job, JobForm, JobId, Outcome, Refusal, RunId};
 
-/// The jobs to run again, apart from those that depend on them.
+/// Selects the jobs to rerun. Jobs that depend on them are rerun too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RerunScope {
     /// Jobs that failed, timed out, were lost or were cancelled.
@@ -22,15 +22,15 @@ pub(super) enum RerunAction {
     Reused,
     /// Starts from the beginning. A job that was undecided is decided again.
     Fresh,
-    /// A group that keeps its members, of which some run again.
+    /// A group that keeps its members, some of which run again.
     Reopened,
-    /// A member of a job that is decided again. The new verdict brings its own members.
+    /// Left out of the new run, because its enclosing job is decided again and then gets new members.
     Dropped,
 }
 
 impl ClusterState {
-    /// The jobs of a run that a partial rerun would not take over, without groups. Their conditions still
-    /// apply. Refuses what [`crate::RerunJobs`] would refuse.
+    /// Returns the jobs that a partial rerun would run again, subject to their conditions. Omits groups.
+    /// Fails with the same refusals as [`crate::RerunJobs`].
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
         let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
         let again = all.filter(|((_, job), action)| {
@@ -39,7 +39,7 @@ impl ClusterState {
         Ok(again.map(|((id, _), _)| id).collect())
     }
 
-    /// What the rerun does with each job, by index.
+    /// Returns what the rerun does with each job, in the order of the jobs' indices.
     pub(super) fn plan_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<RerunAction>, Refusal> {
         if self.check_rerunnable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             return Err(wrong_state(format!("run {run}"), "of a removed repository", "a partial rerun"));
@@ -75,7 +75,8 @@ impl ClusterState {
         Ok(jobs.iter().map(|(id, _)| action(*id)).collect())
     }
 
-    /// The jobs that did not succeed. Includes a group only if none of its members failed.
+    /// Returns the jobs that neither succeeded nor were skipped. Includes a group only if none of its members
+    /// is included. Fails if there are no such jobs.
     fn failed_jobs(&self, run: RunId) -> Result<BTreeSet<u16>, Refusal> {
         let is_bad = |job: &Job| !matches!(job.outcome(), Some(Outcome::Succeeded | Outcome::Skipped));
         let bad = || self.jobs_of(run).filter(|(_, job)| is_bad(job));
@@ -91,7 +92,8 @@ impl ClusterState {
         Ok(failed)
     }
 
-    /// Returns the index of a job, unless the new run would only skip it.
+    /// Returns the job's index. Fails if the rerun would skip the job because of its condition or an
+    /// enclosing group's condition.
     fn check_startable(&self, id: JobId) -> Result<u16, Refusal> {
         let job = self.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         let may_start = |id| {

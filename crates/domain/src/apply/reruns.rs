@@ -37,7 +37,8 @@ impl ApplyCommand for Rerun {
 }
 
 impl ClusterState {
-    /// The record of a run that can be run again.
+    /// Returns the run's record. Fails if the run is unfinished, has no jobs, or belongs to a removed
+    /// repository.
     pub(super) fn check_rerunnable(&self, id: RunId) -> Result<&Run, Refusal> {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
@@ -53,7 +54,7 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Repeats a run, but only once for each key. Without a scope, all jobs run again.
+    /// Reruns a run, at most once per idempotency key. If `scope` is None, all jobs run again.
     pub(super) fn rerun_once(
         &mut self,
         id: RunId,
@@ -70,7 +71,8 @@ impl ApplyContext<'_> {
             return Err(invalid("Idempotency-Key", why));
         }
         let mut digest = [0; 32];
-        // A repeated request that names the run by its number finds the rerun that the first request has made.
+        // Identify the request by the original run. A numeric run id resolves to the latest rerun, so a
+        // retried request arrives with a different `of`.
         let has_number = self.state.runs.get(&of).is_some_and(|run| *run.is_like_github);
         let first = self.state.first_runs.get(&of).filter(|_| has_number).map_or(of, |first| first.id);
         digest[..16].copy_from_slice(&first.0.to_be_bytes());
@@ -131,7 +133,8 @@ impl ApplyContext<'_> {
         Ok(Reply::Run { id, number, duplicate: false })
     }
 
-    /// The definitions of these jobs for a new run, in which they are the only ones.
+    /// Copies the jobs' definitions and specifications for a new run, and renumbers their `needs` and `group`
+    /// indices.
     fn copy_job_definitions(&self, kept: &[(JobId, RerunAction)]) -> (Vec<NewJob>, Vec<SpecBytes>) {
         let (mut jobs, mut specs) = (Vec::new(), Vec::<SpecBytes>::new());
         let place = |old: u16| kept.partition_point(|(id, _)| id.index < old) as u16;
@@ -177,7 +180,7 @@ impl ApplyContext<'_> {
         self.state.warnings.get(&run).iter().flat_map(|all| all.iter()).map(ToString::to_string).collect()
     }
 
-    /// Why a job was skipped from the beginning. Empty for all other jobs.
+    /// Returns the skip reason of a job that was skipped when its run was created. Empty for all other jobs.
     fn skip_reason(&self, id: JobId, job: &Job) -> SinceFormat<2, String> {
         let reason = self.state.reasons.get(&id).filter(|_| job.condition == Condition::Never);
         reason.map(ToString::to_string).unwrap_or_default().into()

@@ -12,9 +12,9 @@ pub struct Reseal {
     /// The repository that the secret belongs to. The secret may be a named one, or the credential for the
     /// repository's webhooks, forge or git server.
     pub repo: RepoId,
-    /// The old sealed bytes. They identify the secret, because no two secrets are sealed to the same bytes.
+    /// The current ciphertext. It identifies the secret, because no two secrets have the same ciphertext.
     pub old: Sealed,
-    /// The new sealed bytes.
+    /// The same secret, encrypted with the other key.
     pub new: Sealed,
 }
 
@@ -50,7 +50,7 @@ impl ApplyCommand for Reseal {
 }
 
 impl Repo {
-    /// All sealed values in the repository's record.
+    /// Returns all sealed values in the repository's record.
     fn sealed_mut(&mut self) -> impl Iterator<Item = &mut Sealed> {
         let clone = match &mut self.access.clone {
             CloneCredential::Nobody => None,

@@ -7,13 +7,14 @@ use crate::limits::MAX_RESERVATIONS;
 use crate::queue::{Amount, NodeProfile};
 use crate::{Authority, ClusterState, Effect, JobId, JobState, Meter, NodeId, Outcome, Refusal, Reply};
 
-/// Until the job leaves the queue, the planner acts as if it ran on the node. It therefore fits there at the
-/// latest when the node's present jobs have ended. Replaces the reservations of the job and of the node.
+/// Reserves capacity on a node for a queued job. Until the job leaves the queue, the planner treats it as
+/// running there, so it fits at the latest when the node's current jobs have ended. Replaces any earlier
+/// reservation of the job or on the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reserve {
     pub job: JobId,
     pub node: NodeId,
-    /// The jobs on the node to preempt, in order of their ids. Each keeps its room until it reports its end.
+    /// The jobs to preempt on the node, sorted by id. Each keeps its resources until it reports its end.
     pub victims: Vec<JobId>,
     /// True if the job goes ahead of all shares because it has waited too long.
     pub out_of_turn: bool,
@@ -69,7 +70,8 @@ impl Reserve {
                 format!("there are {MAX_RESERVATIONS} reservations, which is the limit"),
             ));
         }
-        // Each reservation counts towards limits. More than a limit allows would block each other.
+        // Reservations count towards limits. With more reservations than a limit allows, the jobs would block
+        // each other.
         let tenant = state.tenant(state.repo_of(self.job.run));
         if let Some(limit) = state.reached_limit_with_reservations(self.job, &tenant, &job.labels, state.now)
         {
@@ -113,7 +115,7 @@ impl ApplyCommand for EndReservation {
 }
 
 impl ClusterState {
-    /// Whether a job's attempt must stop, because the job was cancelled or preempted.
+    /// Returns whether a job's attempt must stop, because the job was cancelled or preempted.
     #[must_use]
     pub fn must_stop(&self, id: JobId) -> bool {
         self.preempted.contains(&id) || self.jobs.get(&id).is_some_and(|job| job.cancel_requested)
@@ -121,13 +123,14 @@ impl ClusterState {
 
     pub(crate) fn is_preemptible(&self, id: JobId) -> bool {
         let key = self.jobs.get(&id).map(|job| job.victim_key(id));
-        // A paused container could not stop in an orderly way.
+        // Exclude paused runs, because a paused container cannot shut down gracefully.
         key.is_some_and(|key| self.tally.preemptible.get(&key).is_some())
             && !self.must_stop(id)
             && !self.paused_runs.contains(&id.run)
     }
 
-    /// Must be called when a node may no longer suit the job that has reserved room on it.
+    /// Ends the node's reservation, if any. Must be called whenever the node may no longer suit the reserving
+    /// job.
     pub(super) fn end_reservation_on(&mut self, node: NodeId) {
         let found = self.reservations.iter().find(|(_, on)| **on == node).map(|(job, _)| *job);
         if let Some(job) = found {
@@ -137,8 +140,8 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Queues a job again if its attempt ended because it was preempted. This uses none of its retries. Returns
-    /// false and changes nothing if the attempt ended for another reason.
+    /// Queues a job again if its attempt ended because it was preempted. This uses none of its retries.
+    /// Returns false and changes nothing if the attempt ended for another reason.
     pub(super) fn requeue_preempted(&mut self, id: JobId, outcome: Outcome) -> bool {
         let Some(by) = self.state.preempted.get(&id).copied() else { return false };
         if outcome != Outcome::Cancelled || self.state.jobs.get(&id).is_none_or(|job| job.cancel_requested) {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{AttemptId, Authority, ChangeSubject, JobId, Reply, RunChange, RunId};
 
-/// Removes finished runs that are past retention, with their jobs, attempts, specifications and keys.
+/// Removes finished runs that are past retention, with their jobs, attempts, logs and artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetRuns {
     /// Unfinished runs are skipped.

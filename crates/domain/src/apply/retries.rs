@@ -1,11 +1,11 @@
-//! Retries failed jobs that ask for it, after a wait.
+//! Retries failed jobs according to their retry settings, after a backoff.
 
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{Authority, Effect, JobId, Outcome, Reply, Timestamp};
 
-/// A job has waited long enough for its next try, or for its environment. Refused before that time.
+/// Releases a job whose retry backoff or environment wait timer has elapsed. Refused before that time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndBackoff {
     pub job: JobId,
@@ -16,7 +16,6 @@ impl ApplyCommand for EndBackoff {
         Authority::Leader
     }
 
-    /// Lets a job continue after it has waited long enough.
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let id = self.job;
         let until = *context.state.backoffs.get(&id).ok_or_else(|| not_found("backoff of job", id))?;
@@ -30,8 +29,8 @@ impl ApplyCommand for EndBackoff {
 }
 
 impl ApplyContext<'_> {
-    /// Ends an attempt whose job is tried again. Returns false and changes nothing if the job is not tried
-    /// again.
+    /// Ends the attempt and schedules a retry, if the job's retry settings allow it. Otherwise returns false
+    /// and changes nothing.
     pub(super) fn schedule_retry(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
         let (fence, now) = (self.fence, self.state.now);
         let wanted = |job: &&crate::Job| {

@@ -31,7 +31,7 @@ impl ApplyCommand for ReviewJob {
         if sender.is_empty() {
             return Err(invalid("sender", "is empty"));
         }
-        if approve && context.state.is_own_review(id, context.token) {
+        if approve && context.state.is_forbidden_self_review(id, context.token) {
             let state = "for an environment that wants somebody else than whoever asked for its run";
             return Err(wrong_state(format!("job {id}"), state, "approving it with the same token"));
         }
@@ -61,22 +61,23 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Removes an open review, because nobody needs to answer it any more.
+    /// Removes the job's review if it is still open. An approved review is kept.
     pub(super) fn end_review(&mut self, id: JobId) {
         if self.state.reviews.get(&id).is_some_and(Review::is_open) {
             self.state.reviews.remove(&id);
         }
     }
 
-    /// Lets jobs begin that no longer need a review.
-    pub(super) fn release_reviewed_jobs(&mut self) {
+    /// Schedules a `settle` for each run with a held job that no longer needs a review, so that the job can
+    /// start.
+    pub(super) fn release_jobs_needing_no_review(&mut self) {
         let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
         let free = open.filter(|(id, _)| self.state.hold_reason(**id) != Some(HoldReason::Review));
         let runs: Vec<RunId> = free.map(|(id, _)| id.run).collect();
         self.runs_to_settle.extend(runs);
     }
 
-    /// Holds queued jobs that need a review from now on.
+    /// Moves queued jobs back to `Held` after their environment starts to require a review.
     pub(super) fn hold_unreviewed(&mut self, repo: RepoId) {
         let queued = self.state.queue.iter().map(|(key, ())| key.job);
         let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
@@ -94,7 +95,8 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Cancels jobs that wait for a review which nobody can give any more. They must not begin without it.
+    /// Cancels a removed repository's jobs that wait for a review. They must not start unreviewed when the
+    /// environment is gone.
     pub(super) fn cancel_unreviewed(&mut self, repo: RepoId) {
         let open = self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(id, _)| *id);
         let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
@@ -110,13 +112,13 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// Whether a job's environment requires an approval that the job does not have yet.
+    /// Returns whether a job's environment requires an approval that the job does not have yet.
     pub(crate) fn waits_for_review(&self, id: JobId, job: &Job, run: &Run) -> bool {
         self.environment_of(job, run).is_some_and(|rule| rule.approval)
             && self.reviews.get(&id).is_none_or(Review::is_open)
     }
 
-    /// The environment whose secrets a job may use. None while the job still needs a review.
+    /// Returns the environment whose secrets a job may use, or None while the job still needs a review.
     #[must_use]
     pub fn granted_environment(&self, id: JobId) -> Option<&str> {
         let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
@@ -125,9 +127,9 @@ impl ClusterState {
         job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))
     }
 
-    /// Whether the reviewer also asked for the run, and the environment forbids that. Compares their API
-    /// tokens.
-    fn is_own_review(&self, id: JobId, by: Option<TokenId>) -> bool {
+    /// Returns whether the reviewer's API token also requested the run, and the environment forbids
+    /// self-review.
+    fn is_forbidden_self_review(&self, id: JobId, by: Option<TokenId>) -> bool {
         let environment = || self.environment_of(self.jobs.get(&id)?, self.runs.get(&id.run)?);
         by.is_some()
             && self.askers.get(&id.run).copied() == by

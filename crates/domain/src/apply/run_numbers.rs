@@ -1,4 +1,5 @@
-//! Numbers runs: within their repository, for people, and within their workflow, as `github.run_number`.
+//! Assigns run numbers. Each run has a number within its repository, which users see, and a number within its
+//! workflow, which is `github.run_number`.
 
 use std::sync::Arc;
 
@@ -6,13 +7,13 @@ use super::ApplyContext;
 use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared_str};
 
 impl Run {
-    /// The run's number among the runs of its workflow.
+    /// Returns the run's number within its workflow (`github.run_number`).
     #[must_use]
     pub fn workflow_run_number(&self) -> u64 {
         if *self.counted == 0 { self.number } else { *self.counted }
     }
 
-    /// What the jobs of the run with this id see as `github.run_id`.
+    /// Returns the run's `github.run_id`. For a rerun, `first` is the original run, whose id is used.
     #[must_use]
     pub fn github_id(&self, id: RunId, first: Option<&FirstRun>) -> String {
         let first = first.map_or(id, |first| first.id);
@@ -22,7 +23,7 @@ impl Run {
 }
 
 impl ClusterState {
-    /// The run that a key names. A number names the latest rerun, if there is one.
+    /// Resolves a run key to a run id. A numeric key resolves to the run's latest rerun, if there is one.
     #[must_use]
     pub fn find_run(&self, key: RunKey) -> Option<RunId> {
         let number = match key {
@@ -34,7 +35,7 @@ impl ClusterState {
         latest.or_else(|| self.find_by_numeric_id(number))
     }
 
-    /// The run of a workflow whose own id has this numeric form.
+    /// Finds the workflow run whose own id has this numeric form. Ignores reruns and ad hoc runs.
     pub(super) fn find_by_numeric_id(&self, number: u64) -> Option<RunId> {
         let same = self
             .runs
@@ -43,7 +44,7 @@ impl ClusterState {
         same.filter(|(_, run)| run.repo.is_some() && run.rerun_of.is_none()).map(|(id, _)| *id).next()
     }
 
-    /// The number that the next run of a workflow gets among the runs of that workflow.
+    /// Returns the `github.run_number` that the workflow's next run will get.
     #[must_use]
     pub fn next_workflow_run_number(&self, repo: RepoId, path: &str) -> u64 {
         let last = |path| self.workflow_runs.get(&(repo, shared_str(path))).copied();
@@ -52,7 +53,7 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// The number of the repository's next run, or of the next ad hoc run.
+    /// Returns the number of the repository's next run, or of the next ad hoc run.
     pub(super) fn next_number(&self, repo: Option<RepoId>) -> u64 {
         let of_repo = repo.and_then(|repo| self.state.repos.get(&repo));
         of_repo.map_or(self.state.ad_hoc_number + 1, |repo| repo.next_number)
@@ -68,8 +69,8 @@ impl ApplyContext<'_> {
         number
     }
 
-    /// Numbers a new run within its workflow. Runs without jobs do not count, because their path can be
-    /// anything that someone asked for.
+    /// Gives a new run its number within its workflow. Skips runs without jobs, because their path is
+    /// arbitrary user input.
     pub(super) fn assign_workflow_run_number(&mut self, id: RunId) {
         let Some((repo, path)) = self
             .state
@@ -99,8 +100,8 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// Starts to number each workflow on its own. Existing repositories continue after their last number, so
-    /// that no number is used twice.
+    /// Starts per-workflow run numbers on the upgrade to release 0.2. Each workflow continues after its
+    /// repository's last run number, so that no number is used twice.
     pub(super) fn start_workflow_run_numbers(&mut self) {
         let begun: Vec<_> = self
             .repos

@@ -85,7 +85,7 @@ fn check_concurrency_group(of: Option<&Concurrency>) -> Result<(), Refusal> {
     }
 }
 
-/// Returns the key of a job that is on a cycle of `needs` or behind one, if there is one. Uses Kahn's
+/// Returns the key of a job that is part of a `needs` cycle or depends on such a cycle. Uses Kahn's
 /// algorithm.
 fn find_cycle(jobs: &[NewJob]) -> Option<&str> {
     let mut done = vec![false; jobs.len()];

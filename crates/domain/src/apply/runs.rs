@@ -97,7 +97,7 @@ pub(super) struct RerunSource<'a> {
     pub(super) run: RunId,
     pub(super) sender: &'a str,
     pub(super) declared: u16,
-    /// For each job of the new run, the job of the old one.
+    /// For each job of the new run, the matching job of the old run and what the rerun does with it.
     pub(super) jobs: &'a [(JobId, RerunAction)],
 }
 
@@ -170,8 +170,7 @@ impl ApplyContext<'_> {
         self.settle(new.id);
     }
 
-    /// Stores a job's specification, and the contexts that tell it apart from jobs with the same
-    /// specification.
+    /// Stores a job's specification and its `matrix`, `strategy` and `inputs` contexts.
     pub(super) fn put_spec(&mut self, id: JobId, job: &NewJob, specs: &[SpecBytes]) {
         let spec = specs.get(usize::from(job.spec)).cloned().unwrap_or_else(|| SpecBytes(Arc::new([])));
         self.state.specs.insert(id, spec);
@@ -184,7 +183,8 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The record of a new job, with the labels of its repository and the size that the policy gives it.
+    /// Builds a new job's record. Adds the repository's labels, and takes the size from the policy if the job
+    /// requests none.
     pub(crate) fn new_job_record(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
         let repo = repo.and_then(|repo| self.repos.get(&repo));
         let labels = match repo.map(|repo| &repo.labels) {

@@ -1,4 +1,4 @@
-//! The keys for secrets that each node has. The state contains only their ids.
+//! Records which encryption keys for secrets each node has. The state contains only the key ids.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::MAX_KEYS;
 use crate::{Authority, ClusterState, KeyId, NodeId, Reply};
 
-/// A node announces its keys. This replaces its earlier announcement.
+/// Replaces the list of encryption keys that a node has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceKeys {
-    /// Must be registered.
+    /// Must be a registered node.
     pub node: NodeId,
-    /// In the order of the node's key file. The node seals with the first key, and can open with all of them.
+    /// In the order of the node's key file. The node encrypts with the first key, and can decrypt with any of
+    /// them.
     pub keys: Arc<[KeyId]>,
 }
 
@@ -41,14 +42,14 @@ impl ApplyCommand for AnnounceKeys {
 }
 
 impl ClusterState {
-    /// The keys that a node has announced. It seals with the first one.
+    /// Returns the keys that a node has announced. The node encrypts with the first key.
     #[must_use]
     pub fn keys_of(&self, node: NodeId) -> &[KeyId] {
         self.secret_keys.get(&node).map_or(&[], |keys| keys)
     }
 
-    /// Members that have not announced this key. Includes lost nodes, because they can come back, and nodes
-    /// that have joined but not registered yet.
+    /// Returns the members that have not announced this key. Includes lost nodes, because they can come back,
+    /// and nodes that have joined but not registered yet.
     #[must_use]
     pub fn nodes_without_key(&self, key: KeyId) -> BTreeSet<NodeId> {
         let registered = self.nodes.iter().map(|(id, _)| *id);

@@ -1,4 +1,4 @@
-//! Limits secrets to refs, events and workflow files.
+//! Restricts secrets to certain refs, events and workflow files.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ impl SecretLimits {
     }
 }
 
-/// Replaces the limits of a secret. A new value comes with them, so that no run gets it without its limits.
+/// Sets a secret's restrictions, and optionally its value. Both change in one command, so that no run can
+/// read a new value before its restrictions apply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutLimitedSecret {
     pub repo: RepoId,
@@ -81,7 +82,7 @@ pub(super) fn limits_key(
 }
 
 impl ClusterState {
-    /// None if the secret has no limits.
+    /// Returns the restrictions on a secret, or None if it has none.
     #[must_use]
     pub fn limits_of_secret(
         &self,

@@ -86,7 +86,7 @@ impl ApplyContext<'_> {
 }
 
 impl crate::ClusterState {
-    /// The secrets of a repository, by name.
+    /// Returns a repository's secrets, sorted by name.
     pub fn secrets_of(&self, repo: RepoId) -> impl Iterator<Item = (&str, &Sealed)> {
         let all = self.secrets.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|((_, name), value)| (&**name, value))

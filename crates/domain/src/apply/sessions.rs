@@ -6,14 +6,14 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
 use crate::{Authority, Digest, Reply, Right, Session, Timestamp, TokenId};
 
-/// Creates a session or a link for the token that asks.
+/// Creates a browser session or a sign-in link for the requesting token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
     /// SHA-256 of the browser's cookie, or of the link's code.
     pub key: Digest,
     pub pad: Vec<u8>,
     pub link_until: Option<Timestamp>,
-    /// The session or link that this one descends from. A link is used up.
+    /// The key of the session or sign-in link from which the new session is derived. A link is consumed.
     pub from: Option<Digest>,
 }
 
@@ -27,7 +27,7 @@ impl ApplyCommand for OpenSession {
         if self.pad.len() > MAX_PAD_BYTES {
             return Err(invalid("token", format!("longer than {MAX_PAD_BYTES} bytes")));
         }
-        // The same command, sent again after its answer was lost.
+        // Succeed, because this is a retry of the same command after a lost reply.
         if context.state.sessions.contains(&self.key) {
             return Ok(Reply::Done);
         }
@@ -46,7 +46,7 @@ impl ApplyCommand for OpenSession {
     }
 }
 
-/// Ends a session and all of its family.
+/// Closes a session, and all sessions and links that derive from the same sign-in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloseSession {
     pub key: Digest,

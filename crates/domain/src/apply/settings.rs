@@ -9,7 +9,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::settings::{Difference, Setting, SettingType, Value, Values};
 use crate::{Authority, ClusterState, NodeId, Reply};
 
-/// Leaves room for the settings of later releases.
+/// Maximum number of settings that a node can announce. Leaves room for the settings of later releases.
 const MAX_SETTINGS: usize = 256;
 
 /// Replaces the values that a node has announced.
@@ -40,7 +40,7 @@ impl ApplyCommand for AnnounceSettings {
 /// Adopts each value that all of these nodes have announced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdoptSettings {
-    /// The state does not know who votes, so the leader names them.
+    /// The current voters. The leader lists them because the state does not know the Raft membership.
     pub nodes: Vec<NodeId>,
 }
 
@@ -58,14 +58,15 @@ impl ApplyCommand for AdoptSettings {
 }
 
 impl ClusterState {
-    /// The value that the cluster has adopted. If there is none, a node uses its own.
+    /// Returns the value that the cluster has adopted. Returns None if there is none or the cluster has a
+    /// single node. A node then uses its own configuration.
     #[must_use]
     pub fn agreed_setting<T: SettingType>(&self, setting: &Setting<T>) -> Option<T> {
         T::from_value(self.settings.get(&setting.name.into()).filter(|_| !self.has_one_member())?)
     }
 
-    /// The largest value that is adopted or announced, or 0. Whatever deletes or demotes uses this, so that it does
-    /// nothing that any member's configuration forbids.
+    /// Returns the largest adopted or announced value, or 0. Code that deletes data or demotes voters uses
+    /// this value, so that it respects every member's configuration.
     #[must_use]
     pub fn largest_setting(&self, setting: &Setting<u64>) -> u64 {
         let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
@@ -73,25 +74,27 @@ impl ClusterState {
         announced.chain(self.agreed_setting(setting)).max().unwrap_or(0)
     }
 
-    /// Whether data may be deleted because of this setting: only once all voters agree on it.
+    /// Returns whether data may be deleted because of this setting, which requires that all voters have
+    /// agreed on a value.
     #[must_use]
     pub fn may_delete_by<T: SettingType>(&self, setting: &Setting<T>) -> bool {
         self.has_one_member() || self.agreed_setting(setting).is_some()
     }
 
-    /// Whether a node has announced another value than the adopted one.
+    /// Returns whether the node has announced a value that differs from the adopted value.
     #[must_use]
     pub fn deviates<T: SettingType + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
         let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
         own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
     }
 
-    /// A single node has nobody to agree with, so its configuration applies at once.
+    /// Returns whether the cluster has a single node. That node's configuration applies at once, without
+    /// agreement.
     fn has_one_member(&self) -> bool {
         self.nodes.len() == 1
     }
 
-    /// The values that all of these nodes have announced, and that are not adopted yet.
+    /// Returns the values that all of these nodes have announced, and that are not adopted yet.
     #[must_use]
     pub fn settings_to_adopt(&self, nodes: &[NodeId]) -> Values {
         let announced: Option<Vec<_>> = nodes.iter().map(|node| self.announced_settings.get(node)).collect();
@@ -105,7 +108,7 @@ impl ClusterState {
         first.iter().filter(is_due).map(|(name, value)| (Arc::clone(name), value.clone())).collect()
     }
 
-    /// The settings that differ between members, by name.
+    /// Returns the settings on which members disagree, sorted by name.
     #[must_use]
     pub fn differing_settings(&self) -> Vec<Difference<'_>> {
         let mut all = BTreeMap::<&Arc<str>, BTreeMap<&Value, Vec<NodeId>>>::new();

@@ -57,8 +57,8 @@ impl ApplyCommand for RevokeToken {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let id = self.id;
-        // A used join token is kept. It shows who joined with it, and the node may have to repeat its
-        // request.
+        // A used join token cannot be revoked. It records which node joined, and that node may need to retry
+        // its request.
         if let Some(token) = context.state.join_tokens.get(&id) {
             if token.used.is_some() {
                 return Err(wrong_state(format!("join token {id}"), "used already", "revoking it"));

@@ -11,7 +11,7 @@ use crate::{
     RunId, Schedule, Timestamp, Triggers, WorkflowSummary, limits,
 };
 
-/// A scheduled time has come. Accepts one delivery for it.
+/// Creates the delivery for one scheduled time of a cron schedule. Each time is accepted only once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tick {
     /// Id of the new delivery.
@@ -58,8 +58,8 @@ impl ApplyCommand for Tick {
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
         context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
-        // If a delivery of this schedule is still pending (for example because the git server is down), it
-        // also counts for this time.
+        // If an earlier delivery of this schedule is still pending, for example because the git server is
+        // down, do not add another.
         let waits = context.state.pending_deliveries.iter().find(|(id, ())| {
             let delivery = context.state.deliveries.get(id);
             delivery.is_some_and(|one| one.repo == repo && *one.event == event && &*one.only_path == path)
@@ -73,8 +73,8 @@ impl ApplyCommand for Tick {
 }
 
 impl ApplyContext<'_> {
-    /// Replaces a repository's triggers with those on its default branch. A known schedule continues from its
-    /// last time.
+    /// Replaces a repository's triggers with those read from its default branch. Unchanged schedules keep the
+    /// time of their last tick.
     pub(super) fn set_triggers(&mut self, repo: RepoId, new: &Triggers, read_by: Fence) {
         let known = self.state.triggers.get(&repo).cloned().unwrap_or_default();
         if known.read_by > read_by {
@@ -95,8 +95,8 @@ impl ApplyContext<'_> {
         self.effects.push(Effect::WakeClock);
     }
 
-    /// Called when a run was created (no outcome) or has finished. Workflows that follow it get a delivery on
-    /// the default branch.
+    /// Creates a delivery for each workflow whose `workflow_run` trigger matches this run. `outcome` is None
+    /// when the run was just created.
     pub(super) fn trigger_workflow_runs(&mut self, run_id: RunId, outcome: Option<Outcome>) {
         let Some(run) = self.state.runs.get(&run_id) else { return };
         let Some((repo, triggers)) = run.repo.and_then(|id| Some((id, self.state.triggers.get(&id)?))) else {
@@ -106,8 +106,8 @@ impl ApplyContext<'_> {
             return;
         }
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
-        // The expansion checks the pattern, so any workflow matches here. No workflow follows itself through
-        // a pattern.
+        // A pattern matches every workflow here, except the triggered workflow itself. The expansion checks
+        // the real pattern.
         let any = |one: &crate::WorkflowRunTrigger| self.has_release_0_2() && *one.path != *path;
         let wanted = |one: &&crate::WorkflowRunTrigger| {
             let asked = if outcome.is_some() { one.completed } else { one.requested };
@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
             title: run.name.to_string(),
             from_fork: run.event.from_fork,
             cause: Some(run_id),
-            // Record now what happened to the run. The expansion adds the run's details.
+            // Store only the activity type. The expansion adds the run's details.
             payload: format!(
                 "{{\"action\":\"{}\"}}",
                 if outcome.is_some() { "completed" } else { "requested" }
@@ -131,8 +131,8 @@ impl ApplyContext<'_> {
             ..Event::new(EventKind::WorkflowRun)
         };
         for (number, path) in paths.iter().enumerate() {
-            // Derived from the run's id, so that every node computes the same delivery id. An id begins with
-            // its time and ends with random bits.
+            // Derive the delivery id from the run's id, so that every node computes the same id. Only the
+            // random low bits change, so the timestamp stays.
             let mark = 2 * number as u128 + u128::from(outcome.is_some());
             let id = DeliveryId(run_id.0 ^ (mark + 1));
             if !self.state.deliveries.contains(&id) {
@@ -147,8 +147,8 @@ impl ApplyContext<'_> {
     }
 }
 
-/// The payload of a scheduled event. Neither value contains quotes, because an invalid cron expression or
-/// zone is refused when the workflow file is read.
+/// Builds a scheduled event's JSON payload. The values need no escaping, because invalid cron expressions and
+/// zones are refused when the workflow file is parsed.
 fn schedule_payload(cron: &str, zone: &str) -> String {
     match zone {
         "" => format!("{{\"schedule\":\"{cron}\"}}"),
@@ -157,8 +157,9 @@ fn schedule_payload(cron: &str, zone: &str) -> String {
 }
 
 impl ClusterState {
-    /// Whether a workflow of the default branch listens for events of this kind and activity type. None if that
-    /// is not known: the branch was not pushed yet, or its last push is still being read.
+    /// Returns whether a workflow on the default branch listens for this event kind and activity type.
+    /// Returns None if that is unknown, because the branch was never pushed or its last push is still being
+    /// expanded.
     #[must_use]
     pub fn has_listener(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
         let triggers = self.triggers.get(&repo)?;

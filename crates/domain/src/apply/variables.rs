@@ -12,7 +12,7 @@ use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, limits, shar
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutVariable {
     pub repo: RepoId,
-    /// Follows the rules for names of secrets.
+    /// Upper-case letters, digits and `_`. Must not start with a digit.
     pub name: String,
     pub value: String,
 }
@@ -54,7 +54,8 @@ impl ApplyCommand for RemoveVariable {
     }
 }
 
-/// Checks a variable against the limits, together with those that its `owner` already has.
+/// Checks a variable's name and size, and the total limits given the `known` variables. `owner` is
+/// "repository" or "environment", for the error message.
 pub(super) fn check<'a>(
     name: &str,
     value: &str,
@@ -89,7 +90,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// The variables of a repository, by name.
+    /// Returns a repository's variables, sorted by name.
     pub fn variables_of(&self, repo: RepoId) -> impl Iterator<Item = (&str, &str)> {
         let all = self.variables.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|((_, name), value)| (&**name, &**value))

@@ -1,4 +1,5 @@
-//! Turns undecided jobs into what the leader decides, once all jobs they need are finished.
+//! Applies the leader's verdicts on undecided jobs, whose definitions depend on the results of the jobs they
+//! need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use crate::{
     SpecBytes, Verdict, limits, shared_str,
 };
 
-/// The leader decides what an undecided job becomes, now that all jobs it needs are finished.
+/// Applies the leader's verdict on a job in state `Deciding`: skips it, fails it, or replaces it with
+/// concrete jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecideJob {
     pub job: JobId,
@@ -33,8 +35,8 @@ impl ApplyCommand for DecideJob {
         let lasts =
             matches!(verdict, Verdict::Become { jobs, .. } if jobs.first().is_some_and(|job| job.lasting));
         match verdict {
-            // The leader decided this before the run was cancelled, or skips the job because the run was
-            // cancelled.
+            // The verdict either predates the run's cancellation or is a skip caused by it. Cancel the job in
+            // both cases.
             Verdict::Skip | Verdict::SkipBecause { .. } | Verdict::Become { .. } if cancelled && !lasts => {
                 context.cancel_job(id, "its run was cancelled")
             }
@@ -46,7 +48,8 @@ impl ApplyCommand for DecideJob {
             Verdict::Fail { reason } => context.fail_undecided(id, reason),
             Verdict::Become { jobs, specs } => match context.check_replacement_jobs(id, jobs, specs) {
                 Ok(()) => context.replace_with_jobs(id, jobs, specs),
-                // A refusal would repeat forever, and nobody would see the reason.
+                // Fail the job instead of refusing. The leader would retry a refusal forever, and no user
+                // would see the reason.
                 Err(refusal) => context.fail_undecided(id, &refusal.to_string()),
             },
         }
@@ -82,7 +85,8 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// The size of all specifications of a run if `new` replaces the one of job `of`. Equal ones count once.
+    /// Returns the total size of a run's specifications if `new` replaces that of the job `of`. Includes the
+    /// other jobs' contexts. Equal specifications count once.
     fn spec_bytes(&self, of: JobId, new: &[SpecBytes]) -> usize {
         let mut specs: BTreeSet<_> = new.iter().collect();
         let mut contexts = 0;

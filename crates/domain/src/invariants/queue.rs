@@ -6,8 +6,8 @@ use super::{Check, is_held, violation};
 use crate::queue::{Amount, NodeProfile};
 use crate::{ClusterState, JobState};
 
-/// C-3: the derived counters equal those of a state that was just loaded.
-pub(super) fn tally_is_right(state: &ClusterState) -> Check {
+/// C-3: the incrementally updated counters equal a fresh recount.
+pub(super) fn tally_matches_recount(state: &ClusterState) -> Check {
     let mut loaded = state.clone();
     loaded.recount();
     if state.tally.agrees_with(&loaded.tally) {
@@ -16,8 +16,8 @@ pub(super) fn tally_is_right(state: &ClusterState) -> Check {
     violation("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))
 }
 
-/// a reservation is for a queued job, on a node that suits it and has no other reservation. Only a job that
-/// a node holds is being preempted.
+/// a reservation belongs to a queued job, and its node suits the job and has no other reservation. Only
+/// placed or running jobs can be preempted.
 pub(super) fn reservations_are_usable(state: &ClusterState) -> Check {
     let mut nodes = BTreeSet::new();
     for (id, on) in state.reservations.iter() {
@@ -37,7 +37,8 @@ pub(super) fn reservations_are_usable(state: &ClusterState) -> Check {
     }
 }
 
-/// N-4: exactly the jobs that take room have the devices that they asked for, and no two have the same one.
+/// N-4: every job that occupies a slot has the devices it requested, no other job has devices, and no device
+/// is assigned twice.
 pub(super) fn devices_have_one_job(state: &ClusterState) -> Check {
     let mut taken = BTreeSet::new();
     for ((node, id), ()) in state.held.iter().filter(|((_, id), ())| !state.copying.contains(id)) {

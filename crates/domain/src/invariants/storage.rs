@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Check, is_held, violation};
 use crate::{ClusterState, CopyLocation};
 
-/// O-1: `copies` lists exactly the blobs in use, with the number of their uses. No copy is on a removed node.
+/// O-1: `copies` lists exactly the blobs in use, with correct reference counts. No copy is on a removed node.
 pub(super) fn copies_match_used_blobs(state: &ClusterState) -> Check {
     let mut used = BTreeMap::new();
     for blob in state.used_blobs().filter(|_| state.replicates_blobs()) {
@@ -22,8 +22,8 @@ pub(super) fn copies_match_used_blobs(state: &ClusterState) -> Check {
     }
 }
 
-/// O-2: logs and artifacts belong to known attempts, their bytes are counted once, and only a job that a node
-/// holds waits for copies.
+/// O-2: logs and artifacts belong to known attempts, and a shared artifact's size is counted once. Only
+/// placed or running jobs wait for their output to be replicated.
 pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
     let logs = state.logs.iter().map(|(id, _)| id).chain(state.open_logs.iter().map(|(id, _)| id));
     let mut owners = logs.chain(state.artifacts.iter().map(|((id, _), _)| id));
@@ -51,7 +51,7 @@ pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
     }
 }
 
-/// O-3: the log of an open attempt has a second node that is not lost, if there is such a node.
+/// O-3: the log of an open attempt is copied to a second live node, if the cluster has one.
 pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
     for (id, attempt) in
         state.attempts.iter().filter(|(_, one)| state.replicates_blobs() && one.outcome.is_none())
@@ -71,7 +71,7 @@ pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// O-4: a sealed log stays as long as its attempt. Only a longer one replaces it.
+/// O-4: a sealed log is kept as long as its attempt, and can be replaced only by a longer log.
 pub(super) fn sealed_logs_never_shrink(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, was) in before.logs.iter().filter(|(id, _)| after.attempts.contains(id)) {
         if !after.logs.get(id).is_some_and(|now| now == was || now.frame_bytes > was.frame_bytes) {

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
-/// Travels between nodes. Append-only.
+/// Sent between nodes, so add variants only at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Unavailability {
     Silent,
-    /// It cannot work, has no usable lease, or the cluster does not know its traits.
+    /// The node offers fewer slots than it has. It is unfit for work, has no usable lease, or has not
+    /// announced its properties.
     NoOffer,
     Resting,
 }

@@ -1,6 +1,6 @@
-//! Gives no jobs to a node for a while after it lost an attempt through its own fault, such as a full disk or
-//! an engine that does not answer. Such a node is idle, so it would otherwise get the next job, too, and use
-//! up the attempts of the whole queue.
+//! Withholds jobs from a node for a while after it lost an attempt through its own fault, such as a full disk
+//! or an unresponsive container engine. The broken node is idle, so it would otherwise attract job after job
+//! and use up their retries.
 //!
 //! Kept in the leader's memory. A new leader tries every node again.
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::Backoff;
 
-/// Grows with each loss, until an attempt ends normally on that node.
+/// The cooldown grows with each loss, and is reset when an attempt ends normally on the node.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 #[derive(Debug, Default)]
@@ -18,9 +18,9 @@ pub(super) struct Cooldown {
 }
 
 impl Cooldown {
-    /// Returns how long the node gets no jobs.
+    /// Starts a cooldown unless one is already running. Returns the time until it ends.
     pub(super) fn add_loss(&mut self, now: Duration) -> Duration {
-        // Attempts that were already running at the first loss are not further evidence.
+        // Losses during a cooldown do not extend it: those attempts started before the first loss.
         if self.until <= now {
             self.until = now + BACKOFF.delay(self.losses);
             self.losses += 1;

@@ -1,7 +1,8 @@
-//! Compares what nodes hold with what they should hold: what to tell them again, and what to take back.
+//! Compares the attempts that nodes report in heartbeats with the state, to resend lost requests and to
+//! withdraw unacknowledged placements.
 //!
-//! Only a node that sends heartbeats can be trusted about this. A silent node may have started the attempt,
-//! and keeps what it holds until its lease ends.
+//! Placements are withdrawn only from nodes that send heartbeats. A silent node may have started the attempt,
+//! so it keeps its attempts until its lease expires.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use crate::{AttemptId, BootId, ClusterState, Fence, HeldAttempt, JobState, NodeI
 pub struct Heartbeat {
     pub node: NodeId,
     pub boot: BootId,
-    /// When it arrived.
+    /// The arrival time on the leader's monotonic clock.
     pub received_at: Duration,
     pub holdings: Vec<HeldAttempt>,
-    /// Free slots: attempts that the node could start in addition.
+    /// The number of free slots on the node.
     pub slots: u16,
 }
 
@@ -32,7 +33,8 @@ fn attempt_of(holding: &HeldAttempt) -> AttemptId {
 }
 
 impl Heartbeat {
-    /// The requests that bring the node in line with the state, in case earlier ones were lost.
+    /// Returns the start and cancel requests that bring the node in line with the state. Earlier requests may
+    /// have been lost.
     #[must_use]
     pub fn corrections(&self, state: &ClusterState) -> Vec<Correction> {
         let cancel = |holding: &HeldAttempt| Correction::Cancel(attempt_of(holding), holding.fence);

@@ -1,13 +1,14 @@
-//! Leases: which nodes are live, and which of them can get jobs. They are kept in the leader's memory, and a new
-//! leader grants every node a fresh one.
+//! Tracks node leases: which nodes are live, and which can take jobs. Leases exist only in the leader's
+//! memory. A new leader grants every node a fresh lease.
 //!
-//! A node's lease ends one lease duration after the start of the last confirmation by a quorum that this node
-//! leads. A later leader starts after that moment and grants every node a full lease, so a node's lease ends
-//! before the later leader gives the node up.
+//! The lease granted to a node is measured from the start of the leader's last successful quorum check. Any
+//! later leader takes over after that moment and waits a full lease duration. A node's lease therefore ends
+//! before a later leader declares the node lost.
 //!
-//! An expired lease is never renewed, because the loss of the node may already be on its way into the log.
+//! An expired lease is never renewed, because `LoseNode` may already have been proposed.
 //!
-//! Every time here is a reading of the leader's monotonic clock, counted from the start of its first confirmation.
+//! All times in this module are on the leader's monotonic clock, and count from the start of its first quorum
+//! check.
 
 mod absence;
 mod cooldown;
@@ -23,26 +24,26 @@ pub use holdings::{Correction, Heartbeat, UnacknowledgedPlacements};
 
 use crate::{BootId, ClusterState, Effect, EndReservation, Node, NodeId, Outcome, Plan};
 
-/// A node is silent when its last heartbeat is older than this fraction of a lease. That is several heartbeat
-/// intervals, and long before the lease ends.
+/// A node counts as silent when its last heartbeat is older than the lease duration divided by this number.
+/// That is several heartbeat intervals, but well before the lease expires.
 const SILENCE_DIVISOR: u32 = 5;
-/// Limits for that time: longer than the heartbeat interval, but short enough that no job waits long for a
-/// node that is gone.
+/// Bounds for the silence timeout. It must exceed the heartbeat interval, but be short enough that jobs do
+/// not wait long for a dead node.
 const MIN_SILENCE: Duration = Duration::from_millis(250);
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// A reservation ends when its node has been no candidate for this long. A new leader or a short cooldown must not
-/// cost a job the room that it has waited for.
+/// A reservation is ended when its node has been unable to take jobs for this long. The delay keeps a leader
+/// change or a short cooldown from costing a job its reservation.
 const STRANDED_RESERVATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The leases of one term.
+/// The node leases that the leader tracks during one Raft term.
 #[derive(Debug)]
 pub struct LeaseTable {
     duration: Duration,
-    /// Start of the last confirmation that this node leads.
+    /// When the leader's last successful quorum check began.
     confirmed: Duration,
     leases: BTreeMap<NodeId, Lease>,
     cooldowns: BTreeMap<NodeId, Cooldown>,
-    /// The nodes with a reservation that are no candidates, and since when.
+    /// Nodes that have a reservation but cannot take jobs, each with the time this was first seen.
     absent: BTreeMap<NodeId, Duration>,
 }
 
@@ -56,14 +57,14 @@ struct Lease {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RenewError {
-    /// The lease has expired, and the node is about to be lost.
+    /// The lease has expired, and the node is about to be marked as lost.
     Expired,
-    /// This node may no longer lead.
+    /// The last quorum check is too old, so this node may no longer be the leader.
     NotLeader,
 }
 
 impl ClusterState {
-    /// Whether this boot of the node is registered and not lost.
+    /// Returns whether this boot of the node is registered and not lost.
     #[must_use]
     pub fn is_registered(&self, node: NodeId, boot: BootId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.boot == boot && !node.lost)
@@ -83,12 +84,12 @@ impl LeaseTable {
         }
     }
 
-    /// Records that a quorum has confirmed this leader. It was asked at the time `began`.
+    /// Records a successful quorum check that started at the time `began`.
     pub fn confirm(&mut self, began: Duration) {
         self.confirmed = began;
     }
 
-    /// Renews the lease of a registered node. Returns how long it lasts from the arrival of the heartbeat.
+    /// Renews a registered node's lease. Returns the granted duration, measured from the heartbeat's arrival.
     pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, RenewError> {
         let Heartbeat { node, boot, received_at: now, .. } = heartbeat;
         if self.leases.get(&node).is_some_and(|lease| lease.boot == boot && lease.expires <= now) {
@@ -118,20 +119,20 @@ impl LeaseTable {
         expired
     }
 
-    /// The loss of this boot is in the state. If the node registers again, it gets a new lease.
+    /// Drops a lease after the node's loss was committed. If the node registers again, it gets a new lease.
     pub fn forget(&mut self, node: NodeId, boot: BootId) {
         if self.leases.get(&node).is_some_and(|lease| lease.boot == boot) {
             self.leases.remove(&node);
         }
     }
 
-    /// Each node's last heartbeat in this term.
+    /// Returns each node's last heartbeat in this term.
     #[must_use]
     pub fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
         self.leases.values().filter_map(|lease| lease.heartbeat.clone()).collect()
     }
 
-    /// Nodes with a valid lease that sent a heartbeat in this term.
+    /// Returns the nodes that have a valid lease and have sent a heartbeat in this term.
     #[must_use]
     pub fn live(&self, now: Duration) -> BTreeSet<NodeId> {
         self.valid_heartbeats(now).map(|heartbeat| heartbeat.node).collect()
@@ -144,11 +145,12 @@ impl LeaseTable {
             .filter_map(|lease| lease.heartbeat.as_deref())
     }
 
-    /// The nodes that can get jobs now. A valid lease is not enough: on a node that is silent, or that does not
-    /// offer all its slots, a job would only wait until its placement is taken back or lost. Cost: O(nodes).
+    /// Returns the nodes that can take jobs now. Excludes nodes that are silent, are in a cooldown or do not
+    /// offer all their slots, even if their lease is valid: a job placed there would only be withdrawn or
+    /// lost. Cost: O(nodes).
     #[must_use]
     pub fn candidates(&self, state: &ClusterState, now: Duration) -> BTreeSet<NodeId> {
-        // Every plan needs this. Both maps are sorted by id, which saves a search for each node.
+        // This runs for every plan. Both maps are sorted by id, so walk them in step to avoid lookups.
         let mut nodes = state.nodes.iter().peekable();
         let candidates = self.valid_heartbeats(now).filter_map(|heartbeat| {
             while nodes.next_if(|(id, _)| **id < heartbeat.node).is_some() {}
@@ -158,7 +160,7 @@ impl LeaseTable {
         candidates.collect()
     }
 
-    /// Why each other node is no candidate. Leaves out lost nodes.
+    /// Returns the nodes that cannot take jobs, each with the reason. Omits lost nodes.
     #[must_use]
     pub fn absences(&self, state: &ClusterState, now: Duration) -> UnavailableNodes {
         let heartbeats: BTreeMap<_, _> = self.valid_heartbeats(now).map(|it| (it.node, it)).collect();
@@ -186,8 +188,9 @@ impl LeaseTable {
         (self.duration / SILENCE_DIVISOR).clamp(MIN_SILENCE, MAX_SILENCE)
     }
 
-    /// Whether a plan must be dropped, because it preempts jobs before all nodes had time to reach this leader.
-    /// One of them may have room. `now` is when the plan's candidates were chosen.
+    /// Returns whether a plan must be dropped because it preempts jobs before all nodes have had time to
+    /// contact this leader. A node not yet heard from may have free capacity. `now` is when `candidates` was
+    /// computed.
     #[must_use]
     pub fn is_premature(
         &self,
@@ -201,7 +204,8 @@ impl LeaseTable {
             && candidates.len() < state.nodes.iter().filter(|(_, node)| !node.lost).count()
     }
 
-    /// The reservations to end. A node can keep its lease and yet take no jobs, for example while its disk is full.
+    /// Returns commands that end the reservations on nodes that have taken no jobs for too long. A node can
+    /// keep its lease and still take no jobs, for example while its disk is full.
     pub fn stranded_reservations(&mut self, state: &ClusterState, now: Duration) -> Vec<EndReservation> {
         let before = std::mem::take(&mut self.absent);
         if state.reservations.is_empty() {
@@ -219,12 +223,13 @@ impl LeaseTable {
         stranded
     }
 
-    /// Records that a node lost or did not start an attempt. Returns how long it is no candidate.
+    /// Records that a node lost an attempt or failed to start it. Returns how long the node gets no jobs.
     pub fn start_cooldown(&mut self, node: NodeId, now: Duration) -> Duration {
         self.cooldowns.entry(node).or_default().add_loss(now)
     }
 
-    /// Starts or resets a node's cooldown when an attempt ends. Returns the node and the length of a new cooldown.
+    /// Starts or resets a node's cooldown when an attempt ends. Returns the node and the length of a new
+    /// cooldown.
     pub fn observe_effect(
         &mut self,
         state: &ClusterState,

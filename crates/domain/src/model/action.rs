@@ -1,4 +1,4 @@
-//! Published actions, as a job's specification has them.
+//! Describes the actions that workflow steps use, as stored in a job's specification.
 
 use std::sync::Arc;
 
@@ -6,27 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::Variables;
 
-/// The files of an action from another repository. The commit was found when the run was created, so all jobs,
-/// reruns and nodes use the same one.
+/// Where to fetch an action from another repository. The ref is resolved when the run is created, so all
+/// jobs, reruns and nodes use the same commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActionSource {
     /// The repository as the workflow names it: `OWNER/NAME`, or a URL.
     pub repository: String,
     /// The ref in the workflow.
     pub git_ref: String,
-    /// Without credentials.
+    /// Never contains credentials.
     pub clone_url: String,
     pub commit: String,
 }
 
 impl ActionSource {
-    /// The repository and its ref, as in the workflow.
+    /// Returns `REPOSITORY@REF`, as written in the workflow.
     #[must_use]
     pub fn reference(&self) -> String {
         format!("{}@{}", self.repository, self.git_ref)
     }
 
-    /// The directory for its files, relative to that of all actions. Different commits have different ones.
+    /// Returns the action's checkout directory, relative to the actions directory. The path includes the
+    /// commit.
     #[must_use]
     pub fn directory(&self) -> String {
         let name = self.repository.split_once("://").map_or(self.repository.as_str(), |(_, name)| name);
@@ -41,11 +42,11 @@ pub struct Program {
     pub source: Option<ActionSource>,
     /// The action's directory in its repository. Empty for the root.
     pub path: String,
-    /// Includes the defaults. May contain expressions.
+    /// The action's inputs, with defaults filled in. Values may contain expressions.
     pub inputs: Variables,
     pub runtime: Runtime,
     pub pre: ActionHook,
-    /// A file of the action, or the entrypoint of its container. Empty for the image's own entrypoint.
+    /// The action's script file, or its container's entrypoint. Empty to use the image's own entrypoint.
     pub main: String,
     pub post: ActionHook,
 }
@@ -53,7 +54,7 @@ pub struct Program {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Runtime {
     Node {
-        /// The major version.
+        /// The major version of Node.js.
         version: u16,
     },
     Container {
@@ -69,13 +70,13 @@ pub enum Runtime {
 /// An action's `pre` or `post` program.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActionHook {
-    /// As [`Program::main`]. Empty if there is nothing to do.
+    /// A script file or an entrypoint, like [`Program::main`]. Empty if the action has no such hook.
     pub program: String,
     /// An expression without `${{ }}`. Empty means `always()`.
     pub condition: String,
 }
 
-/// An action that a run uses, with the commit that its ref named when the run was created.
+/// An action that a run uses, with the commit that its ref resolved to when the run was created.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PinnedAction {
     /// `REPOSITORY@REF`.
@@ -83,18 +84,19 @@ pub struct PinnedAction {
     pub commit: Arc<str>,
 }
 
-/// What is needed to read a step's action when the step is reached.
+/// An action whose definition is read only when the job reaches its step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeferredAction {
-    /// `uses: ./PATH`. Earlier steps may have written, changed or moved it.
+    /// `uses: ./PATH`. Earlier steps may have created, changed or moved the action's files.
     InWorkspace {
         /// The action's directory. Empty for the workspace itself.
         path: String,
         /// The step's inputs, without defaults. May contain expressions.
         with: Variables,
-        /// The SHA-256 of the file from which the step's action was made. None if the commit has no such file.
+        /// A digest of the action's metadata file when the workflow was expanded. None if the commit has
+        /// no such file.
         digest: Option<[u8; 32]>,
     },
-    /// The published form of a built-in action, for inputs that only it understands.
+    /// The upstream version of a built-in action. Used for inputs that the built-in version does not support.
     Published { uses: String },
 }

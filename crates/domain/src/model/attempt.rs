@@ -11,7 +11,7 @@ pub struct Attempt {
     pub node: NodeId,
     pub fence: Fence,
     pub placed_at: Timestamp,
-    /// The node's clock. 0 until the container has started.
+    /// When the container started, by the node's clock. 0 until then.
     pub started_at: Timestamp,
     /// When the end of the attempt was applied. 0 before that.
     pub finished_at: Timestamp,
@@ -20,11 +20,11 @@ pub struct Attempt {
     pub reason: Arc<str>,
     /// The steps as last reported.
     pub steps: Arc<[StepResult]>,
-    /// Known only at the end.
+    /// Empty until the attempt has finished.
     pub artifacts: Arc<[Artifact]>,
-    /// Size of the logged output in bytes. Known only at the end.
+    /// Size of the logged output in bytes. 0 until the attempt has finished.
     pub log_bytes: u64,
-    /// Known only at the end.
+    /// Empty until the attempt has finished.
     pub annotations: Arc<[Annotation]>,
 }
 
@@ -33,13 +33,13 @@ pub struct Attempt {
 pub struct Annotation {
     pub level: AnnotationLevel,
     pub message: String,
-    /// Empty if there is none.
+    /// Empty if the annotation has no title.
     pub title: String,
     /// Path in the repository. Empty if there is none.
     pub file: String,
-    /// Counted from 1. 0 if there is none.
+    /// Counted from 1. 0 if no line was given.
     pub line: u32,
-    /// Counted from 1. 0 if there is none.
+    /// Counted from 1. 0 if no column was given.
     pub column: u32,
     /// The step that reported the annotation.
     pub step: u16,
@@ -53,7 +53,7 @@ pub enum AnnotationLevel {
 }
 
 impl AnnotationLevel {
-    /// The name used in workflow commands and in the API.
+    /// Returns the name used in workflow commands and in the API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -66,17 +66,17 @@ impl AnnotationLevel {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StepResult {
-    /// Set once the process has exited by itself.
+    /// None unless the process has exited on its own.
     pub exit_code: Option<i32>,
     /// The signal that ended the process, if one did.
     pub signal: Option<i32>,
-    /// The computed name. Empty if the name in the specification applies.
+    /// The step's name with expressions evaluated. Empty if the name in the specification applies.
     pub name: String,
     /// None until the step is over.
     pub outcome: Option<Outcome>,
-    /// The node's clock. 0 until the step has started.
+    /// When the step started, by the node's clock. 0 until then.
     pub started_at: Timestamp,
-    /// The node's clock. 0 until the step has ended.
+    /// When the step ended, by the node's clock. 0 until then.
     pub finished_at: Timestamp,
 }
 
@@ -93,7 +93,7 @@ pub struct Artifact {
     pub digest: [u8; 32],
 }
 
-/// An attempt that a node holds, or is expected to hold.
+/// Identifies an attempt that a node is running, or should be running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HeldAttempt {
     pub job: JobId,

@@ -1,4 +1,4 @@
-//! The index of what jobs produced: logs, artifacts, and the places that have a copy of their bytes.
+//! Records of job output (logs and artifacts), and of where its copies are stored.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Artifact, AttemptId, CacheEntry, LogIndex, NodeId, SinceFormat, Timestamp};
 
-/// A SHA-256.
+/// A SHA-256 hash.
 pub type Digest = [u8; 32];
 
 /// Immutable bytes, named by their digest.
@@ -30,7 +30,8 @@ pub enum CopyLocation {
 pub struct Copies {
     /// In bytes.
     pub size: u64,
-    /// Places that have verified and synced the blob, in order. Empty if all copies are gone.
+    /// The locations that have verified the blob and synced it to storage, sorted. Empty if all copies are
+    /// gone.
     pub places: Arc<[CopyLocation]>,
     /// How many logs, artifacts and caches refer to the blob.
     pub uses: u32,
@@ -42,7 +43,7 @@ pub struct Copies {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SealedLog {
     pub blob: Blob,
-    /// Size of the frames before compression. Of two logs of one attempt, the longer contains the other.
+    /// Size of the log before compression. If an attempt has two logs, the shorter is a prefix of the longer.
     pub frame_bytes: u64,
 }
 
@@ -79,7 +80,7 @@ impl Pack {
         [self.manifest, self.data]
     }
 
-    /// The space that one copy takes.
+    /// Returns the disk space that one copy of the artifact takes.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         self.manifest.size.saturating_add(self.data.size)

@@ -22,21 +22,22 @@ pub struct CacheEntry {
     pub size: u64,
     /// SHA-256 of the cached bytes.
     pub digest: [u8; 32],
-    /// The node that made the cache.
+    /// The node that saved the cache.
     pub node: NodeId,
     pub created_at: Timestamp,
     pub used_at: Timestamp,
-    /// The level of the run that saved it. None before release 0.3.
+    /// The trust level of the run that saved the cache. None before release 0.3.
     pub trust: SinceFormat<3, Option<TrustLevel>>,
 }
 
 impl CacheEntry {
-    /// The version of the entries that are segments of the build cache.
+    /// The `version` value that marks an entry as a build cache segment.
     pub const SEGMENT: [u8; 32] = *b"troupe build cache segment no. 1";
 
-    /// Whether a cache of this level replaces this one, which it could not restore.
+    /// Returns whether a run at `level` may overwrite this cache. A more trusted run may, because it cannot
+    /// restore the cache.
     #[must_use]
-    pub fn yields_to(&self, level: Option<TrustLevel>) -> bool {
+    pub fn is_replaceable_by(&self, level: Option<TrustLevel>) -> bool {
         self.trust.is_some() && *self.trust < level
     }
 
@@ -81,7 +82,7 @@ impl CacheMode {
         matches!(self, Self::WriteOnly | Self::Write)
     }
 
-    /// What both modes allow.
+    /// Returns the mode that allows only what both modes allow.
     #[must_use]
     pub fn intersect(self, other: Self) -> Self {
         match (self.restores() && other.restores(), self.saves() && other.saves()) {

@@ -9,7 +9,7 @@ use crate::{RepoId, RunId};
 /// Identifies a group: its repository, and its name in lower case.
 pub type GroupId = (RepoId, Arc<str>);
 
-/// A run or a job that is in a group.
+/// A run or job that holds or waits for a concurrency group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GroupMember {
     pub run: RunId,
@@ -19,8 +19,8 @@ pub struct GroupMember {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConcurrencyGroup {
-    /// The one whose turn it is.
+    /// The run or job that may run now.
     pub holder: GroupMember,
-    /// The others, in the order in which they get their turn.
+    /// The runs and jobs waiting for the group. The first is the next holder.
     pub waiting: Arc<[GroupMember]>,
 }

@@ -17,20 +17,20 @@ pub enum DeliveryState {
     },
     Expanding {
         node: NodeId,
-        /// The fence of this try.
+        /// The log index of the entry that assigned the delivery to the node.
         fence: Fence,
         since: Timestamp,
     },
-    /// The expansion is done. It may have led to no runs.
+    /// The expansion has finished, possibly without creating any run.
     Expanded {
         runs: Arc<[RunId]>,
-        /// Why there are no runs. Empty if there are some.
+        /// Why no run was created. Empty if there are runs.
         reason: Arc<str>,
     },
 }
 
 impl DeliveryState {
-    /// The name used in the API and in errors. The set of names is part of the API.
+    /// Returns the name used in the API and in errors. Clients depend on these names.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -51,14 +51,14 @@ pub struct Delivery {
     /// Number of tries to expand the delivery so far.
     pub tries: u16,
     pub state: DeliveryState,
-    /// Index of the entry that accepted the delivery. The runs of a repository follow this order. 0 for
-    /// deliveries of the first release.
+    /// Log index of the entry that accepted the delivery. A repository's runs are ordered by this index. 0
+    /// for deliveries accepted under release 0.1.
     pub accepted: SinceFormat<2, LogIndex>,
-    /// The API token of the person who asked for it, if someone did.
+    /// The API token that requested the delivery, if a person started it.
     pub by: SinceFormat<2, Option<TokenId>>,
 }
 
-/// What a remembered key identifies.
+/// What a stored delivery key or idempotency key points to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyTarget {
     /// A delivery, found by the forge's delivery id or by its body.
@@ -70,7 +70,7 @@ pub enum KeyTarget {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyRecord {
     pub target: KeyTarget,
-    /// SHA-256 of the request. The same key with another request is a conflict.
+    /// SHA-256 of the request. Reusing the key for a different request is a conflict.
     pub digest: [u8; 32],
     /// When the key was stored.
     pub at: Timestamp,

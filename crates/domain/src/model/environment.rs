@@ -1,4 +1,4 @@
-//! The environments that jobs are for (`environment`), and the reviews that some of them require.
+//! Deployment environments (a job's `environment` key), and the reviews that some of them require.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{SinceFormat, Timestamp};
 
-/// An environment of a repository. An environment that nobody registered requires nothing.
+/// A repository's deployment environment. Jobs may also name an unregistered environment, which has no rules.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Environment {
     /// The name as registered. Compared without case.
@@ -15,11 +15,11 @@ pub struct Environment {
     pub approval: bool,
     /// When the environment was registered or last changed.
     pub changed_at: Timestamp,
-    /// If true, nobody can approve the jobs of a run that they asked for.
+    /// If true, the token that requested a run cannot approve that run's jobs.
     pub prevent_self_review: SinceFormat<2, bool>,
-    /// Patterns of the refs whose runs may use it. Empty for all.
+    /// Patterns of the refs whose runs may use the environment. Empty allows all refs.
     pub refs: SinceFormat<3, Vec<String>>,
-    /// How long its jobs wait once they are ready.
+    /// How long a job for this environment is held after it becomes ready.
     pub wait_seconds: SinceFormat<3, u32>,
 }
 
@@ -33,7 +33,7 @@ pub struct Review {
 }
 
 impl Review {
-    /// Whether the job still waits for the review.
+    /// Returns whether the job still waits for the review.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.by.is_empty()

@@ -25,34 +25,37 @@ pub struct Event {
     /// A JSON object in the form of GitHub's `github.event`, at most [`crate::limits::MAX_PAYLOAD_BYTES`].
     /// Empty if there is none.
     pub payload: String,
-    /// If true, the commits are from someone who may not push here. Only `trust.rs` draws conclusions from it.
+    /// If true, the commits come from someone without push access. Only `trust.rs` may base decisions on this
+    /// field.
     pub from_fork: bool,
     /// For a pull request, the full ref of its target branch. Otherwise empty.
     pub base_ref: String,
     /// For `workflow_run`, the run that this event follows.
     pub cause: Option<crate::RunId>,
-    /// All that the forge sent: a JSON object as a zlib stream, at most [`crate::limits::MAX_WHOLE_BYTES`].
-    /// If set, `payload` is empty.
+    /// The complete webhook payload as zlib-compressed JSON, at most
+    /// [`crate::limits::MAX_COMPRESSED_PAYLOAD_BYTES`]. If set, `payload` is empty.
     pub whole: SinceFormat<2, Arc<[u8]>>,
-    /// What the jobs of a pull request build in place of `commit`, which stays its head. Found at expansion.
+    /// The merge commit that a pull request's jobs build. `commit` remains the pull request's head. Set
+    /// during expansion.
     pub merge: SinceFormat<3, Option<Arc<Merge>>>,
-    /// Found at expansion. See [`Event::trust`].
+    /// Set during expansion. See [`Event::trust`].
     pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
 }
 
-/// A pull request, merged into its base.
+/// The commit that merges a pull request into its base.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Merge {
-    /// Such as `refs/pull/7/merge`. The base's own ref once the pull request is merged there.
+    /// For example `refs/pull/7/merge`. For a pull request that is already merged, the base branch's ref.
     pub git_ref: String,
     pub commit: String,
-    /// The commit as git stores it, so that each node can make it again from its parents. Empty if it is on the base.
+    /// The raw git commit object, so that each node can recreate the merge from its parents. Empty if the
+    /// commit is already on the base branch.
     pub object: String,
 }
 
-// Written by hand, because the event of each new run is compared with another one. An empty string has no
-// real address. glibc compares two of them with a masked load from there, whose suppressed fault costs about
-// a hundred cycles. That was half of the time for reading runs from a snapshot.
+// Not derived, to avoid comparing empty strings. An empty string has a dangling pointer, and glibc's
+// comparison does a masked load from it, which costs about a hundred cycles. Every stored run's event is
+// compared with another, so the derived version doubles the time to load runs from a snapshot.
 impl PartialEq for Event {
     fn eq(&self, other: &Self) -> bool {
         let same =
@@ -90,17 +93,17 @@ impl PartialEq for Event {
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident: $name:literal,)*) => {
-        /// Kinds of event. Append-only.
+        /// The variant order is part of the stored format, so add kinds only at the end.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
         pub enum EventKind {
             $($(#[$doc])* $kind,)*
         }
 
         impl EventKind {
-            /// In the order of their bytes.
+            /// All kinds, in the order of their encoded values.
             pub const ALL: &[Self] = &[$(Self::$kind,)*];
 
-            /// The name used in workflow files, in the API and in `GITHUB_EVENT_NAME`.
+            /// Returns the name used in workflow files, in the API and in `GITHUB_EVENT_NAME`.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self {
@@ -126,8 +129,8 @@ kinds! {
     RepositoryDispatch: "repository_dispatch",
     /// A run of another workflow was created or finished.
     WorkflowRun: "workflow_run",
-    /// As `PullRequest`, but for workflows that may have secrets, because they never use the commits of the
-    /// pull request by themselves.
+    /// Like `PullRequest`, but the workflow runs from the default branch. It may get secrets, because it does
+    /// not check out the pull request's commits by default.
     PullRequestTarget: "pull_request_target",
     PullRequestReview: "pull_request_review",
     /// A comment on a changed line of a pull request.
@@ -140,7 +143,7 @@ kinds! {
     Create: "create",
     /// A branch or tag was deleted.
     Delete: "delete",
-    /// Pull requests that are to be merged together need their checks.
+    /// A merge queue asks for checks on a group of pull requests.
     MergeGroup: "merge_group",
     Label: "label",
     Milestone: "milestone",
@@ -152,7 +155,7 @@ kinds! {
     /// A private repository became public.
     Public: "public",
     PageBuild: "page_build",
-    /// The status of a commit.
+    /// A commit's status changed.
     Status: "status",
     CheckRun: "check_run",
     CheckSuite: "check_suite",
@@ -167,7 +170,7 @@ kinds! {
     ProjectColumn: "project_column",
 }
 
-/// What the runs of an event build. Their workflow files come from the same commit, except for forks.
+/// Which commit an event's runs build. Workflow files are read from the same commit, except for forks.
 #[derive(PartialEq, Eq)]
 enum BuildTarget {
     /// The last commit of the default branch.
@@ -179,7 +182,7 @@ enum BuildTarget {
 }
 
 impl Event {
-    /// Keeps only the form of the payload that nodes of `release` use.
+    /// Keeps only one of `payload` and `whole`, depending on what nodes of `release` can read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
         if release < Release::SECOND {
@@ -190,7 +193,7 @@ impl Event {
         self
     }
 
-    /// An event of this kind, with all other fields empty.
+    /// Creates an event with all other fields empty.
     #[must_use]
     pub fn new(kind: EventKind) -> Self {
         Self {
@@ -210,7 +213,7 @@ impl Event {
         }
     }
 
-    /// The ref and the commit that jobs build.
+    /// Returns the ref and the commit that jobs check out: the merge commit if there is one.
     #[must_use]
     pub fn ref_and_commit(&self) -> (&str, &str) {
         match &*self.merge {
@@ -221,26 +224,25 @@ impl Event {
 }
 
 impl EventKind {
-    /// The kind with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
-    /// The release that introduced this kind.
+    /// Returns the release that introduced this kind.
     #[must_use]
     pub fn since(self) -> Release {
         if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Release::SECOND }
     }
 
-    /// Whether its runs use the workflow files and the last commit of the default branch, so that nothing in
-    /// the event can choose what runs.
+    /// Returns whether this kind of event always builds the default branch's latest commit and workflow
+    /// files. The event's content then cannot choose what runs.
     #[must_use]
     pub fn builds_default_branch(self) -> bool {
         self.build_target() == BuildTarget::DefaultBranch
     }
 
-    /// Whether its runs build the commits of a pull request.
+    /// Returns whether this kind of event builds a pull request's commits.
     #[must_use]
     pub fn builds_pull_request(self) -> bool {
         self.build_target() == BuildTarget::PullRequest

@@ -16,7 +16,8 @@ use crate::{
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JobState {
-    /// The number of jobs that must finish or open first.
+    /// Holds the number of unmet dependencies: unfinished needed jobs, plus one if the job's group is not
+    /// open yet.
     Waiting(u16),
     /// Ready to be placed.
     Queued,
@@ -26,7 +27,7 @@ pub enum JobState {
     Placed,
     Running,
     Finished(Outcome),
-    /// All needed jobs are finished. The leader now decides what this job becomes.
+    /// All needed jobs are finished, and the leader is evaluating the job's condition and definition.
     Deciding,
     /// A group with unfinished members.
     Open,
@@ -39,7 +40,7 @@ impl Default for JobState {
 }
 
 impl JobState {
-    /// The name used in the API, errors and metrics. The set of names is part of the API.
+    /// Returns the name used in the API, errors and metrics. Clients depend on these names.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -56,9 +57,9 @@ impl JobState {
 }
 
 split_record! {
-    /// One job. The fields of its [`JobDefinition`] can be read as if they were its own.
+    /// A job's record. Dereferences to its [`JobDefinition`].
     Job,
-    /// The job as it was requested. Never changes, and many jobs share one.
+    /// The job as it was requested. Jobs with equal definitions share one allocation.
     JobDefinition,
 
     /// Unique within the run.
@@ -74,11 +75,12 @@ split_record! {
     own state: JobState,
     /// Jobs with a higher priority go first.
     shared priority: i8,
-    /// When the job starts, given how the needed jobs ended.
+    /// Decides from the outcomes of the needed jobs whether this job runs.
     shared condition: Condition,
     /// If true, the job runs even if its run is cancelled.
     shared lasting: bool,
-    /// Someone cancelled the job. A running attempt is told again until it reports its end.
+    /// Someone cancelled the job. The request is resent to a running attempt until the attempt reports its
+    /// end.
     own cancel_requested: bool,
     /// Number of attempts, including the current one.
     own attempts: u16,
@@ -87,14 +89,14 @@ split_record! {
     shared spread: bool,
     /// Name of the environment that the job is for.
     shared environment: Option<Arc<str>>,
-    /// Attempts that ended because their node was lost.
+    /// Number of attempts that ended as `Lost`.
     own losses: u16,
-    /// Attempts that failed for another reason and were retried.
+    /// Number of attempts that failed or timed out and were retried.
     own failures: u16,
     /// Node of the current or last attempt. Meaningless before the first attempt.
     own node: NodeId,
-    /// Fence of the current or last attempt, or index of the entry that took the attempt back. 0 before the
-    /// first attempt.
+    /// The fence of the current or last attempt. After an attempt is withdrawn, the index of the entry that
+    /// withdrew it. 0 before the first attempt.
     own fence: Fence,
     /// Labels that a node must have.
     shared labels: Labels,
@@ -123,21 +125,20 @@ impl JobDefinition {
 }
 
 impl Job {
-    /// The id of the current or last attempt.
+    /// Returns the id of the current or last attempt.
     #[must_use]
     pub fn attempt_id(&self, job: JobId) -> AttemptId {
         AttemptId { job, number: self.attempts }
     }
 
-    /// The outcome as other jobs see it: the failure of a job that may fail counts as a success. None while
-    /// the job is open.
+    /// Returns the outcome as dependent jobs see it: with `may_fail`, a failure counts as a success. Returns
+    /// None while the job is unfinished.
     #[must_use]
     pub fn result(&self) -> Option<Outcome> {
         self.outcome()
             .map(|outcome| if self.may_fail && outcome.is_failure() { Outcome::Succeeded } else { outcome })
     }
 
-    /// None while the job is open.
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         match self.state {

@@ -17,12 +17,13 @@ pub struct JoinToken {
     pub used: Option<JoinUse>,
 }
 
-/// The one use of a join token.
+/// Records which node used a join token, and when.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JoinUse {
     pub node: NodeId,
-    /// SHA-256 of the node's certificate request. The same request again counts as the same use, so that an
-    /// interrupted join can be repeated. Only the holder of the request's key can do this.
+    /// SHA-256 of the node's certificate request. Resending the same request counts as the same use, so an
+    /// interrupted join can be retried. Only the holder of the request's private key gains anything from
+    /// that.
     pub request: [u8; 32],
     pub at: Timestamp,
 }
@@ -31,8 +32,7 @@ pub struct JoinUse {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Admission {
     pub name: NodeName,
-    /// Address of the cluster port when the node joined. Once the node has registered, the registered address
-    /// counts.
+    /// The node's cluster address when it joined. Superseded by the address that the node registers.
     pub cluster_addr: String,
     /// SHA-256 of the certificate request that may be signed for the node.
     pub request: [u8; 32],

@@ -1,4 +1,5 @@
-//! The records of the replicated state, and what commands carry. Records enter the state hash whenever they change.
+//! The records of the replicated state, and the data that commands carry. Every record is part of the state
+//! hash.
 
 mod action;
 mod attempt;

@@ -9,7 +9,7 @@ use crate::{BootId, Capacity, Labels, NodeName, Timestamp};
 pub struct Node {
     /// Bound to the node id at the first registration.
     pub name: NodeName,
-    /// The process that registered last. Every start of a node has a new id.
+    /// Identifies the process that registered last. Changes whenever the node restarts.
     pub boot: BootId,
     /// Address of the cluster port, `host:port`.
     pub cluster_addr: String,
@@ -21,7 +21,8 @@ pub struct Node {
     pub version: String,
     /// No new jobs are placed on the node until someone ends the drain.
     pub drain: bool,
-    /// When the node ends the jobs that it still runs. None if it may finish them, or if `drain` is false.
+    /// The drain deadline, at which the node stops its remaining jobs. None if they may finish, or if `drain`
+    /// is false.
     pub drain_until: Option<Timestamp>,
     /// Set if the current process is about to stop. No new jobs are placed until the node registers again.
     pub leave: Option<ShutdownDrain>,
@@ -34,20 +35,20 @@ pub struct Node {
 /// A drain requested by a process that is about to stop. It ends when the node starts again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ShutdownDrain {
-    /// The process that stops.
+    /// The boot id of the process that is stopping.
     pub boot: BootId,
-    /// When the node ends the jobs that it still runs. None lets them finish.
+    /// The deadline at which the node stops its remaining jobs. None lets them finish.
     pub until: Option<Timestamp>,
 }
 
 impl Node {
-    /// Whether the node refuses new placements.
+    /// Returns whether the node refuses new placements.
     #[must_use]
     pub fn drains(&self) -> bool {
         self.drain || self.leave.is_some()
     }
 
-    /// Whether the node drains and the time for its running jobs is over.
+    /// Returns whether the node has a drain deadline that has passed at `now`.
     #[must_use]
     pub fn is_drained_by(&self, now: Timestamp) -> bool {
         let untils = [self.drain_until, self.leave.and_then(|leave| leave.until)];

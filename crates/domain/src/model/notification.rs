@@ -1,4 +1,4 @@
-//! Rules that tell people of failed and recovered workflows, and the messages that wait to be sent.
+//! Notification rules for failed and recovered workflows, and the notifications waiting to be sent.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DeliveryId, EventKind, LogIndex, Outcome, RepoId, RepoName, RunId, Sealed, Timestamp};
 
-/// Who is told about which runs.
+/// Selects the runs to notify about, and says where to send the notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NotificationRule {
     /// Empty for all repositories.
@@ -25,7 +25,7 @@ pub enum NotificationTarget {
     Webhook {
         /// Scheme, host and port of the URL, for display.
         server: String,
-        /// Sealed, because the URL of a chat's webhook is its password.
+        /// Encrypted, because a chat webhook's URL acts as its password.
         url: Sealed,
         secret: Sealed,
     },
@@ -40,13 +40,13 @@ pub struct RuleRecord {
     pub rule: NotificationRule,
     /// When the receiver last accepted a message.
     pub last_sent_at: Option<Timestamp>,
-    /// Stays after later successes, until the rule is replaced.
+    /// The time and text of the last send error. Kept after later successes, until the rule is replaced.
     pub last_error: Option<(Timestamp, Arc<str>)>,
-    /// Number of messages that were given up.
+    /// Number of notifications that were dropped without being delivered.
     pub dropped: u64,
 }
 
-/// Orders the messages of each rule by age.
+/// Identifies a pending notification. Sorts by rule, then by age.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NotificationId {
     pub rule: Arc<str>,
@@ -55,14 +55,15 @@ pub struct NotificationId {
     pub run: RunId,
 }
 
-/// The content of a message. It does not refer to the run's record, which retention may remove first.
+/// A notification's content. Copied from the run, because retention may remove the run before the
+/// notification is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Notification {
     /// When the run finished.
     pub at: Timestamp,
-    /// `Succeeded` for a recovery. All others are failures.
+    /// `Succeeded` means that the workflow recovered. Any other value is a failure.
     pub outcome: Outcome,
-    /// A run of a later event had already finished.
+    /// True if a run for a later event had already finished.
     pub outdated: bool,
     pub repo: RepoName,
     pub number: u64,
@@ -79,14 +80,14 @@ pub struct Notification {
     pub failed_jobs: Vec<(u16, String)>,
 }
 
-/// Comparable runs: a success after a failure in the same series is a recovery.
+/// The runs of one workflow on one ref. A success after a failure in the same series counts as a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RunSeries {
     pub repo: RepoId,
     pub path: String,
     pub git_ref: String,
-    /// Empty unless the runs are scheduled. A nightly run often does more than a push or an hourly run, so
-    /// their success says nothing about it.
+    /// The cron expression of scheduled runs, otherwise empty. Each schedule has its own series, because a
+    /// nightly run often tests more than a push or an hourly run.
     pub cron: String,
 }
 

@@ -18,13 +18,13 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Failed, timed out or lost.
+    /// Returns true for `Failed`, `TimedOut` and `Lost`.
     #[must_use]
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut | Self::Lost)
     }
 
-    /// The name used in the API, logs and metrics. The set of names is part of the API.
+    /// Returns the name used in the API, logs and metrics. Clients depend on these names.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

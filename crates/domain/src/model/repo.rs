@@ -24,7 +24,8 @@ pub struct Repo {
     pub version: Fence,
     /// If true, each job gets a Docker engine of its own, and can become root on its node.
     pub docker: SinceFormat<2, bool>,
-    /// If true, the repositories that `trust` lists may use its actions and workflows, also if it is private.
+    /// If true, the repositories listed in `trust` may use this repository's actions and workflows, even if
+    /// it is private.
     pub shares_actions: SinceFormat<2, bool>,
     /// If true, badges can be read without a token.
     pub public_badges: SinceFormat<2, bool>,
@@ -39,7 +40,7 @@ pub struct CheckSettings {
     pub builds_merge: bool,
     /// If true, the statuses of a merge queue are named like those of pull requests.
     pub shares_status_names: bool,
-    /// If true, each job has a status beside that of its run.
+    /// If true, each job gets its own commit status in addition to the run's status.
     pub has_job_statuses: bool,
 }
 
@@ -49,7 +50,7 @@ impl std::fmt::Debug for Repo {
     }
 }
 
-/// The last commit status of a repository, which its forge refused.
+/// Records that the forge refused a repository's last commit status.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RefusedStatus {
     pub at: Timestamp,

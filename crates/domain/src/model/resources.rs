@@ -21,11 +21,11 @@ impl Resources {
 /// How a job's resources are determined. By default the job names them and gets exactly those.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sizing {
-    /// The job names no resources, so the queue's policy may.
+    /// The job requests no resources, so the queue's policy sets its size.
     pub is_unsized: bool,
-    /// It may also use the CPUs that others leave idle.
+    /// The job may also use CPUs that other jobs leave idle.
     pub has_idle_cpus: bool,
-    /// It takes [`Capacity::fair_memory_mib`] of its node.
+    /// The job's memory depends on its node: see [`Capacity::fair_memory_mib`].
     pub has_fair_memory: bool,
 }
 
@@ -38,7 +38,8 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    /// The memory of a job without a size: an equal part for each such job that the node can run at once.
+    /// Returns the memory for a job that requests no resources. The node's memory is divided equally among as
+    /// many such jobs as it can run at once, but each gets at least the default.
     #[must_use]
     pub fn fair_memory_mib(&self) -> u32 {
         let jobs = (self.resources.cpu_millis / Resources::DEFAULT.cpu_millis).min(self.slots.into());
@@ -61,18 +62,18 @@ impl Labels {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Whether `self` has every label of `wanted`.
+    /// Returns whether `self` has every label of `wanted`.
     #[must_use]
     pub fn covers(&self, wanted: &Labels) -> bool {
         Arc::ptr_eq(&self.0, &wanted.0) || wanted.0.is_subset(&self.0)
     }
 
-    /// The labels of `wanted` that `self` does not have.
+    /// Returns the labels of `wanted` that `self` does not have.
     pub fn missing<'a>(&'a self, wanted: &'a Labels) -> impl Iterator<Item = &'a str> {
         wanted.0.difference(&self.0).map(String::as_str)
     }
 
-    /// In alphabetical order.
+    /// Iterates in sorted order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }

@@ -16,7 +16,7 @@ pub struct Retry {
     /// Seconds to wait after a failure, 0 to [`limits::MAX_BACKOFF_SECONDS`]. Doubles with each further
     /// failure.
     pub backoff_seconds: u32,
-    /// Retry if the node was lost. This happens at once, and on another node if there is one.
+    /// Retry if the attempt was lost. There is no backoff, and another node is preferred.
     pub lost: bool,
     /// Retry after a failure.
     pub failed: bool,
@@ -37,8 +37,8 @@ impl Retry {
         Self { attempts, backoff_seconds: 0, lost: true, failed: false, timed_out: false }
     }
 
-    /// Whether a job is tried again. The last attempt ended with `outcome`, and `counted` attempts have been
-    /// unsuccessful so far.
+    /// Returns whether to retry after an attempt that ended with `outcome`. `counted` is the number of
+    /// unsuccessful attempts, including that attempt.
     pub(crate) fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {
         let covered = match outcome {
             Outcome::Lost => self.lost,
@@ -49,7 +49,7 @@ impl Retry {
         covered && counted < self.attempts
     }
 
-    /// The wait after this many failures (from 1), in milliseconds.
+    /// Returns the backoff after the given number of failures, which is at least 1.
     pub(crate) fn backoff_millis(&self, failures: u16) -> u64 {
         let [first, limit] = [self.backoff_seconds, limits::MAX_BACKOFF_SECONDS]
             .map(|seconds| Duration::from_secs(seconds.into()));

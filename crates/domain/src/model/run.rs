@@ -1,4 +1,4 @@
-//! The record of a run, and what the state keeps beside it.
+//! The record of a run, and related records: rerun origins, pending commit statuses and pauses.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
@@ -11,10 +11,10 @@ use super::split_record::split_record;
 use crate::{Concurrency, DeliveryId, Event, Fence, Outcome, RepoId, RunId, SinceFormat, Timestamp};
 
 split_record! {
-    /// One run. The fields of its [`RunKind`] can be read as if they were its own.
+    /// A run's record. Dereferences to its [`RunKind`].
     Run,
-    /// What the run was created from. Many runs share one. Only `jobs` can change, and the run then gets its
-    /// own copy.
+    /// The fields that are set when a run is created. Runs with equal values share one allocation. Only
+    /// `jobs` can change later, by copy-on-write.
     RunKind,
 
     /// None for an ad hoc job.
@@ -37,7 +37,7 @@ split_record! {
     /// Number of jobs. Their ids are `JobId { run, index: 0..jobs }`. Grows when an undecided job becomes
     /// several jobs.
     shared jobs: u16,
-    /// Number of jobs that the run was created with. Jobs that verdicts add come after them.
+    /// Number of jobs that the run was created with. Jobs added later by `DecideJob` have higher indices.
     shared declared: u16,
     shared concurrency: Option<Arc<Concurrency>>,
     /// Number of unfinished jobs.
@@ -51,20 +51,20 @@ split_record! {
     own cancel_requested: bool,
     /// Why the workflow cannot run, as `file:line:column: reason`.
     shared error: Option<Arc<str>>,
-    /// Counts up from 1 for each workflow. 0 for runs of the first release, which counted only per
-    /// repository.
+    /// The run's number within its workflow, from 1. 0 for runs from release 0.1, which numbered runs only
+    /// per repository.
     own counted: SinceFormat<2, u64>,
-    /// If true, its jobs see the run's id as a number, and their workspace at GitHub's path. False for ad hoc
-    /// runs, and for runs from before release 0.3 and their reruns: such things must not change within a run.
+    /// If true, jobs see a numeric `github.run_id` and GitHub's workspace path. False for ad hoc runs, and
+    /// for runs from before release 0.3 and their reruns, because these values must not change within a run.
     shared is_like_github: SinceFormat<3, bool>,
 }
 
-/// The run that a rerun continues. Its jobs see this id and number, because earlier jobs may have put
-/// them into the names of artifacts, caches or images.
+/// The original run of a rerun. The rerun's jobs see the original's id and number, because earlier jobs may
+/// have used them in artifact, cache or image names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FirstRun {
     pub id: RunId,
-    /// Among the runs of its workflow.
+    /// The original run's number within its workflow.
     pub number: u64,
     /// The highest `github.run_attempt` of the run that is repeated.
     pub attempts: u32,
@@ -72,15 +72,15 @@ pub struct FirstRun {
     pub full_rerun: SinceFormat<3, Option<RunId>>,
 }
 
-/// A commit status that the leader must send to the forge. A newer status of the same run replaces it.
+/// A commit status that the leader must send to the forge. A later status of the same run replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PendingStatus {
     pub run: RunId,
     /// None while the run is not finished.
     pub outcome: Option<Outcome>,
     pub at: Timestamp,
-    /// Index of the entry that changed the status. Shows whether the status changed again while this one was
-    /// being sent.
+    /// Log index of the entry that set this status. Used to detect that the status changed again during a
+    /// send.
     pub fence: Fence,
 }
 

@@ -35,7 +35,6 @@ pub struct ForgeAccess {
 /// The credentials for cloning a repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CloneCredential {
-    /// No credentials.
     #[default]
     Nobody,
     /// A token, over HTTP.
@@ -51,16 +50,16 @@ pub struct StatusApi {
     pub forge: String,
     /// Base URL of the forge's API.
     pub api_url: String,
-    /// Needs the right to set statuses.
+    /// An API token with permission to set commit statuses.
     pub token: Sealed,
 }
 
-/// The runs that get a secret. A run must match each list that is not empty.
+/// Restricts which runs get a secret. A run must match every list that is not empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SecretLimits {
     /// Patterns of branches and full refs.
     pub refs: Vec<String>,
     pub events: Vec<EventKind>,
-    /// Paths or file names.
+    /// Workflow files, by path or by file name.
     pub workflows: Vec<String>,
 }

@@ -1,11 +1,11 @@
-//! Records that have most fields in common with others. What was requested for a job or run never changes,
-//! and is stored only once.
+//! Splits a record into its own mutable fields and fields shared with other records. Many jobs and runs have
+//! the same definition, which is then held in memory only once.
 //!
 //! [`split_record!`] creates both structs from one list of fields. In memory, a record has its own fields and
-//! a pointer to the shared ones. When it is written, read or hashed, it consists of all fields in the order
-//! of the list. Add new fields only at the end of the list.
+//! a pointer to the shared struct. It is encoded and hashed as a flat record, in the order of the list. Add
+//! new fields only at the end of the list.
 
-/// `own` fields can change, and `shared` fields cannot. See the module documentation.
+/// Defines a record struct with the `own` fields, and a struct behind an `Arc` with the `shared` fields.
 macro_rules! split_record {
     (
         $(#[$record_doc:meta])* $record:ident,
@@ -38,13 +38,13 @@ macro_rules! split_record {
         $(#[$record_doc])*
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct $record {
-            /// The shared fields.
+            /// The fields that this record may share with other records.
             pub kind: Arc<$shared>,
             $($(#[$own_doc])* pub $own: $own_type,)*
         }
 
         impl $record {
-            /// A record whose own fields have default values.
+            /// Creates a record whose unshared fields have default values.
             #[must_use]
             pub fn new(kind: $shared) -> Self {
                 Self { kind: Arc::new(kind), $($own: Default::default(),)* }

@@ -11,14 +11,14 @@ use crate::{Fence, Timestamp, TokenId};
 pub enum Right {
     /// Read everything except secrets.
     Read,
-    /// Also submit, cancel and rerun.
+    /// Read, and submit, cancel and rerun runs.
     Submit,
-    /// Also manage repositories, nodes and tokens.
+    /// Everything, including managing repositories, nodes and tokens.
     Admin,
 }
 
 impl Right {
-    /// The name used in the API and on the command line.
+    /// Returns the name used in the API and on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -42,16 +42,18 @@ pub struct Token {
     pub expires_at: Option<Timestamp>,
 }
 
-/// A browser that is signed in with a token, or a link that signs one in.
+/// A browser session that was opened with an API token, or a one-time sign-in link.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Session {
     pub token: TokenId,
-    /// Random bytes. The browser has the token's secret XOR these, so neither side alone knows the secret.
+    /// A random one-time pad. The browser holds the token's secret XORed with the pad, so neither the browser
+    /// nor the state alone reveals the secret.
     pub pad: Arc<[u8]>,
-    /// The entry of the first sign-in. All sessions that descend from it end together.
+    /// Log index of the original sign-in. Sessions and links derived from that sign-in share the value, and
+    /// are closed together.
     pub family: Fence,
     pub expires_at: Timestamp,
-    /// Set for a link: until then it can be exchanged for a session, once.
+    /// Set only for a sign-in link. The link can be exchanged for a session once, before this time.
     pub link_until: Option<Timestamp>,
 }
 

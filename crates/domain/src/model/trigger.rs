@@ -14,19 +14,20 @@ pub struct Triggers {
     pub git_ref: String,
     pub schedules: Arc<[Schedule]>,
     pub follows: Arc<[WorkflowRunTrigger]>,
-    /// The expansion that read these triggers. What an earlier expansion reads is outdated.
+    /// The fence of the expansion that read these triggers. Triggers from an expansion with a lower fence are
+    /// ignored.
     pub read_by: Fence,
-    /// All events for which a workflow listens. None if an earlier release read the triggers.
+    /// The events that at least one workflow listens for. None if the triggers were read under release 0.1.
     pub events: SinceFormat<2, Option<Events>>,
-    /// The workflows, by path. Empty if an earlier release read the triggers.
+    /// The workflows, sorted by path. Empty if the triggers were read under release 0.1.
     pub workflows: SinceFormat<2, Arc<[WorkflowSummary]>>,
 }
 
-/// Events, each with an activity type such as `opened`, or an empty one for all types.
+/// Event kinds, each with an activity type such as `opened`. An empty type matches all activity types.
 pub type Events = Arc<[(EventKind, String)]>;
 
 impl Triggers {
-    /// Keeps only what nodes of `release` know.
+    /// Clears the fields that nodes of `release` cannot read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
         if release < Release::SECOND {
@@ -46,23 +47,24 @@ pub struct Schedule {
     pub cron: String,
     /// IANA name of the time zone. Empty for UTC.
     pub zone: String,
-    /// The last time for which the workflow ran, or when the schedule was first seen.
+    /// The last scheduled time that was accepted. Initially the time when the schedule was first seen.
     pub last: Timestamp,
 }
 
-/// An entry of [`WorkflowRunTrigger::workflows`] that stands for patterns. The workflow must then be asked about each
-/// run.
+/// Stands in for name patterns in [`WorkflowRunTrigger::workflows`]. It matches every run, and the expansion
+/// then checks the real patterns.
 pub const ANY_WORKFLOW: &str = "*";
 
-/// A workflow that follows the runs of other workflows.
+/// A workflow with an `on: workflow_run` trigger.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct WorkflowRunTrigger {
     /// Path of the workflow file.
     pub path: String,
-    /// Names of the workflows to follow. Contains [`ANY_WORKFLOW`] if there are patterns.
+    /// Names of the workflows whose runs trigger this workflow. Contains [`ANY_WORKFLOW`] if the file uses
+    /// patterns.
     pub workflows: Vec<String>,
-    /// Follow when a run is created.
+    /// Trigger when a run is created.
     pub requested: bool,
-    /// Follow when a run has finished.
+    /// Trigger when a run has finished.
     pub completed: bool,
 }

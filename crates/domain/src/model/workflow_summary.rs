@@ -9,13 +9,13 @@ use crate::limits::MAX_SUMMARY_BYTES;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct WorkflowSummary {
     pub path: String,
-    /// The path, if the file has no name.
+    /// The workflow's `name`, or its path if it has no name.
     pub name: String,
     /// The keys of `on`. Empty if the file is invalid.
     pub events: Vec<String>,
     /// The inputs of `workflow_dispatch`.
     pub inputs: Vec<DispatchInput>,
-    /// If true, its inputs were left out because of the size limit.
+    /// If true, `inputs` was emptied because the repository's summaries exceed their size limit.
     pub inputs_omitted: bool,
 }
 
@@ -27,19 +27,19 @@ pub struct DispatchInput {
     pub kind: String,
     pub required: bool,
     pub default: Option<String>,
-    /// For `choice`.
+    /// The allowed values of a `choice` input.
     pub options: Vec<String>,
 }
 
 impl WorkflowSummary {
-    /// Whether people can start the workflow.
+    /// Returns whether the workflow can be started manually.
     #[must_use]
     pub fn has_dispatch(&self) -> bool {
         self.events.iter().any(|event| event == "workflow_dispatch")
     }
 
-    /// Keeps what fits into [`MAX_SUMMARY_BYTES`]: first the workflows, then their inputs. A workflow keeps all
-    /// its inputs or none, because a form with a cut default would send a wrong value.
+    /// Trims the summaries to [`MAX_SUMMARY_BYTES`], dropping inputs before whole workflows. A workflow keeps
+    /// all its inputs or none, because a form with a truncated default would submit a wrong value.
     #[must_use]
     pub fn within_limits(mut all: Vec<Self>) -> Arc<[Self]> {
         let mut room = MAX_SUMMARY_BYTES;
@@ -60,7 +60,7 @@ impl DispatchInput {
     }
 }
 
-/// Includes the stored lengths, so that empty texts count, too.
+/// Returns the encoded size of the strings. Counts a length prefix for each, so empty strings are not free.
 fn size<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
     texts.map(|text| text.len() + 4).sum()
 }

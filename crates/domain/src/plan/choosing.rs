@@ -1,4 +1,4 @@
-//! Chooses among the nodes that have room for a job. Each criterion counts more than all later ones:
+//! Chooses among the nodes that have room for a job. The criteria, from most to least important:
 //!
 //! 1. not the node on which the job last failed or was lost
 //! 2. the job's preferences, in their order
@@ -14,19 +14,20 @@ use super::nodes::{LOAD_STEPS, NodeIndex};
 use super::shapes::Shape;
 use crate::{ClusterState, Job, JobId, JobState, RepoId, RunId};
 
-/// Each of image, sources and caches outweighs a tenth of a node's load. More would fill one node while others
-/// are idle, and those would never get the image, sources or caches.
+/// The load bonus that a node gets for each of the job's image, sources and caches that it already has: a
+/// tenth of full load. A larger bonus would fill one node while idle nodes never get a copy.
 const LOCALITY_BONUS: usize = LOAD_STEPS / 10;
 
-/// Lives for one plan.
+/// Picks a node for each job. Created anew for every plan.
 pub(super) struct NodeChooser<'a> {
     state: &'a ClusterState,
     locality: &'a mut LocalityIndex,
-    /// The jobs of this plan, with the positions of their nodes.
+    /// The run and the node position of each job that this plan has placed so far.
     placed: Vec<(RunId, usize)>,
-    /// How many jobs each node has of the runs that asked for `spread` so far.
+    /// For each run with `spread` seen so far, the number of its jobs at each node position.
     jobs_per_node: BTreeMap<RunId, BTreeMap<usize, usize>>,
-    /// `having[n]` are the nodes in question that have at least n of a job's contents. Reused for each job.
+    /// Entry `n` holds the eligible nodes that have at least `n` of the job's image, sources and caches. The
+    /// sets are reused between jobs.
     by_locality: [NodeSet; 4],
 }
 
@@ -61,7 +62,7 @@ impl<'a> NodeChooser<'a> {
         among.clear();
         among.add_common(&shape.fitting, &nodes.offered);
         if job.losses + job.failures > 0 {
-            keep_lowest(&mut among, &nodes.position(job.node).map(|at| (at, 1)).into_iter().collect());
+            keep_lowest_count(&mut among, &nodes.position(job.node).map(|at| (at, 1)).into_iter().collect());
         }
         for preferred in &shape.preferred {
             if among.first_common(preferred).is_some() {
@@ -69,12 +70,12 @@ impl<'a> NodeChooser<'a> {
             }
         }
         if job.spread {
-            keep_lowest(&mut among, self.jobs_of_run(id.run, nodes));
+            keep_lowest_count(&mut among, self.jobs_of_run(id.run, nodes));
         }
         let contents =
             [job.image.0.clone().map(Content::Image), repo.map(Content::Sources), repo.map(Content::Caches)];
         self.by_locality[0] = among;
-        Some((self.by_load(contents.iter().flatten(), nodes)?, job))
+        Some((self.choose_by_load(contents.iter().flatten(), nodes)?, job))
     }
 
     fn jobs_of_run(&mut self, run: RunId, nodes: &NodeIndex) -> &BTreeMap<usize, usize> {
@@ -92,7 +93,7 @@ impl<'a> NodeChooser<'a> {
         })
     }
 
-    fn by_load<'c>(
+    fn choose_by_load<'c>(
         &mut self,
         contents: impl Iterator<Item = &'c Content>,
         nodes: &NodeIndex,
@@ -116,7 +117,7 @@ impl<'a> NodeChooser<'a> {
 }
 
 /// Keeps only the nodes with the lowest count. A node that is not listed counts 0.
-fn keep_lowest(among: &mut NodeSet, counts: &BTreeMap<usize, usize>) {
+fn keep_lowest_count(among: &mut NodeSet, counts: &BTreeMap<usize, usize>) {
     let listed: Vec<_> = counts.iter().filter(|(at, _)| among.contains(**at)).collect();
     listed.iter().for_each(|(at, _)| among.set(**at, false));
     if among.is_empty() {

@@ -1,5 +1,6 @@
-//! The parts of the last state that the planner compares with the next one. Keeping the whole state would keep
-//! the old versions of all changed jobs and attempts in memory, and the planner would have to free them.
+//! The tables that the planner keeps from the previous state, to find what changed. Keeping the whole state
+//! would hold old versions of all changed jobs and attempts in memory, and the planner would have to free
+//! them.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! The planner's index of the queue. A line has the jobs of one repository and one shape, in order. If its first
-//! job cannot start, neither can the others, so a plan never looks at them.
+//! The planner's index of the queue. A "line" is the ordered list of queued jobs that have the same
+//! repository and the same node requirements (shape). If a line's first job cannot start, neither can the
+//! rest, so a plan skips them.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,19 +15,20 @@ pub(super) type LineId = (Option<RepoId>, ShapeId);
 #[derive(Default)]
 pub(super) struct QueueIndex {
     all: BTreeMap<LineId, QueueLine>,
-    /// The jobs of the last plan. They are the next to leave the queue, and this saves looking up their lines.
+    /// The jobs that the last plan placed, with their lines. These jobs leave the queue next, so this saves a
+    /// lookup for each.
     pub(super) planned: Vec<(JobId, LineId)>,
 }
 
-/// Never empty.
+/// The queued jobs of one repository and shape, in order. Never empty.
 pub(super) struct QueueLine {
-    /// A copy, because each plan reads the first job of every line.
+    /// A copy of the first key in `jobs`, because every plan reads the first job of every line.
     pub(super) first: Turn,
     jobs: Tree<Turn, ()>,
 }
 
 impl QueueLine {
-    /// Some of the jobs that follow this one. Empty only if none follows.
+    /// Returns the next batch of jobs after `turn`. The batch is empty only at the end of the line.
     pub(super) fn after(&self, turn: &Turn) -> &[(Turn, ())] {
         self.jobs.leaf_from(Bound::Excluded(turn))
     }
@@ -49,7 +51,7 @@ impl QueueIndex {
             self.all.clear();
             added = new.queue.iter().map(|(key, ())| *key).collect();
         }
-        // After all removals, because a job can return to the same turn under another key.
+        // Insert only after all removals: a requeued job can have a new queue key but the same `Turn`.
         for key in &added {
             let (Some(id), turn) = (line_of(new, key, shapes), new.turn(key)) else { continue };
             let line = self.all.entry(id).or_insert_with(|| QueueLine { first: turn, jobs: Tree::default() });
@@ -59,8 +61,8 @@ impl QueueIndex {
         shapes.trim(self.all.keys().map(|(_, shape)| *shape));
     }
 
-    /// Returns None if the job is not found. That is rare: since the last update, its run must have ended and
-    /// been removed.
+    /// Removes a job from its line. Returns None if the job is not found, which happens only if its run
+    /// finished and was removed since the last update.
     fn remove(&mut self, state: &ClusterState, key: &QueueKey, shapes: &mut Shapes) -> Option<()> {
         let id = match self.planned.binary_search_by_key(&key.job, |(job, _)| *job) {
             Ok(at) => self.planned[at].1,
@@ -75,7 +77,7 @@ impl QueueIndex {
         Some(())
     }
 
-    /// The lines of one repository follow each other.
+    /// Iterates over the lines, grouped by repository.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&LineId, &QueueLine)> {
         self.all.iter()
     }

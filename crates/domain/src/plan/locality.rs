@@ -13,7 +13,7 @@ use crate::{ClusterState, NodeId, RepoId};
 pub(super) enum Content {
     Image(Arc<str>),
     Sources(RepoId),
-    /// Counts for the nodes that saved them.
+    /// The repository's caches. A node counts as having a cache only if it saved that cache.
     Caches(RepoId),
 }
 
@@ -22,9 +22,9 @@ pub(super) struct LocalityIndex(BTreeMap<Content, Holders>);
 
 #[derive(Default)]
 struct Holders {
-    /// Has no zeros.
+    /// How many matching items each node has. Nodes with none are removed.
     counts: BTreeMap<NodeId, i32>,
-    /// The same nodes, once a plan has needed them.
+    /// The keys of `counts` as a bit set. Built on first use.
     set: Option<NodeSet>,
 }
 

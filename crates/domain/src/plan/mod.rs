@@ -25,7 +25,7 @@ use crate::{ClusterState, Command, NodeId, Place, Placement, Reserve, Timestamp}
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub reservations: Vec<Reserve>,
-    /// In the order of their turns. At most [`crate::limits::MAX_BATCH`].
+    /// In the order in which the jobs were served. At most [`crate::limits::MAX_BATCH`].
     pub placements: Vec<Placement>,
 }
 
@@ -35,14 +35,16 @@ impl Plan {
         self.reservations.is_empty() && self.placements.is_empty()
     }
 
-    /// The commands to propose, in this order. None is refused if the state has not changed since the plan.
+    /// Returns the commands to propose, in order. All of them succeed if the state has not changed since
+    /// planning.
     pub fn commands(self) -> impl Iterator<Item = Command> {
         let place = (!self.placements.is_empty()).then_some(Place { placements: self.placements }.into());
         self.reservations.into_iter().map(Command::from).chain(place)
     }
 }
 
-/// An index of the queue and the nodes. It only saves time: a new planner makes the same plans as an old one.
+/// Plans placements. Its indexes of the queue and the nodes are only a cache: a fresh planner produces the
+/// same plans.
 #[derive(Default)]
 pub struct Planner {
     last_state: LastState,
@@ -53,7 +55,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Brings the index up to date. The cost depends on what differs from the last state.
+    /// Updates the indexes. The cost is proportional to the changes since the previous state.
     fn update(&mut self, state: &ClusterState) {
         self.lines.update(&self.last_state, state, &mut self.shapes);
         if self.nodes.update(&self.last_state, state) {
@@ -63,8 +65,8 @@ impl Planner {
         self.last_state = LastState::from_state(state);
     }
 
-    /// Plans what can start now. `candidates` are the nodes whose leases hold and that offer to start jobs.
-    /// The plan need not be applied. After it was, plan again until the plan is empty.
+    /// Plans the jobs that can start now. `candidates` are the nodes that can take jobs. A plan may be
+    /// discarded. After applying a plan, call this again until the plan is empty.
     pub fn plan(&mut self, state: &ClusterState, candidates: &BTreeSet<NodeId>, now: Timestamp) -> Plan {
         self.update(state);
         if state.queue.is_empty() {
@@ -74,7 +76,7 @@ impl Planner {
         round::plan(self, state, now.max(state.now))
     }
 
-    /// The earliest and the latest time at which a queued job is due.
+    /// Returns the earliest and the latest due time among the queued jobs.
     #[must_use]
     pub fn due_times(&self) -> Option<(Timestamp, Timestamp)> {
         self.lines

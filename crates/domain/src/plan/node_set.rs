@@ -1,10 +1,10 @@
-//! A set of nodes, with one bit for each. 5,000 nodes take 79 words, so intersecting two sets costs about as much
-//! as one search in a tree.
+//! A bit set of nodes. 5,000 nodes take 79 words, so intersecting two sets costs about as much as one tree
+//! lookup.
 
-/// The words of a cache line. Sets grow by this many.
+/// The number of 64-bit words in a cache line. Sets grow in blocks of this size.
 const BLOCK: usize = 8;
 
-/// Contains positions in [`super::Nodes`].
+/// A set of node positions in `NodeIndex`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeSet(Vec<u64>);
 
@@ -42,9 +42,9 @@ impl NodeSet {
         self.0.iter_mut().zip(common).for_each(|(a, b)| *a |= b);
     }
 
-    /// The lowest position that both sets contain.
+    /// Returns the lowest position that both sets contain.
     pub(super) fn first_common(&self, other: &Self) -> Option<usize> {
-        // Most words have nothing in common. Blocks of them are tested with vector instructions.
+        // Most words do not overlap. Skip them in whole blocks, which compiles to vector instructions.
         let blocks = self.0.as_chunks::<BLOCK>().0.iter().zip(other.0.as_chunks::<BLOCK>().0);
         let is_apart =
             |(a, b): &(&[u64; BLOCK], &[u64; BLOCK])| (0..BLOCK).fold(0, |all, n| all | a[n] & b[n]) == 0;
@@ -58,7 +58,7 @@ impl NodeSet {
         self.0
             .iter()
             .enumerate()
-            .flat_map(|(index, word)| ones((*word).into()).map(move |bit| index * 64 + bit))
+            .flat_map(|(index, word)| set_bits((*word).into()).map(move |bit| index * 64 + bit))
     }
 }
 
@@ -70,8 +70,8 @@ impl FromIterator<usize> for NodeSet {
     }
 }
 
-/// The numbers of the bits that are set, from the lowest.
-pub(super) fn ones(mut bits: u128) -> impl Iterator<Item = usize> {
+/// Returns the indices of the set bits, in ascending order.
+pub(super) fn set_bits(mut bits: u128) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let lowest = bits.trailing_zeros() as usize;
         bits &= bits.checked_sub(1)?;

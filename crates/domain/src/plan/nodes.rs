@@ -1,38 +1,38 @@
-//! The planner's index of nodes: what each has left, and their order by load.
+//! The planner's index of nodes: their free resources, and their order by load.
 
 use std::collections::BTreeSet;
 
 use super::last_state::LastState;
-use super::node_set::{NodeSet, ones};
+use super::node_set::{NodeSet, set_bits};
 use crate::queue::{Amount, NodeProfile, Sign};
 use crate::{ClusterState, NodeId, Strategy};
 
-/// Load is measured in this many steps. It is also the level of an idle node: load raises the level of a node
-/// that spreads, and lowers that of a node that packs. Nodes with lower levels get jobs first.
+/// A node's load is rounded to this many steps. Nodes with a lower "level" get jobs first. The level is
+/// `LOAD_STEPS + load` in a pool that spreads jobs, and `LOAD_STEPS - load` in a pool that packs them.
 pub(super) const LOAD_STEPS: usize = 63;
 
-/// The nodes, in the order of their ids.
+/// Per-node data in parallel vectors, sorted by node id. A node's index in the vectors is its "position".
 #[derive(Default)]
 pub(super) struct NodeIndex {
     ids: Vec<NodeId>,
     hosts: Vec<NodeProfile>,
     packs: NodeSet,
     free: Vec<Amount>,
-    /// None for a node without a free slot.
+    /// Each node's load level. None for a node without a free slot.
     level_of: Vec<Option<usize>>,
-    /// The nodes of each level, and their number.
+    /// For each load level, the set of nodes at that level and the size of the set.
     levels: Vec<(NodeSet, usize)>,
-    /// One bit for each level that has nodes.
+    /// Bit `n` is set if at least one node has the load level `n`.
     used_levels: u128,
     /// The nodes whose free resources the last plan changed. The next update resets them from the state.
     planned: NodeSet,
-    /// The candidates of the present plan.
+    /// The nodes that can take jobs in the current plan.
     pub(super) offered: NodeSet,
     pub(super) host_changes: ChangeLog,
     pub(super) room_changes: ChangeLog,
 }
 
-/// The positions of nodes that have changed. Each reader catches up only when it is needed.
+/// A log of the positions of changed nodes. Each reader has its own cursor and catches up lazily.
 #[derive(Default)]
 pub(super) struct ChangeLog {
     forgotten: usize,
@@ -41,19 +41,20 @@ pub(super) struct ChangeLog {
 
 impl ChangeLog {
     fn record(&mut self, at: usize, nodes: usize) {
-        // A reader that is further behind is faster if it examines all nodes.
+        // Drop old entries. For a reader that far behind, rescanning all nodes is faster.
         if self.positions.len() >= 2 * nodes {
             self.forgotten += self.positions.drain(..nodes).len();
         }
         self.positions.push(at);
     }
 
-    /// An empty change log in which all existing cursors are invalid.
+    /// Returns an empty log for which all existing cursors are invalid.
     fn successor(&self) -> Self {
         Self { forgotten: self.forgotten + self.positions.len() + 1, positions: Vec::new() }
     }
 
-    /// The changes after a cursor, which moves to the end. None if any node may have changed.
+    /// Returns the changes since `cursor`, and moves the cursor to the end. Returns None if the cursor is
+    /// unset or too old, so that the caller must rescan all nodes.
     pub(super) fn read(&self, cursor: &mut Option<usize>) -> Option<&[usize]> {
         let from = cursor.replace(self.forgotten + self.positions.len())?;
         self.positions.get(from.checked_sub(self.forgotten)?..)
@@ -61,7 +62,7 @@ impl ChangeLog {
 }
 
 impl NodeIndex {
-    /// Returns true if positions may have changed.
+    /// Updates the index to the new state. Returns true if it was rebuilt, which invalidates node positions.
     pub(super) fn update(&mut self, old: &LastState, new: &ClusterState) -> bool {
         let (mut changed, mut is_outdated) = (Vec::new(), old.policy.pools != new.policy().pools);
         new.nodes.changes_since(&old.nodes, |id, was, is| {
@@ -77,7 +78,7 @@ impl NodeIndex {
         for id in changed {
             let Some((at, node)) = self.position(id).zip(new.nodes.get(&id)) else { continue };
             self.hosts[at] = NodeProfile::from_state(new, id, node);
-            self.host_changed(at, new);
+            self.record_profile_change(at, new);
         }
         new.tally.nodes.changes_since(&old.used, |id, _, _| {
             if let Some(at) = self.position(*id) {
@@ -85,10 +86,10 @@ impl NodeIndex {
             }
         });
         for at in stale.iter() {
-            let free = self.free_in(new, at);
+            let free = self.free_resources(new, at);
             if free != self.free[at] {
                 self.free[at] = free;
-                self.room_changed(at);
+                self.record_free_change(at);
             }
         }
         false
@@ -107,21 +108,21 @@ impl NodeIndex {
             room_changes: self.room_changes.successor(),
             ..Self::default()
         };
-        (0..self.len()).for_each(|at| self.host_changed(at, state));
+        (0..self.len()).for_each(|at| self.record_profile_change(at, state));
     }
 
-    fn free_in(&self, state: &ClusterState, at: usize) -> Amount {
+    fn free_resources(&self, state: &ClusterState, at: usize) -> Amount {
         self.hosts[at].total.minus(state.tally.used(self.ids[at]))
     }
 
-    fn host_changed(&mut self, at: usize, state: &ClusterState) {
+    fn record_profile_change(&mut self, at: usize, state: &ClusterState) {
         self.packs.set(at, state.policy().pools.get(&self.hosts[at].traits.pool) == Some(&Strategy::Pack));
         self.host_changes.record(at, self.ids.len());
-        self.free[at] = self.free_in(state, at);
-        self.room_changed(at);
+        self.free[at] = self.free_resources(state, at);
+        self.record_free_change(at);
     }
 
-    fn room_changed(&mut self, at: usize) {
+    fn record_free_change(&mut self, at: usize) {
         self.room_changes.record(at, self.ids.len());
         let level = |load| if self.packs.contains(at) { LOAD_STEPS - load } else { LOAD_STEPS + load };
         let level = (self.free[at].slots > 0).then(|| level(self.load(at)));
@@ -139,7 +140,7 @@ impl NodeIndex {
         }
     }
 
-    /// How much is used of the scarcest of slots, CPUs and memory: from 0 to [`LOAD_STEPS`].
+    /// Returns the node's highest utilization among slots, CPUs and memory, scaled from 0 to [`LOAD_STEPS`].
     pub(super) fn load(&self, at: usize) -> usize {
         let parts =
             |amount: &Amount| [amount.slots, amount.cpu_millis, amount.memory_mib].map(|n| n.max(0) as u64);
@@ -149,7 +150,7 @@ impl NodeIndex {
     }
 
     pub(super) fn offer(&mut self, candidates: &BTreeSet<NodeId>) {
-        // Nearly all nodes are candidates, so the next one is usually at the next position.
+        // Nearly all nodes are candidates, so try the next position before searching.
         let mut next = 0;
         let positions = candidates.iter().filter_map(|id| {
             let at = if self.ids.get(next) == Some(id) { next } else { self.position(*id)? };
@@ -159,16 +160,17 @@ impl NodeIndex {
         self.offered = positions.collect();
     }
 
-    /// Changes a node's free room until the next update.
+    /// Changes a node's free resources in the index only. The next `update` resets them from the state.
     pub(super) fn adjust_free(&mut self, at: usize, sign: Sign, amount: &Amount) {
         self.free[at].change(sign, amount);
         self.planned.set(at, true);
-        self.room_changed(at);
+        self.record_free_change(at);
     }
 
-    /// The level and the position of the node in `among` that is next to get a job, if its level is below `limit`.
+    /// Returns the level and position of the node in `among` with the lowest load level. Considers only
+    /// levels below `limit`.
     pub(super) fn least_loaded(&self, among: &NodeSet, limit: usize) -> Option<(usize, usize)> {
-        let mut levels = ones(self.used_levels).take_while(|level| *level < limit);
+        let mut levels = set_bits(self.used_levels).take_while(|level| *level < limit);
         levels.find_map(|level| Some((level, self.levels[level].0.first_common(among)?)))
     }
 

@@ -1,4 +1,4 @@
-//! Finds running jobs whose end would make room for a job with a higher priority.
+//! Finds running jobs to preempt in favour of a job with a higher priority.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use super::nodes::NodeIndex;
 use crate::queue::{Amount, Sign};
 use crate::{ClusterState, JobId, NodeId};
 
-/// The jobs that may be preempted for this priority, with their nodes. The lowest priorities come first, and then
-/// the jobs that have run for the shortest time.
+/// Returns the preemptible jobs with a priority below `priority`, each with its node. The lowest priority
+/// comes first, then the most recently placed job.
 pub(super) fn preemptible_below(state: &ClusterState, priority: i8) -> impl Iterator<Item = (JobId, NodeId)> {
     state
         .tally
@@ -17,7 +17,7 @@ pub(super) fn preemptible_below(state: &ClusterState, priority: i8) -> impl Iter
         .map(|((.., id), node)| (*id, *node))
 }
 
-/// The jobs of one node that have a lower priority, in the same order.
+/// Returns the node's jobs with a priority below `priority`, in the same order as `preemptible_below`.
 pub(super) fn preemptible_on_node(
     state: &ClusterState,
     priority: i8,
@@ -28,8 +28,8 @@ pub(super) fn preemptible_on_node(
     jobs.into_iter().map(move |(id, _)| (id, node))
 }
 
-/// Returns the position of a node and the jobs of `among` to preempt there, in the order of their ids. There are
-/// none if enough jobs are being preempted there already.
+/// Finds a node where preempting jobs from `among` frees the `wanted` resources. Returns the node's position
+/// and the jobs to preempt, sorted by id. The list is empty if preemptions already under way free enough.
 pub(super) fn find_victims(
     state: &ClusterState,
     nodes: &NodeIndex,
@@ -69,7 +69,8 @@ pub(super) fn find_victims(
     None
 }
 
-/// Spares the jobs whose room is not needed, beginning with the most valuable. `free` includes the room of all.
+/// Returns only the jobs that must be preempted, and spares the most valuable jobs first. `free` is what the
+/// node would have free if all of `jobs` were preempted.
 fn minimal_victims(mut free: Amount, jobs: &[(JobId, Amount)], wanted: &Amount) -> Vec<JobId> {
     let mut victims = Vec::new();
     for (id, amount) in jobs.iter().rev() {

@@ -1,4 +1,5 @@
-//! Makes one plan. Jobs with reservations come first, then jobs that go out of turn, then all others in turn.
+//! Builds one plan. Serves jobs with reservations first, then starving jobs, then all others in fair-share
+//! order.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +15,10 @@ use crate::limits::{MAX_BATCH, MAX_RESERVATIONS, OUT_OF_TURN_MILLIS};
 use crate::queue::{PlannedUsage, Sign, size_of_job};
 use crate::{ClusterState, Job, JobId, Placement, Release, Reserve, Scope, Timestamp};
 
-/// A job reserves no room against other shares before it has waited this long. A reservation costs a log entry
-/// and leaves room unused, which a short wait is not worth.
+/// How long a job must have been queued before it may reserve capacity against other shares. A reservation
+/// costs a log entry and leaves capacity idle, which is not worthwhile for a short wait.
 const MIN_WAIT_TO_RESERVE_MILLIS: u64 = 60_000;
-/// A plan ends after this many reservations. Each is committed by itself, and the placements wait for that.
+/// A plan stops at this many reservations, because each is a separate log entry that delays the placements.
 const RESERVATIONS_PER_PLAN: usize = 16;
 
 struct Round<'a> {
@@ -30,9 +31,9 @@ struct Round<'a> {
     planned: PlannedUsage,
     /// The nodes that have a reservation.
     reserved: NodeSet,
-    /// The lines whose heads had their turn, found no room, and may reserve some.
+    /// Lines whose first job fitted on no node, and has waited long enough to reserve a node.
     passed: Vec<usize>,
-    /// For each shape, the highest priority for which no victims were found.
+    /// For each shape, the highest priority at which the search for jobs to preempt has failed.
     no_victims: BTreeMap<ShapeId, i8>,
     victims: usize,
     placed_from: Vec<(JobId, LineId)>,
@@ -92,7 +93,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Places a job that has a reservation, on any node, or preempts for it. Otherwise its room stays kept.
+    /// Tries to place a job that has a reservation, on any node, or else to preempt jobs for it. If neither
+    /// works, the reservation stays.
     fn serve_reserved(&mut self, job: &QueuedJob, at: usize) {
         self.set_reserved(job, at, false);
         if self.is_within_limits(job) {
@@ -110,8 +112,8 @@ impl<'a> Round<'a> {
         self.set_reserved(job, at, true);
     }
 
-    /// Prevents starvation: now and then, each share's first job goes ahead of all shares. Otherwise a share that
-    /// uses many common nodes would never get a scarce one.
+    /// Prevents starvation: once an hour, a share's long-waiting first job may go ahead of all shares.
+    /// Otherwise a share that uses many ordinary nodes would never get a scarce node.
     fn serve_out_of_turn(&mut self) {
         let (state, now) = (self.state, self.now);
         let is_long_ago = |at| now.millis_since(at) >= OUT_OF_TURN_MILLIS;
@@ -134,13 +136,13 @@ impl<'a> Round<'a> {
         self.state.jobs.get(&job.turn.job).is_some_and(|job| self.now.millis_since(job.queued_at) >= millis)
     }
 
-    /// Places, reserves for or blocks the first job of the line whose turn it is.
+    /// Handles the line's first job: places it, reserves a node for it, or skips the line for this plan.
     fn serve(&mut self, line: usize) {
         let job = self.turns.head(line).clone();
         if !self.is_within_limits(&job) {
             self.turns.block(line);
         } else if let Some((at, record)) = self.choose(&job) {
-            if !self.reserve_for_passed(at, &job.tenant.share) {
+            if !self.reserve_for_skipped_job(at, &job.tenant.share) {
                 self.place(&job, at, record);
                 self.turns.advance(line);
             }
@@ -155,10 +157,10 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// A job of the share `taker` is about to take room on this node. If a job had its turn earlier and could use
-    /// the node, it reserves the room. Otherwise small jobs would keep a large one waiting for ever, and take its
-    /// share. Jobs of its own share may pass it until it is due.
-    fn reserve_for_passed(&mut self, at: usize, taker: &Scope) -> bool {
+    /// Called before a job of the share `taker` is placed on the node `at`. Reserves the node instead for an
+    /// earlier job that suits it but did not fit, and returns whether it did. Otherwise small jobs could
+    /// starve a large job. Jobs of the same share may overtake the large job until it is due.
+    fn reserve_for_skipped_job(&mut self, at: usize, taker: &Scope) -> bool {
         if self.reserved.contains(at) || !self.may_reserve() {
             return false;
         }
@@ -171,7 +173,8 @@ impl<'a> Round<'a> {
             if self.is_within_limits(&job) {
                 self.reserve(&job, at, Vec::new(), false);
                 self.turns.advance(line);
-                // The share has used its turn, and the line's next job may be ahead of its other passed jobs.
+                // Reconsider the share's skipped lines: its rank has changed, and this line's next job may
+                // come first.
                 self.turns.unblock_share_of(line, &mut self.passed);
                 return true;
             }
@@ -179,7 +182,7 @@ impl<'a> Round<'a> {
         false
     }
 
-    /// `own` is the node that the job has reserved. It is tried first.
+    /// Finds a node and the jobs to preempt there. Tries `own`, the node that the job has reserved, first.
     fn victims_for(&mut self, job: &QueuedJob, own: Option<usize>) -> Option<(usize, Vec<JobId>)> {
         if !self.may_preempt() {
             return None;
@@ -239,7 +242,7 @@ impl<'a> Round<'a> {
         self.chooser.choose(job.turn.job, job.repo, self.shapes.current(job.shape, self.nodes), self.nodes)
     }
 
-    /// The suitable node with the least load.
+    /// Returns the least loaded node that suits the job and is not reserved yet.
     fn node_to_reserve(&mut self, job: &QueuedJob) -> Option<usize> {
         if !self.may_reserve() {
             return None;
@@ -273,7 +276,8 @@ impl<'a> Round<'a> {
         });
     }
 
-    /// Counts a job with a reservation as if it ran, or undoes that.
+    /// Charges a reserved job to its node and its limits as if it were running. Undoes that if `is_kept` is
+    /// false.
     fn set_reserved(&mut self, job: &QueuedJob, at: usize, is_kept: bool) {
         let shape = self.shapes.get(job.shape);
         let (sign, jobs) = if is_kept { (Sign::Minus, 1) } else { (Sign::Plus, -1) };

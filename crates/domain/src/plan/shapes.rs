@@ -1,4 +1,5 @@
-//! Jobs that ask the same of a node have the same shape. Nodes are matched with shapes, never with single jobs.
+//! Groups jobs by their node requirements, called their "shape". The planner matches nodes against shapes,
+//! not against individual jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,28 +9,28 @@ use super::nodes::NodeIndex;
 use crate::queue::Amount;
 use crate::{JobDefinition, Labels, Requirements};
 
-/// This many shapes without jobs are kept, because a short queue sees the same ones again and again.
+/// The number of unused shapes to keep, because the same shapes recur even when the queue is short.
 const MAX_UNUSED_SHAPES: usize = 256;
 
 pub(super) type ShapeId = usize;
-type Key = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
+type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
 
 #[derive(Default)]
 pub(super) struct Shapes {
-    ids: BTreeMap<Key, ShapeId>,
+    ids: BTreeMap<ShapeKey, ShapeId>,
     all: Vec<Shape>,
     vacant: Vec<ShapeId>,
-    /// The last answer. Jobs next to each other often share their definition.
+    /// Caches the last result of `id_of`. Consecutive jobs often share their definition.
     last: Option<(Arc<JobDefinition>, ShapeId)>,
 }
 
 pub(super) struct Shape {
-    /// One of its jobs.
+    /// The definition of any one job that has this shape.
     pub(super) example: Arc<JobDefinition>,
     pub(super) amount: Amount,
     /// The nodes that could take such a job if they were idle.
     pub(super) suitable: NodeSet,
-    /// Those of them that have room for it now.
+    /// The suitable nodes that have enough free resources now.
     pub(super) fitting: NodeSet,
     /// The nodes that match each preference.
     pub(super) preferred: Vec<NodeSet>,
@@ -63,7 +64,7 @@ impl Shapes {
         id
     }
 
-    /// Forgets the shapes that are not in use, if there are many.
+    /// Frees the shapes that are not in `in_use`, once too many have accumulated.
     pub(super) fn trim(&mut self, in_use: impl ExactSizeIterator<Item = ShapeId>) {
         if self.ids.len() <= 2 * in_use.len() + MAX_UNUSED_SHAPES {
             return;
@@ -74,13 +75,13 @@ impl Shapes {
         self.last = None;
     }
 
-    /// Its sets of nodes may be out of date.
+    /// Returns a shape without refreshing it, so its node sets may be stale.
     pub(super) fn get(&self, id: ShapeId) -> &Shape {
         &self.all[id]
     }
 
-    /// Brings a shape up to date, except for the nodes that have room for it.
-    pub(super) fn with_current_hosts(&mut self, id: ShapeId, nodes: &NodeIndex) -> &mut Shape {
+    /// Returns a shape with `suitable` and `preferred` refreshed. `fitting` may still be stale.
+    pub(super) fn refresh_suitable_nodes(&mut self, id: ShapeId, nodes: &NodeIndex) -> &mut Shape {
         let shape = &mut self.all[id];
         match nodes.host_changes.read(&mut shape.host_cursor) {
             Some(changed) => changed.iter().for_each(|at| shape.examine_host(*at, nodes)),
@@ -92,9 +93,10 @@ impl Shapes {
         shape
     }
 
-    /// Examines the nodes that have changed since the last call for this shape.
+    /// Returns a shape with all its node sets refreshed. Examines only the nodes that changed since the last
+    /// call.
     pub(super) fn current(&mut self, id: ShapeId, nodes: &NodeIndex) -> &Shape {
-        let shape = self.with_current_hosts(id, nodes);
+        let shape = self.refresh_suitable_nodes(id, nodes);
         match nodes.room_changes.read(&mut shape.room_cursor) {
             Some(changed) => changed.iter().for_each(|at| shape.examine_room(*at, nodes)),
             None => (0..nodes.len()).for_each(|at| shape.examine_room(at, nodes)),

@@ -1,4 +1,5 @@
-//! Whose turn it is within one plan: the share with the lowest rank, and its line whose first job is due first.
+//! Orders the queued jobs within one plan. The next job comes from the fair share with the lowest rank.
+//! Within that share, the job with the earliest due time goes first.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -10,7 +11,7 @@ use super::shapes::{Shape, ShapeId, Shapes};
 use crate::queue::{Tenant, Usage, size_of_job};
 use crate::{ClusterState, RepoId, Scope, Timestamp, Turn};
 
-/// A queued job, with what it has in common with its line.
+/// A queued job, with the repository, shape and limits that apply to all jobs of its line.
 #[derive(Clone)]
 pub(super) struct QueuedJob {
     pub(super) turn: Turn,
@@ -19,12 +20,12 @@ pub(super) struct QueuedJob {
     pub(super) tenant: Arc<Tenant>,
 }
 
-/// A plan's position in a line.
+/// A plan's position in one line, the list of queued jobs with the same repository and shape.
 struct Cursor<'a> {
     jobs: &'a QueueLine,
-    /// Some of the jobs after the head, once they were looked up.
+    /// A cached batch of the jobs after `head`. Refilled when empty.
     following: &'a [(Turn, ())],
-    /// The first job for which the plan has done nothing.
+    /// The first job in the line that the plan has not handled yet.
     head: QueuedJob,
     size: u64,
     share: usize,
@@ -33,23 +34,23 @@ struct Cursor<'a> {
 struct Share {
     usage: Usage,
     weight: u32,
-    /// Its lines, except those that were taken and not put back.
+    /// A min-heap of the share's unblocked lines, ordered by their first job.
     heads: BinaryHeap<Reverse<(Turn, usize)>>,
 }
 
-/// Lines are named by their index.
+/// Decides which line is served next. Methods refer to a line by its index in `lines`.
 pub(super) struct TurnOrder<'a> {
     state: &'a ClusterState,
     lines: Vec<Cursor<'a>>,
     shares: Vec<Share>,
     share_of: BTreeMap<Scope, usize>,
-    /// The shares that have lines left, by rank. The earlier job wins a tie.
+    /// The shares that still have unblocked lines, sorted by rank. The earlier first job wins a tie.
     order: BTreeSet<(u64, Turn, usize)>,
 }
 
 impl<'a> TurnOrder<'a> {
-    /// Leaves out the jobs that have reservations, and the lines that could not start even in an idle cluster:
-    /// their size must not count for the rank of their share. Cost: O(lines).
+    /// Builds the order. Skips jobs that have a reservation. Also skips lines that could not start even in an
+    /// idle cluster, so that their job size does not affect their share's rank. Cost: O(lines).
     pub(super) fn new(
         state: &'a ClusterState,
         lines: &'a QueueIndex,
@@ -68,7 +69,7 @@ impl<'a> TurnOrder<'a> {
             let before = turns.lines.last().filter(|line| line.head.repo == repo);
             let before = before.map(|line| (Arc::clone(&line.head.tenant), line.share));
             let (tenant, share) = before.unwrap_or_else(|| turns.add_repo(repo, now));
-            let Shape { suitable, example, .. } = shapes.with_current_hosts(shape, nodes);
+            let Shape { suitable, example, .. } = shapes.refresh_suitable_nodes(shape, nodes);
             if suitable.first_common(&nodes.offered).is_none()
                 || state.start_limits(&tenant, &example.labels).any(|(_, it)| it.jobs_at_once == Some(0))
             {
@@ -114,17 +115,17 @@ impl<'a> TurnOrder<'a> {
         &self.lines[line].head
     }
 
-    /// The line whose turn it is.
+    /// Returns the line to serve next.
     pub(super) fn first(&self) -> Option<usize> {
         self.shares[self.order.first()?.2].heads.peek().map(|Reverse((_, line))| *line)
     }
 
-    /// Takes a line out of the order, because its head cannot start.
+    /// Removes a line from the order, because its first job cannot start.
     pub(super) fn block(&mut self, line: usize) {
         self.change(self.lines[line].share, |share| share.take(line));
     }
 
-    /// Moves the lines of this line's share from `blocked` back into the order.
+    /// Moves all lines that belong to the same share as `line` from `blocked` back into the order.
     pub(super) fn unblock_share_of(&mut self, line: usize, blocked: &mut Vec<usize>) {
         let share = self.lines[line].share;
         let own = blocked.extract_if(.., |other| self.lines[*other].share == share);
@@ -132,7 +133,8 @@ impl<'a> TurnOrder<'a> {
         self.change(share, |share| share.heads.extend(heads));
     }
 
-    /// Charges a line's head to its share, and lets the next job wait for its turn. The line may be blocked.
+    /// Adds the size of the line's first job to its share's usage, and moves on to the line's next job. Also
+    /// puts a blocked line back into the order.
     pub(super) fn advance(&mut self, index: usize) {
         let line = &mut self.lines[index];
         let next = line.step(self.state);
@@ -144,14 +146,15 @@ impl<'a> TurnOrder<'a> {
         });
     }
 
-    /// Charges a job that is in no line.
+    /// Adds a job's size to a share's usage without advancing a line. Used for jobs that have a reservation.
     pub(super) fn charge(&mut self, share: &Scope, size: u64) {
         if let Some(share) = self.share_of.get(share) {
             self.change(*share, |share| share.usage.size += size);
         }
     }
 
-    /// The first line of each share that `is_wanted`, if its head is due. In the order of their turns.
+    /// Returns the first line of each share that passes `is_wanted`, if that line's first job is due. The
+    /// earliest job comes first.
     pub(super) fn due_lines(&self, now: Timestamp, is_wanted: impl Fn(&Scope) -> bool) -> Vec<(Turn, usize)> {
         let lines = self.share_of.iter().filter_map(|(scope, index)| {
             let Reverse((turn, line)) = *self.shares[*index].heads.peek()?;

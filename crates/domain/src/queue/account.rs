@@ -4,24 +4,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{JobDefinition, Timestamp};
 
-/// Fractional bits of averages. They are fixed-point numbers, because every node must compute the same bits.
+/// The number of fractional bits in an average. Averages are fixed-point, so that every node computes
+/// identical values.
 const FRACTION_BITS: u32 = 24;
 
 /// The decay factor per millisecond, with 48 fractional bits. The half-life is
 /// four hours, which is long compared with most jobs.
 const DECAY: u128 = (1 << 48) - 13_548_860;
 
-/// The history of a share.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ShareHistory {
-    /// The decaying average of [`Count::size`] at the time `at`.
+    /// The decaying average of the share's `JobCount::size`, as of the time `at`.
     pub(super) average: u64,
     pub(super) at: Timestamp,
     /// When a job of this share last went ahead of all shares.
     pub out_of_turn_at: Timestamp,
 }
 
-/// What a job takes of its share, in thousandths of a CPU. Small jobs count as one CPU, because they take a slot.
+/// Returns what a job costs its fair share, in thousandths of a CPU. A job costs at least one CPU, because
+/// even a small job takes a slot.
 pub(crate) fn size_of_job(job: &JobDefinition) -> u64 {
     job.resources.cpu_millis.max(1000).into()
 }
@@ -31,7 +32,7 @@ pub(super) fn to_fixed_point(size: u64) -> u64 {
 }
 
 impl ShareHistory {
-    /// The average at a later time, if the share has had this size since.
+    /// Returns the average at `now`, assuming that the share's usage has been `size` since the last update.
     pub(super) fn average_at(&self, now: Timestamp, size: u64) -> u64 {
         let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
         while millis > 0 {

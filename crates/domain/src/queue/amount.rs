@@ -7,19 +7,20 @@ use std::sync::Arc;
 use super::Sign;
 use crate::JobDefinition;
 
-/// Resources that jobs use, or a node's total or free resources. Free resources can be negative, because a node may
-/// restart with less capacity.
+/// Resources that jobs use, or a node's total or free resources. Free resources can be negative, because a
+/// node may restart with less capacity.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Amount {
     pub slots: i64,
     pub cpu_millis: i64,
     pub memory_mib: i64,
     pub disk_mib: i64,
-    /// By kind. Has no zeros.
+    /// Device counts by kind. Kinds with a count of zero are removed.
     pub devices: BTreeMap<Arc<str>, i64>,
-    /// For jobs: how many get an equal part of their node's memory. `memory_mib` counts only their minimum.
+    /// In a sum of jobs: how many of them get an equal part of their node's memory. `memory_mib` includes
+    /// only the minimum for those jobs.
     pub fair_parts: i64,
-    /// For a node: by how much such a part exceeds that minimum.
+    /// In a node's resources: how much memory each job counted in `fair_parts` gets beyond the minimum.
     pub fair_extra_mib: i64,
 }
 
@@ -77,7 +78,7 @@ impl Amount {
         }
     }
 
-    /// The memory that jobs take on this node.
+    /// Returns the memory that `jobs` take on the node that `self` describes.
     #[inline]
     fn memory_of(&self, jobs: &Self) -> i64 {
         jobs.memory_mib + jobs.fair_parts * self.fair_extra_mib
@@ -89,7 +90,8 @@ impl Amount {
         rest
     }
 
-    /// The first resource that falls short of `wanted`. Disk space and devices count only if they are requested.
+    /// Returns the first resource of which there is less than `wanted`. Checks disk space and devices only if
+    /// they are requested.
     #[inline]
     pub(crate) fn shortage<'a>(&self, wanted: &'a Self) -> Option<Shortage<'a>> {
         if self.cpu_millis < wanted.cpu_millis {

@@ -7,7 +7,8 @@ use super::{Sign, Tenant, size_of_job};
 use crate::{ClusterState, Job, RepoId, Scope, Tally};
 
 impl ClusterState {
-    /// Derives [`ClusterState::tally`] from the tables. Must be called after they were loaded. Cost: O(runs).
+    /// Recomputes [`ClusterState::tally`] from the tables. Must be called after loading a state. Cost:
+    /// O(runs).
     pub fn recount(&mut self) {
         let mut open = BTreeMap::<_, u32>::new();
         for (_, run) in self.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
@@ -16,7 +17,8 @@ impl ClusterState {
         self.rebuild_tally(open);
     }
 
-    /// Counts again after the policy has changed, or what it says about a repository. Cost: O(active jobs).
+    /// Rebuilds the counters after a change to the policy, or to which policy entries match a repository.
+    /// Cost: O(active jobs).
     pub(crate) fn recount_scopes(&mut self) {
         let open = self.tally.scopes.iter().filter_map(|(scope, count)| match scope {
             Scope::Repo(repo) if count.open > 0 => Some((*repo, count.open)),
@@ -61,7 +63,7 @@ impl ClusterState {
         }
     }
 
-    /// Whether counters of this repository exist. They depend on its name.
+    /// Returns whether the tally has cached this repository's share and limits, which depend on its name.
     pub(crate) fn is_counted(&self, repo: RepoId) -> bool {
         self.tally.tenants.get(&Some(repo)).is_some()
     }

@@ -1,4 +1,4 @@
-//! Explains why queued jobs wait. Works on every node.
+//! Explains why queued jobs are waiting. Runs on any node, not only on the leader.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -9,7 +9,7 @@ use crate::{
     UnavailableNodes,
 };
 
-/// Looks at all nodes once, for any number of jobs.
+/// Explains why jobs are waiting. Computes the nodes' free capacity once, and reuses it for all jobs.
 pub struct WaitExplainer<'a> {
     state: &'a ClusterState,
     now: Timestamp,
@@ -22,7 +22,7 @@ struct NodeCapacity {
     host: NodeProfile,
     free: Amount,
     absence: Option<Unavailability>,
-    /// The job that has reserved room here, and what it leaves to others.
+    /// The job that has reserved this node, and the resources that remain free after that reservation.
     reserved: Option<(JobId, Amount)>,
 }
 
@@ -31,14 +31,14 @@ pub struct Explanation {
     /// None if nothing keeps the job from starting.
     pub reason: Option<WaitReason>,
     pub share: ScopeUsage,
-    /// 1 for the first queued job of the share.
+    /// The job's position among the queued jobs of its fair share, from 1.
     pub position: u64,
     /// See [`Turn::due`].
     pub due: Timestamp,
     /// The nodes that have room for the job now.
     pub fitting: Vec<NodeId>,
-    /// All other nodes, grouped by their [`Mismatch`]: its code, its sentence, and the nodes. Those that are
-    /// closest to taking the job come first.
+    /// The nodes that cannot take the job, grouped by [`Mismatch`] as (code, message, nodes). The group that
+    /// is closest to taking the job comes first.
     pub rejected: Vec<(&'static str, String, Vec<NodeId>)>,
 }
 
@@ -53,7 +53,7 @@ impl NodeCapacity {
 }
 
 impl<'a> WaitExplainer<'a> {
-    /// Uses only the state, so each node that is not lost counts as available.
+    /// Creates an explainer without lease information, so every node that is not lost counts as available.
     #[must_use]
     pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
         Self::with_absences(state, now, UnavailableNodes::new())
@@ -64,19 +64,20 @@ impl<'a> WaitExplainer<'a> {
         Self { state, now: now.max(state.now), absences, nodes: OnceLock::new() }
     }
 
-    /// None if the job is not queued, or if nothing keeps it from starting. Cost: O(nodes).
+    /// Returns why a job is waiting. Returns None if the job is not queued or could start. Cost: O(nodes).
     #[must_use]
     pub fn why(&self, id: JobId, job: &Job) -> Option<WaitReason> {
         if job.state == JobState::Queued { self.reason(id, job, self.state.repo_of(id.run)) } else { None }
     }
 
-    /// None if the job is not queued. Cost: O(nodes + jobs that are due earlier).
+    /// Explains a job's wait in detail. Returns None if the job is not queued. Cost: O(nodes + jobs that are
+    /// due earlier).
     #[must_use]
     pub fn explain(&self, id: JobId) -> Option<Explanation> {
         Some(self.explanation(self.state.turn_of(id)?, self.state.jobs.get(&id)?, self.state.repo_of(id.run)))
     }
 
-    /// Explains what would happen to a job if it were queued now. None stands for an ad hoc job.
+    /// Explains what would happen to a job if it were queued now. `repo` is None for an ad hoc job.
     #[must_use]
     pub fn explain_new(&self, repo: Option<RepoId>, job: &NewJob) -> Explanation {
         let due = self.now.plus_millis(self.state.policy().wait_bound_millis(job.priority));

@@ -37,11 +37,12 @@ enum Term {
     /// The attribute exists and is not `false`.
     Has(String),
     OneOf(String, Vec<String>),
-    /// Compared with these numbers, the attribute gives one of these results.
+    /// Compares the attribute with a version number. True if the ordering is among those listed.
     Compare(String, Vec<u64>, &'static [Ordering]),
 }
 
-/// Says whether an attribute has a value that passes a test.
+/// A callback that takes an attribute's name and a test, and returns whether any of the attribute's values
+/// passes.
 type Attributes<'a> = &'a dyn Fn(&str, &dyn Fn(&str) -> bool) -> bool;
 
 impl Expression {
@@ -61,7 +62,7 @@ impl Term {
                 attributes(name, &|value| values.iter().any(|one| one.eq_ignore_ascii_case(value)))
             }
             Self::Compare(name, wanted, results) => attributes(name, &|value| {
-                // Versions often go on after their numbers, as in `6.1.0-18-amd64`.
+                // Ignore any suffix after the numbers, as in `6.1.0-18-amd64`.
                 let value = value.strip_prefix('v').unwrap_or(value);
                 let start = value.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap_or_default();
                 parse_version(start.trim_end_matches('.'))
@@ -71,7 +72,7 @@ impl Term {
     }
 }
 
-/// The parts of a whole number or a version, without zeros at the end.
+/// Parses an integer or a dotted version. Drops trailing zero components, so that `6.0` equals `6`.
 fn parse_version(text: &str) -> Option<Vec<u64>> {
     let mut parts: Vec<u64> = text.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
     while parts.pop_if(|last| *last == 0).is_some() {}
@@ -82,7 +83,7 @@ type Parsed<T> = Result<T, ExpressionError>;
 
 struct Parser<'a> {
     text: &'a str,
-    /// Never begins with white space.
+    /// The input that is still unparsed. Never begins with white space.
     rest: &'a str,
 }
 
@@ -216,7 +217,7 @@ impl fmt::Display for Expression {
     }
 }
 
-/// Only the text enters the state's hash, so that a later release may parse it into other terms.
+/// Hashes only the text, so that a later release can change the syntax tree without changing the state hash.
 impl Hash for Expression {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.text.hash(hasher);

@@ -16,7 +16,7 @@ pub enum Mismatch<'a> {
     Label(&'a str),
     Expression(&'a Expression),
     Taint(&'a str),
-    /// Even when it is idle.
+    /// The node would lack this resource even if it were idle.
     TooSmall(Shortage<'a>),
     Draining,
     Full(Shortage<'a>),
@@ -25,7 +25,7 @@ pub enum Mismatch<'a> {
 }
 
 impl Mismatch<'_> {
-    /// The name used in the API. The set of names is part of the API.
+    /// Returns the name used in the API. Clients depend on these names.
     #[must_use]
     pub fn code(self) -> &'static str {
         match self {
@@ -70,14 +70,15 @@ pub(crate) struct NodeProfile {
 }
 
 impl ClusterState {
-    /// The defaults until the node has announced its traits.
+    /// Returns a node's announced properties, or the defaults if it has announced none.
     #[must_use]
     pub fn node_properties(&self, node: NodeId) -> &Arc<NodeProperties> {
         static DEFAULT: LazyLock<Arc<NodeProperties>> = LazyLock::new(Arc::default);
         self.traits.get(&node).unwrap_or(&DEFAULT)
     }
 
-    /// Why a placed job does not suit its node, if the node has these traits rather than those in the state.
+    /// Checks a placed job against `traits` instead of its node's stored properties. Returns the reason if
+    /// the job does not suit the node.
     #[must_use]
     pub fn property_mismatch(&self, id: JobId, traits: &Arc<NodeProperties>) -> Option<String> {
         let job = self.jobs.get(&id)?;
@@ -110,7 +111,7 @@ impl NodeProfile {
         Self { name, labels, lost: node.lost, drains: node.drains(), traits, total }
     }
 
-    /// Why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
+    /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
     pub(crate) fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
         let more = job.requirements();
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
@@ -121,7 +122,7 @@ impl NodeProfile {
             .or_else(|| taint().map(Mismatch::Taint))
             .or_else(|| shortage().map(Mismatch::TooSmall))
             .or(self.drains.then_some(Mismatch::Draining))
-            // The first release calls a node without slots full.
+            // Release 0.1 reports a node with zero slots as full, not as too small.
             .or((self.total.slots < wanted.slots).then_some(Mismatch::Full(Shortage::Slots)))
     }
 
@@ -129,8 +130,8 @@ impl NodeProfile {
         expression.is_true(&|name, test| self.has_value(name, test))
     }
 
-    /// Whether a value of an attribute passes a test. A label `name=value` counts as a value, and a label `name`
-    /// as the value `true`.
+    /// Returns whether any value of the attribute `name` passes `test`. A label `name=value` also counts as
+    /// an attribute, and a plain label `name` has the value `true`.
     fn has_value(&self, name: &str, test: &dyn Fn(&str) -> bool) -> bool {
         match name {
             "name" => test(self.name.as_str()),

@@ -14,7 +14,7 @@ impl ClusterState {
         self.stored_policy.get(&()).map_or(&DEFAULT, |policy| policy)
     }
 
-    /// What the policy grants a scope, including the defaults.
+    /// Returns a scope's weight and limits, with the policy's defaults filled in.
     #[must_use]
     pub fn allowance(&self, scope: &Scope) -> Allowance {
         let policy = self.policy();
@@ -31,7 +31,7 @@ impl ClusterState {
         }
     }
 
-    /// A scope in words, such as "repository acme/web".
+    /// Describes a scope for messages, such as "repository acme/web".
     #[must_use]
     pub fn describe_scope(&self, scope: &Scope) -> String {
         match scope {
@@ -53,7 +53,7 @@ pub enum LimitKind {
     StartsPerMinute,
 }
 
-/// A limit that lets no further job start now.
+/// A limit that currently prevents further jobs from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReachedLimit {
     pub scope: Scope,
@@ -71,7 +71,8 @@ impl fmt::Display for ReachedLimit {
     }
 }
 
-/// What counts towards limits, but is not in the state's counters: reservations, and a plan's placements.
+/// Usage that counts towards limits but is not in the state's counters yet: reservations and planned
+/// placements. Holds the numbers of jobs and of starts for each scope.
 #[derive(Debug, Default)]
 pub(crate) struct PlannedUsage(BTreeMap<Scope, (u32, u32)>);
 
@@ -87,13 +88,13 @@ impl PlannedUsage {
 impl ClusterState {
     pub(super) fn label_limits(&self, labels: &Labels) -> impl Iterator<Item = (Scope, Limits)> {
         let limited = &self.policy().labels;
-        // Looking at a job's labels is a cache miss, and most policies limit none.
+        // Most policies limit no labels. Avoid reading the job's labels then, which costs a CPU cache miss.
         let labels = (!limited.is_empty()).then(|| labels.iter()).into_iter().flatten();
         let found = labels.filter_map(|label| limited.get_key_value(label));
         found.map(|(label, limits)| (Scope::Label(label.clone()), *limits))
     }
 
-    /// The scopes that limit when a job starts.
+    /// Returns the scopes whose concurrency or start rate limits apply to a job, each with its limits.
     pub(crate) fn start_limits(
         &self,
         tenant: &Tenant,
@@ -106,7 +107,7 @@ impl ClusterState {
         own.cloned().chain(self.label_limits(labels))
     }
 
-    /// As [`Self::reached_limit`], and counts the reservations of all other jobs.
+    /// Like [`Self::reached_limit`], but counts other jobs that have a reservation as running.
     pub(crate) fn reached_limit_with_reservations(
         &self,
         job: JobId,
@@ -114,7 +115,7 @@ impl ClusterState {
         labels: &Labels,
         now: Timestamp,
     ) -> Option<ReachedLimit> {
-        // Most jobs have no limits, and need not look at the reservations.
+        // Most jobs have no limits, so return before scanning the reservations.
         self.start_limits(tenant, labels).next()?;
         let mut planned = PlannedUsage::default();
         for (id, _) in self.reservations.iter().filter(|(id, _)| **id != job) {
@@ -144,7 +145,7 @@ impl ClusterState {
         })
     }
 
-    /// Refuses this many new jobs of a repository if they would exceed a limit on open jobs.
+    /// Fails if adding `jobs` jobs to a repository would exceed a limit on open jobs.
     pub fn check_open_limits(&self, repo: Option<RepoId>, jobs: usize) -> Result<(), Refusal> {
         if self.stored_policy.is_empty() || jobs == 0 {
             return Ok(());
@@ -158,25 +159,25 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Whether the budget allows this many more preemptions.
+    /// Returns whether `jobs` more preemptions stay within the hourly limit.
     pub(crate) fn may_preempt(&self, jobs: usize, now: Timestamp) -> bool {
         self.rate_allows(Meter::Preemptions, self.policy().preemptions_per_hour, jobs as u32, now)
     }
 
     fn rate_allows(&self, meter: Meter, limit: u32, more: u32, now: Timestamp) -> bool {
         let Some(allowed) = limit.checked_sub(more) else { return false };
-        // The event before the `allowed` latest ones must have left the window.
-        let number = self.last_event(&meter).saturating_sub(allowed.into());
+        // The window may hold at most `allowed` earlier events, so the event before those must have left it.
+        let number = self.last_event_number(&meter).saturating_sub(allowed.into());
         let key = (meter, number);
         self.metered.get(&key).is_none_or(|at| !key.0.is_recent(*at, now))
     }
 
-    /// Events are numbered from 1.
-    fn last_event(&self, meter: &Meter) -> u64 {
+    /// Returns the sequence number of the meter's latest event, or 0 if it has none.
+    fn last_event_number(&self, meter: &Meter) -> u64 {
         self.metered.range(meter.events()).next_back().map_or(0, |((_, number), _)| *number)
     }
 
-    /// How many events the meter's window contains. Events are recorded only while their rate is limited.
+    /// Counts the events in the meter's time window. Events are recorded only while their rate is limited.
     #[must_use]
     pub fn recent_events(&self, meter: &Meter, now: Timestamp) -> u32 {
         self.metered.range(meter.events()).rev().take_while(|(_, at)| meter.is_recent(**at, now)).count()
@@ -191,8 +192,9 @@ impl ClusterState {
     }
 
     pub(crate) fn record_event(&mut self, meter: &Meter) {
-        self.metered.insert((meter.clone(), self.last_event(meter) + 1), self.now);
-        // Two at a time are enough to catch up, and keep each entry fast.
+        self.metered.insert((meter.clone(), self.last_event_number(meter) + 1), self.now);
+        // Remove at most two expired events per new event. That clears any backlog and bounds the time of one
+        // apply.
         let old =
             self.metered.range(meter.events()).take(2).filter(|(_, at)| !meter.is_recent(**at, self.now));
         for key in old.map(|(key, _)| key.clone()).collect::<Vec<_>>() {

@@ -1,5 +1,5 @@
-//! What the queue's policy says about the machines of workflow jobs: their size and image, and the labels that the
-//! cluster will never have.
+//! The part of the queue's policy that sets default sizes and images for workflow jobs, and lists labels that
+//! no node will ever have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::requirements::check_count;
 use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
 use crate::{Labels, Outcome, RepoName, Resources, Sizing};
 
-/// For jobs that name none of this themselves.
+/// The CPUs, memory and image for jobs that do not specify their own.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Machine {
     pub cpu_millis: Option<u32>,
@@ -20,7 +20,7 @@ pub struct Machine {
     pub image: Option<Arc<str>>,
 }
 
-/// Has no empty machines, except for `defaults`.
+/// The machine settings of the policy. Only `defaults` may have all its fields unset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Machines {
     pub defaults: Machine,
@@ -29,7 +29,8 @@ pub struct Machines {
     pub labels: BTreeMap<Arc<str>, Machine>,
 }
 
-/// Labels, or beginnings of labels followed by `*`. Case does not matter.
+/// Labels that no node will have, split by whether their jobs are skipped or fail. An entry is a label, or a
+/// prefix followed by `*`. Case does not matter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MissingLabels {
     pub skip: BTreeSet<String>,
@@ -37,7 +38,7 @@ pub struct MissingLabels {
 }
 
 impl Machine {
-    /// What a job reserves at least, and what it gets beyond that.
+    /// Returns the resources that a job reserves, and whether it may use more CPU or memory than that.
     pub(crate) fn size(&self) -> (Resources, Sizing) {
         let resources = Resources {
             cpu_millis: self.cpu_millis.unwrap_or(Resources::DEFAULT.cpu_millis),
@@ -62,7 +63,7 @@ impl Machine {
 }
 
 impl Machines {
-    /// Each machine with the name of its table.
+    /// Returns each machine with the name of its table in the policy file.
     pub fn tables(&self) -> impl Iterator<Item = (String, &Machine)> {
         std::iter::once(("defaults".to_owned(), &self.defaults))
             .chain(self.repos.iter().map(|(name, machine)| (format!("repos.\"{name}\""), machine)))
@@ -77,7 +78,8 @@ impl Machines {
 }
 
 impl MissingLabels {
-    /// The first of these labels that is listed, and how its jobs end.
+    /// Returns the first of `labels` that is listed, and the outcome for its job. `fail` takes precedence
+    /// over `skip`.
     pub(crate) fn find<'a>(&self, labels: &'a Labels) -> Option<(&'a str, Outcome)> {
         let listed = |patterns: &BTreeSet<String>| {
             labels.iter().find(|label| patterns.iter().any(|pattern| matches(pattern, label)))
@@ -113,9 +115,10 @@ fn matches(pattern: &str, label: &str) -> bool {
 }
 
 impl Policy {
-    /// The machine for a job of this repository. Of several sizes the largest counts, because too little memory
-    /// breaks a build. Of several images, the repository's comes first, then its group's, then a label's. The
-    /// default image is left out, because those of the node's own labels come before it.
+    /// Returns the size and image for a job with this repository and these labels. If several sizes apply,
+    /// the largest wins, because too little memory breaks a build. The repository's image wins over its
+    /// group's, which wins over a label's. The default image is never returned, because the node's own
+    /// per-label images take precedence over it.
     #[must_use]
     pub fn machine(&self, repo: Option<&RepoName>, labels: &Labels) -> Machine {
         let Machines { defaults, repos, groups, labels: by_label } = &*self.machines;

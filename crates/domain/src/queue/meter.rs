@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Scope, Timestamp};
 
-/// Events whose rate is limited. The state numbers the recent ones and keeps their times. The limit therefore
-/// holds for every window, which a token bucket would not guarantee.
+/// A kind of rate-limited event. The state stores the time of each recent event, so the limit holds in every
+/// sliding window. A token bucket would not guarantee that.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Meter {
     Starts(Scope),

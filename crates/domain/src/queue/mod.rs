@@ -1,5 +1,5 @@
-//! The rules of the queue: order, shares, limits, and which nodes suit a job. `apply` enforces them, the planner
-//! follows them, and explanations quote them.
+//! The rules of the queue: order, fair shares, limits, and which nodes suit a job. Shared by `apply`, the
+//! planner and the explanations of why jobs wait.
 
 mod account;
 mod amount;

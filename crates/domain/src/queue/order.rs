@@ -1,5 +1,5 @@
-//! The order of jobs within a share. Priority is a head start in time, so a job's place never changes while it
-//! waits, and nothing is sorted again.
+//! The order of jobs within a fair share. A higher priority counts as extra waiting time. A job's sort key
+//! therefore never changes while it waits, and the queue needs no re-sorting.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,10 +7,11 @@ use std::collections::BinaryHeap;
 use super::Policy;
 use crate::{ClusterState, JobId, QueueKey, RunId, Timestamp};
 
-/// A job's place in the order. Lower ones go first.
+/// A queued job's sort key within its fair share. Lower keys start first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Turn {
-    /// No job that is submitted after this time goes before this one in its share, whatever its priority.
+    /// Jobs of the same share that are queued after this time cannot overtake this job, whatever their
+    /// priority.
     pub due: Timestamp,
     /// False if the job was tried before.
     pub is_new: bool,
@@ -18,7 +19,7 @@ pub struct Turn {
 }
 
 impl Policy {
-    /// The longest time for which later jobs can overtake a job with this priority.
+    /// Returns how long after a job with this priority is queued later jobs can still overtake it.
     #[must_use]
     pub fn wait_bound_millis(&self, priority: i8) -> u64 {
         (100 - i64::from(priority)).max(0) as u64 * u64::from(self.aging_seconds) * 1000
@@ -26,7 +27,7 @@ impl Policy {
 }
 
 impl ClusterState {
-    /// None if the job is not queued.
+    /// Returns a job's sort key, or None if the job is not queued.
     #[must_use]
     pub fn turn_of(&self, job: JobId) -> Option<Turn> {
         self.queue.get_key(&self.jobs.get(&job)?.queue_key(job)).map(|key| self.turn(key))
@@ -34,17 +35,18 @@ impl ClusterState {
 
     pub(crate) fn turn(&self, key: &QueueKey) -> Turn {
         let is_new = key.back != 0;
-        // A job that was tried before has waited for its turn once. It counts as waiting since its run began.
+        // A retried job has already waited once, so count its wait from the creation of its run.
         let run = if is_new { None } else { self.runs.get(&key.job.run) };
         let bound = self.policy().wait_bound_millis((127 - i16::from(key.rank)) as i8);
         Turn { due: run.map_or(key.since, |run| run.created_at).plus_millis(bound), is_new, job: key.job }
     }
 
-    /// The queued jobs of all shares, in the order of their turns. Lazy, except for jobs that were tried before.
+    /// Returns the queued jobs of all shares, sorted by `Turn`. Reads retried jobs up front, and all others
+    /// lazily.
     pub fn turns(&self) -> impl Iterator<Item = Turn> {
         let start =
             |rank, back| QueueKey { rank, back, since: Timestamp(0), job: JobId { run: RunId(0), index: 0 } };
-        // The new jobs of each priority are stored in order, so it is enough to merge them.
+        // Within each priority, first attempts are already stored in order, so a k-way merge is enough.
         let (mut heads, mut rests) = (BinaryHeap::new(), Vec::new());
         for rank in 0..u8::MAX {
             let tried = self.queue.range(start(rank, 0)..start(rank, 1));

@@ -12,7 +12,7 @@ use crate::{RepoId, RepoName, SinceFormat};
 
 const MAX_AGING_SECONDS: u32 = 24 * 3600;
 const MAX_WEIGHT: u32 = 10_000;
-/// The state has a record for each event that counts towards a rate.
+/// Upper bound for rate limits, because the state stores a record for each event in the window.
 const MAX_RATE: u32 = 100_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,42 +22,45 @@ pub struct Policy {
     /// 0 turns preemption off.
     pub preemptions_per_hour: u32,
     pub cluster: Limits,
-    /// Fills in what `repos` and `ad_hoc` leave out.
+    /// Default values for the fields that `repos` and `ad_hoc` leave unset.
     pub defaults: Allowance,
     /// All ad hoc jobs together count as one repository.
     pub ad_hoc: Allowance,
-    /// A repository in a group can have limits of its own, but no weight.
+    /// Settings per repository. A repository that is in a group can have its own limits, but not its own
+    /// weight.
     pub repos: BTreeMap<RepoName, Allowance>,
     pub groups: BTreeMap<Arc<str>, RepoGroup>,
-    /// For the jobs that ask for a label. Cannot limit open jobs, because labels may be decided late.
+    /// Limits for the jobs that request a label. `open_jobs` is not allowed, because a job's labels may be
+    /// unknown until its needs have finished.
     pub labels: BTreeMap<Arc<str>, Limits>,
     pub pools: BTreeMap<String, Strategy>,
     pub machines: SinceFormat<3, Machines>,
     pub missing_labels: SinceFormat<3, MissingLabels>,
 }
 
-/// None means no limit.
+/// Limits on the jobs of one scope. A field that is None sets no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Limits {
-    /// Jobs that are placed or running.
+    /// Maximum number of placed or running jobs.
     pub jobs_at_once: Option<u32>,
-    /// Placements within any 60 seconds.
+    /// Maximum number of placements within any 60 seconds.
     pub starts_per_minute: Option<u32>,
-    /// Jobs that are not finished.
+    /// Maximum number of unfinished jobs.
     pub open_jobs: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Allowance {
-    /// The size of the fair share. The default is 1.
+    /// The relative size of the fair share. The default is 1.
     pub weight: Option<u32>,
     pub limits: Limits,
 }
 
-/// Repositories that have one share and common limits.
+/// Repositories that are treated as one fair share, with common limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RepoGroup {
-    /// Names, or beginnings of names followed by `*`. The most exact match of all groups wins.
+    /// Repository names, or prefixes followed by `*`. If several groups match a repository, the most specific
+    /// pattern wins.
     pub repos: Vec<String>,
     pub allowance: Allowance,
 }
@@ -65,10 +68,10 @@ pub struct RepoGroup {
 /// Which nodes of a pool get jobs first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Strategy {
-    /// The emptiest.
+    /// Prefer the least loaded node.
     #[default]
     Spread,
-    /// The fullest, so that others stay idle.
+    /// Prefer the most loaded node, so that other nodes stay idle.
     Pack,
 }
 
@@ -102,7 +105,7 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Says what is wrong, and where.
+    /// Validates the policy. The error names the invalid setting.
     pub fn check(&self) -> Result<(), String> {
         check_range("aging_seconds", Some(self.aging_seconds), 1, MAX_AGING_SECONDS)?;
         check_range("preemptions_per_hour", Some(self.preemptions_per_hour), 0, MAX_RATE)?;

@@ -9,10 +9,10 @@ use super::requirements::{check_count, check_devices, check_identifier};
 use crate::RepoId;
 use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_NODE_PROPERTIES};
 
-/// The pool of nodes that name none.
+/// The pool of nodes that do not configure a pool.
 pub const DEFAULT_POOL: &str = "default";
 
-/// The attributes that Troupe derives for each node.
+/// Attributes that Troupe sets for every node. A node cannot announce them itself.
 const DERIVED_ATTRIBUTES: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];
 
 /// What a node announces about itself after it has registered.
@@ -20,7 +20,7 @@ const DERIVED_ATTRIBUTES: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "di
 pub struct NodeProperties {
     pub pool: String,
     pub attributes: BTreeMap<String, String>,
-    /// The node takes only jobs that tolerate all of these.
+    /// The node takes only jobs that tolerate all of these taints.
     pub taints: BTreeSet<String>,
     /// The disk space that jobs may reserve.
     pub disk_mib: u32,
@@ -36,7 +36,7 @@ impl Default for NodeProperties {
 }
 
 impl NodeProperties {
-    /// Says what is wrong.
+    /// Checks the names and the size limits. The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {
         check_identifier("pool", &self.pool)?;
         check_count("attributes", self.attributes.len(), MAX_NODE_PROPERTIES)?;
@@ -63,7 +63,7 @@ impl NodeProperties {
 pub struct NodeContents {
     /// In the same form as [`crate::NewJob::image`].
     pub images: BTreeSet<Arc<str>>,
-    /// The repositories whose sources it has fetched.
+    /// The repositories that the node has already fetched.
     pub sources: BTreeSet<RepoId>,
 }
 

@@ -15,26 +15,26 @@ pub enum WaitReason {
     MissingLabels { wanted: Labels },
     /// The required expression is false for all live nodes with the labels.
     NoMatch { expression: String },
-    /// All matching nodes have a taint that the job does not tolerate, such as this one.
+    /// Every matching node has a taint that the job does not tolerate. `taint` is an example.
     Tainted { taint: String },
     /// No matching node has enough CPUs and memory, even when idle.
     TooLarge { wanted: Resources },
-    /// No matching node has enough of something else, even when idle.
+    /// No matching node has enough disk space or devices, even when idle.
     Lacking { what: String },
     /// All suitable nodes are draining.
     Draining,
-    /// `scope` is the limit's scope in words.
+    /// A policy limit is reached. `scope` describes what is limited, such as "repository acme/web".
     Limit { limit: ReachedLimit, scope: String },
-    /// The job starts when jobs on this node have ended, or earlier on another one.
+    /// The job has reserved this node, and waits for jobs there to end. It may start earlier on another node.
     Reserved { node: NodeName },
     /// All suitable nodes are full.
     Full,
-    /// The leader gives no jobs to the nodes that have room.
+    /// The nodes that have room are silent, in a cooldown or not offering their slots.
     Unavailable,
 }
 
 impl WaitReason {
-    /// The name used in the API. The set of names is part of the API.
+    /// Returns the name used in the API. Clients depend on these names.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {

@@ -11,14 +11,14 @@ use crate::limits::{MAX_DEVICES, MAX_IDENTIFIER_BYTES, MAX_NODE_PROPERTIES, MAX_
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Requirements {
-    /// Must be true of the node.
+    /// A condition that the node's attributes must satisfy.
     pub require: Option<Expression>,
-    /// Should be true of the node. Each counts more than all later ones.
+    /// Conditions that the node should satisfy if possible, most important first.
     pub prefer: Vec<Expression>,
     /// The taints that the node may have.
     pub tolerate: BTreeSet<String>,
     pub disk_mib: u32,
-    /// How many devices of each kind.
+    /// The number of devices that the job needs, by kind.
     pub devices: BTreeMap<Arc<str>, u16>,
     /// If true, the first attempt may be stopped to make room for a job with a higher priority.
     pub preemptible: bool,
@@ -34,13 +34,13 @@ pub(crate) static NO_REQUIREMENTS: Requirements = Requirements {
 };
 
 impl Requirements {
-    /// The form that jobs store. It takes no space if nothing is required.
+    /// Converts to the form stored in a job, which is None if there are no requirements.
     #[must_use]
     pub fn stored(self) -> SinceFormat<2, Option<Arc<Self>>> {
         (self != NO_REQUIREMENTS).then(|| Arc::new(self)).into()
     }
 
-    /// Says what is wrong.
+    /// Checks the names and the size limits. The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {
         check_count("preferences", self.prefer.len(), MAX_PREFERENCES)?;
         check_count("tolerated taints", self.tolerate.len(), MAX_NODE_PROPERTIES)?;

@@ -1,8 +1,9 @@
-//! Fair shares: the next job comes from the share that uses the least for its weight.
+//! Fair shares: the next job comes from the share with the lowest usage relative to its weight.
 //!
-//! What a share uses now decides, so lent nodes come back at once. Its recent average can move that up by one job,
-//! which divides even a single slot by weight, over time. It can also move it down by a tenth, which makes up for
-//! the time that large jobs spend waiting for room.
+//! A share is ranked mainly by its current usage, so it gets idle capacity back from other shares quickly.
+//! Its recent average adjusts that value. The average can raise it by at most one job, so that even a single
+//! slot is divided by weight over time. It can lower it by at most a tenth, which compensates for the time
+//! that large jobs wait for room.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use super::account::to_fixed_point;
 use super::{JobCount, Limits, Meter, Scope};
 use crate::{ClusterState, Release, RepoId, ShareHistory, Timestamp};
 
-/// What a share uses.
+/// A fair share's current usage and its recent average.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Usage {
     pub(crate) size: u64,
@@ -18,14 +19,15 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// The share with the lowest rank goes next. `next` is the size of its next job.
+    /// Returns the share's rank. The share with the lowest rank is served next. `next` is the size of its
+    /// next job.
     pub(crate) fn rank(self, weight: u32, next: u64) -> u64 {
         self.average.clamp(to_fixed_point(self.size - self.size / 10), to_fixed_point(self.size + next))
             / u64::from(weight)
     }
 }
 
-/// What a scope uses, and what it may use.
+/// A scope's current usage, together with its weight and limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScopeUsage {
     pub scope: Scope,
@@ -33,7 +35,7 @@ pub struct ScopeUsage {
     pub weight: Option<u32>,
     pub limits: Limits,
     pub count: JobCount,
-    /// Placements in the last minute. None if they are not limited.
+    /// Number of placements in the last minute. None if the scope has no start rate limit.
     pub recent_starts: Option<u32>,
 }
 
@@ -43,7 +45,7 @@ impl ClusterState {
         Usage { size, average: self.accounts.get(share).map_or(0, |account| account.average_at(now, size)) }
     }
 
-    /// Brings a share's average up to date. Must be called before its size changes.
+    /// Updates a share's average usage to the current time. Must be called before the share's usage changes.
     pub(crate) fn update_account(&mut self, share: &Scope) {
         let account = self.accounts.get(share).copied();
         if self.release >= Release::SECOND && account.is_none_or(|account| account.at < self.now) {
@@ -53,7 +55,7 @@ impl ClusterState {
         }
     }
 
-    /// The share of a repository's jobs, or of ad hoc jobs.
+    /// Returns the fair share that a repository belongs to. `repo` is None for ad hoc jobs.
     #[must_use]
     pub fn share_of(&self, repo: Option<RepoId>) -> Scope {
         self.tenant(repo).share.clone()
@@ -77,7 +79,7 @@ impl ClusterState {
         }
     }
 
-    /// The cluster, and each scope that has open jobs or that the policy names.
+    /// Returns the usage of the cluster, and of each scope that has open jobs or appears in the policy.
     #[must_use]
     pub fn scope_usages(&self, now: Timestamp) -> Vec<ScopeUsage> {
         let policy = self.policy();

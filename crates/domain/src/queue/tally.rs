@@ -1,5 +1,6 @@
-//! Counters that follow from the tables of the state. `apply` keeps them up to date, so that checking a limit or a
-//! node's capacity never counts jobs. They are not stored and not hashed: a loaded state counts again.
+//! Counters derived from the state's tables. `apply` updates them, so that checking a limit or a node's
+//! capacity needs no scan of the jobs. They are neither stored nor hashed, but recomputed when a state is
+//! loaded.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,17 +12,19 @@ use crate::{Job, JobId, NodeId, RepoId, Timestamp};
 
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
-    /// What the jobs of each node take.
+    /// The resources that each node's jobs occupy.
     pub(crate) nodes: Tree<NodeId, Amount>,
-    /// Labels are counted only if the policy names them.
+    /// Job counts per scope. A label has counts only if the policy names it.
     pub(crate) scopes: Tree<Scope, JobCount>,
     /// The jobs that may be preempted.
     pub(crate) preemptible: Tree<VictimKey, NodeId>,
-    /// Caches lookups in the policy, at least for repositories with open jobs.
+    /// Caches each repository's share and limits from the policy. Covers at least the repositories with open
+    /// jobs.
     pub(super) tenants: Tree<Option<RepoId>, Arc<Tenant>>,
 }
 
-/// The order in which jobs are preempted: the lowest priority first, and then those that lose the least work.
+/// Sorts jobs for preemption: the lowest priority first, then the most recently placed, which loses the least
+/// work.
 type VictimKey = (i8, Reverse<Timestamp>, JobId);
 
 impl Job {
@@ -30,24 +33,24 @@ impl Job {
     }
 }
 
-/// The jobs of a [`Scope`].
+/// The job counters of one [`Scope`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct JobCount {
-    /// Not finished. Always 0 for labels.
+    /// Number of unfinished jobs. Always 0 for a label's scope.
     pub open: u32,
-    /// Placed or running.
+    /// Number of placed or running jobs.
     pub active: u32,
-    /// What the active jobs take of a fair share, in thousandths of a CPU.
+    /// The active jobs' total cost to their fair share, in thousandths of a CPU.
     pub size: u64,
 }
 
 /// The share and the limits that apply to one repository.
 #[derive(Debug)]
 pub(crate) struct Tenant {
-    /// Its group, or else the repository itself.
+    /// The repository's group if it has one, otherwise the repository itself.
     pub(crate) share: Scope,
     pub(crate) weight: u32,
-    /// The repository, its group and the cluster.
+    /// The limits of the repository, of its group if any, and of the cluster.
     pub(crate) scopes: Vec<(Scope, Limits)>,
 }
 
@@ -73,13 +76,15 @@ impl Tally {
         self.scopes.get(scope).copied().unwrap_or_default()
     }
 
-    /// What the jobs of a node take. Jobs that only wait for copies of their output take nothing.
+    /// Returns the resources that a node's jobs occupy. Jobs that only wait for their output to be replicated
+    /// occupy none.
     #[must_use]
     pub fn used(&self, node: NodeId) -> &Amount {
         self.nodes.get(&node).unwrap_or(&NOTHING)
     }
 
-    /// Counts a job that takes room on its node, or gives it back.
+    /// Adds a job's resources to its node's usage, or subtracts them. Also updates the index of preemptible
+    /// jobs.
     pub(crate) fn count_resources(&mut self, sign: Sign, id: JobId, job: &Job) {
         self.nodes.upsert(&job.node, |used| used.change(sign, &Amount::required_by(job)));
         // Only first attempts can be preempted, so that every job finishes.
@@ -92,7 +97,7 @@ impl Tally {
         }
     }
 
-    /// Whether both have the same counts. A missing counter equals zero.
+    /// Returns whether both tallies have the same counts. A missing counter equals zero.
     pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         let is_within = |one: &Self, other: &Self| {
             one.nodes.iter().all(|(node, used)| other.used(*node) == used)

@@ -1,4 +1,5 @@
-//! Hashes records. They consist of many small fields, and SipHash is faster if it gets them in one piece.
+//! Hashes table records through a buffer. Records consist of many small fields, and SipHash is faster on one
+//! large write.
 
 use std::hash::{Hash, Hasher};
 

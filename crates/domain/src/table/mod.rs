@@ -31,7 +31,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
         self.map.get(key)
     }
 
-    /// The key as stored in the table.
+    /// Returns the table's own copy of a key.
     pub fn get_key(&self, key: &K) -> Option<&K> {
         self.map.get_entry(key).map(|(key, _)| key)
     }
@@ -65,33 +65,34 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
         Some(result)
     }
 
-    /// Records in key order.
+    /// Iterates over the records in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.map.iter()
     }
 
-    /// Records within a range of keys, in order.
+    /// Iterates over the records in a key range, in key order.
     pub fn range<R: RangeBounds<K>>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.map.range(range)
     }
 
-    /// Some records in order, beginning with this key or the next greater one. Empty only if there is none.
+    /// Returns a batch of consecutive records, starting at the first key that is at least `key`. The batch is
+    /// empty only if there is no such key.
     pub(crate) fn leaf_from(&self, key: &K) -> &[(K, V)] {
         self.map.leaf_from(Bound::Included(key))
     }
 
-    /// The record with this key, or else with the greatest key below it.
+    /// Returns the record with the greatest key that is at most `key`.
     pub fn before(&self, key: &K) -> Option<(&K, &V)> {
         self.map.before(key)
     }
 
-    /// The record with the lowest key.
+    /// Returns the record with the lowest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         self.map.first()
     }
 
-    /// Calls `found` with each key whose record differs from that in `old`, and with the old and the new record.
-    /// If this table was cloned from `old`, the cost depends only on what has changed since.
+    /// Calls `found(key, old record, new record)` for each key whose record differs from `old`. If this table
+    /// was cloned from `old`, the cost is proportional to the changes.
     pub(crate) fn changes_since(&self, old: &Self, found: impl FnMut(&K, Option<&V>, Option<&V>))
     where
         V: PartialEq,
@@ -107,7 +108,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
         self.len() == 0
     }
 
-    /// The hash of all records. Does not depend on the order in which they were added.
+    /// Returns the hash of all records. Does not depend on the order in which they were added.
     pub fn content_hash(&self) -> u64 {
         self.hash
     }

@@ -1,5 +1,5 @@
-//! A persistent ordered map for queues: most new records have the greatest key so far, and millions of
-//! records stay.
+//! A persistent ordered map, tuned for queues: most inserts go at the end, and the map may hold millions of
+//! records.
 //!
 //! This is a B+ tree. Clones share its nodes, and a node is copied before it changes.
 
@@ -44,7 +44,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
     }
 
-    /// Returns a value that can be changed in place. Copies the nodes on the way to it that clones share.
+    /// Returns a mutable reference to a value. First copies any node on the path that is shared with a clone.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = &mut self.root;
         loop {
@@ -61,7 +61,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
     }
 
-    /// Changes a value in place. A missing one begins as the default.
+    /// Changes a value in place. If the key is missing, starts from the default value.
     pub(crate) fn upsert(&mut self, key: &K, change: impl FnOnce(&mut V))
     where
         V: Default,
@@ -74,17 +74,17 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         self.insert(key.clone(), value);
     }
 
-    /// The entry with the lowest key.
+    /// Returns the entry with the lowest key.
     pub(crate) fn first(&self) -> Option<(&K, &V)> {
         self.leaf_from(Bound::Unbounded).first().map(|(key, value)| (key, value))
     }
 
-    /// The first entry within a lower bound, and the rest of its leaf.
+    /// Returns the entries from `bound` to the end of the leaf that holds the first of them.
     pub(crate) fn leaf_from(&self, bound: Bound<&K>) -> &[(K, V)] {
         self.root.starting_at(bound)
     }
 
-    /// The entry with this key, or else with the greatest key below it.
+    /// Returns the entry with the greatest key that is at most `key`.
     pub(crate) fn before(&self, key: &K) -> Option<(&K, &V)> {
         self.root.ending_at(Bound::Included(key)).last().map(|(key, value)| (key, value))
     }
@@ -115,12 +115,12 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         Some(old)
     }
 
-    /// All entries, in the order of their keys.
+    /// Iterates over all entries in key order.
     pub(crate) fn iter(&self) -> Entries<'_, K, V> {
         self.range(..)
     }
 
-    /// The entries in a range of keys, in order.
+    /// Iterates over the entries in a key range, in key order.
     pub(crate) fn range<R: RangeBounds<K>>(&self, range: R) -> Entries<'_, K, V> {
         let root = &self.root;
         let (front, back) = (root.starting_at(range.start_bound()), root.ending_at(range.end_bound()));
@@ -131,12 +131,12 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 }
 
-/// Iterates without allocating: it finds each further leaf from the root.
+/// An iterator over a tree. It does not allocate, but looks up each next leaf from the root.
 pub(crate) struct Entries<'a, K, V> {
     root: &'a Node<K, V>,
     /// The next entry and the rest of its leaf. Empty at the end.
     front: &'a [(K, V)],
-    /// The last entry and those before it in its leaf. Empty at the end.
+    /// The last leaf of the range, up to and including the last remaining entry. Empty at the end.
     back: &'a [(K, V)],
 }
 

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use super::{Node, Tree};
 
 impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
-    /// Calls `found` with each key whose value differs from that in `old`, and with the old and the new value.
+    /// Calls `found(key, old value, new value)` for each key whose value differs from `old`.
     pub(crate) fn changes_since(&self, old: &Self, mut found: impl FnMut(&K, Option<&V>, Option<&V>)) {
         if self.root.is_shared_with(&old.root) {
             return;
@@ -22,14 +22,14 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
                     new.nodes.pop();
                     continue;
                 }
-                // The open leaf ends before the shared node, so there is no need to look into that.
+                // The current leaf ends before the shared node, so the shared node need not be expanded.
                 (Some(_), None) if meet() => Ordering::Less,
                 (None, Some(_)) if meet() => Ordering::Greater,
                 _ => match (old.key(), new.key()) {
                     (None, None) => return,
                     (Some(_), None) => Ordering::Less,
                     (None, Some(_)) => Ordering::Greater,
-                    // The higher node may begin with the lower one, so it is opened first.
+                    // On equal keys, expand the taller node first: it may contain the other node.
                     (Some(a), Some(b)) => a.cmp(b).then(new.height().cmp(&old.height())),
                 },
             };
@@ -43,11 +43,11 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
     }
 }
 
-/// The part of a tree that is not compared yet.
+/// A traversal of one tree, holding the part that has not been compared yet.
 struct Walk<'a, K, V> {
-    /// The rest of the leaf that is open.
+    /// The remaining entries of the current leaf.
     entries: &'a [(K, V)],
-    /// The nodes after it, the next one last, each with its height. Leaves have the height 1.
+    /// A stack of the nodes still to visit, each with its height. Leaves have height 1.
     nodes: Vec<(&'a Node<K, V>, usize)>,
 }
 
@@ -60,19 +60,19 @@ impl<'a, K: Ord + Clone, V: Clone> Walk<'a, K, V> {
         Self { entries: &[], nodes: vec![(&tree.root, path.count())] }
     }
 
-    /// The height of what comes next. Entries have the height 0.
+    /// Returns the height of the next node, or 0 if the next item is an entry.
     fn height(&self) -> usize {
         self.nodes.last().filter(|_| self.entries.is_empty()).map_or(0, |(_, height)| *height)
     }
 
-    /// The lowest key that is left.
+    /// Returns the lowest key that has not been visited.
     fn key(&self) -> Option<&'a K> {
         let of_nodes =
             || self.nodes.iter().rev().find_map(|(node, _)| node.starting_at(Bound::Unbounded).first());
         self.entries.first().or_else(of_nodes).map(|(key, _)| key)
     }
 
-    /// Takes the next entry, or else opens the next node.
+    /// Returns the next entry of the current leaf. If there is none, expands the next node and returns None.
     fn step(&mut self) -> Option<&'a (K, V)> {
         if let Some((entry, rest)) = self.entries.split_first() {
             self.entries = rest;

@@ -4,12 +4,12 @@ use std::ops::Bound;
 
 use super::slots::{Slots, WIDTH};
 
-/// Cloning shares the entries.
+/// A tree node. Clones share its entries.
 #[derive(Debug, Clone)]
 pub(super) enum Node<K, V> {
     Leaf(Slots<K, V>),
-    /// Each child has a lower bound: no key in the child is below it, and all keys in the previous child are.
-    /// The bound of the first child is ignored, because that child holds all keys below the other bounds.
+    /// Each child is stored under a lower bound. The child's keys are at least that bound, and the previous
+    /// child's keys are below it. The first child's bound is ignored.
     Branch(Slots<K, Node<K, V>>),
 }
 
@@ -24,7 +24,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Whether both are clones of the same node.
+    /// Returns whether both are clones of the same node.
     pub(super) fn is_shared_with(&self, other: &Self) -> bool {
         match (self, other) {
             (Node::Leaf(one), Node::Leaf(other)) => one.is_shared_with(other),
@@ -33,7 +33,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// The lower bound under which the parent stores this node.
+    /// Returns the lower bound under which the parent stores this node.
     pub(super) fn bound(&self) -> Option<K> {
         match self {
             Node::Leaf(records) => records.first().map(|(key, _)| key.clone()),
@@ -41,7 +41,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// The first entry within a lower bound, and the rest of its leaf.
+    /// Returns the entries from `bound` to the end of the leaf that holds the first of them.
     pub(super) fn starting_at(&self, bound: Bound<&K>) -> &[(K, V)] {
         match (self, bound) {
             (Node::Leaf(records), Bound::Unbounded) => records,
@@ -58,7 +58,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// The last entry within an upper bound, and those before it in its leaf.
+    /// Finds the last entry within `bound`, and returns its leaf up to and including that entry.
     pub(super) fn ending_at(&self, bound: Bound<&K>) -> &[(K, V)] {
         match (self, bound) {
             (Node::Leaf(records), Bound::Unbounded) => records,
@@ -112,8 +112,9 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
-/// Makes room for a new key of a full leaf by using a neighbour, and returns the child that takes the key. Ids of the
-/// same millisecond arrive in random order. Splits alone would leave their leaves a third empty for good.
+/// Makes room for `key` in a full leaf by moving entries to a sibling. Returns the index of the child that
+/// takes the key. Ids from the same millisecond arrive in random order, so splitting alone would leave leaves
+/// a third empty.
 fn shift_to_neighbour<K: Ord + Clone, V: Clone>(
     children: &mut [(K, Node<K, V>)],
     at: usize,
@@ -151,7 +152,7 @@ fn child_of_bound<K: Ord, C>(children: &Slots<K, C>, bound: Bound<&K>) -> Option
     }
 }
 
-/// A node with its lower bound, as its parent stores it.
+/// Pairs a node with the lower bound under which its parent stores it.
 fn with_bound<K: Ord + Clone, V: Clone>(node: Node<K, V>) -> SplitOff<K, V> {
     Some((node.bound()?, node))
 }

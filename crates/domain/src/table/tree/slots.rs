@@ -1,10 +1,10 @@
-//! The sorted entries of one node, in one allocation with their reference count. A search in a large tree spends
-//! its time on cache misses, and a separate vector would add one on each level.
+//! A tree node's sorted entries, stored inline next to the reference count. Lookups in a large tree are
+//! dominated by cache misses, and a separate `Vec` would add a miss per level.
 
 use std::ops::Deref;
 
 use arrayvec::ArrayVec;
-// Without weak references, testing whether a node is shared is a plain load.
+// This `Arc` has no weak references, so checking whether a node is shared is a plain load.
 use triomphe::{Arc, UniqueArc};
 
 /// Maximum number of entries in a node.
@@ -42,14 +42,14 @@ impl<K: Ord, V> Slots<K, V> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The position of a key, or else the position where it must be inserted.
+    /// Returns `Ok` with the key's position, or `Err` with the position at which to insert it.
     #[inline]
     pub(super) fn find(&self, key: &K) -> Result<usize, usize> {
         let at = count_while(self, |other| other < key);
         if self.get(at).is_some_and(|(other, _)| other == key) { Ok(at) } else { Err(at) }
     }
 
-    /// The number of entries below a key, and with `or_equal` also the entry that has it.
+    /// Counts the entries whose key is less than `key`, or at most `key` if `or_equal` is set.
     pub(super) fn count_below(&self, key: &K, or_equal: bool) -> usize {
         match self.find(key) {
             Ok(at) => at + usize::from(or_equal),
@@ -57,7 +57,8 @@ impl<K: Ord, V> Slots<K, V> {
         }
     }
 
-    /// In a branch, the only child that can contain a key. The first child also takes keys below all bounds.
+    /// Returns the index of the branch's child that covers `key`. The first child also covers keys below all
+    /// bounds.
     #[inline]
     pub(super) fn child(&self, key: &K) -> usize {
         count_while(&self[1..], |first| first <= key)
@@ -81,8 +82,8 @@ impl<K: Clone, V: Clone> Slots<K, V> {
 
     /// Inserts an entry. If the node is full, splits it and returns the right part.
     ///
-    /// It is split where the new entry goes, if that is near the end. Keys that arrive in order therefore leave
-    /// full nodes behind. Splitting in the middle would leave each of these nodes half empty for good.
+    /// If the insert position is near the end, the node is split there, so that ascending keys leave full
+    /// nodes behind. Splitting in the middle would leave those nodes half empty permanently.
     pub(super) fn put(&mut self, at: usize, entry: (K, V)) -> Option<Self> {
         if at == WIDTH {
             return Some([entry].into_iter().collect());
@@ -102,8 +103,8 @@ impl<K: Clone, V: Clone> Slots<K, V> {
     }
 }
 
-/// The number of entries at the front whose keys pass a test. In a large tree, nearly each probe misses the
-/// cache. A binary search waits for five misses in a row. Here the processor can wait for several at once.
+/// Counts the leading entries whose keys pass `test`. Scans linearly, so the CPU can overlap the cache
+/// misses. A binary search would wait for five misses in a row.
 #[inline]
 fn count_while<K, V>(entries: &[(K, V)], test: impl Fn(&K) -> bool) -> usize {
     // Most new keys are greater than all others.
