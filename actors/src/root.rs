@@ -44,7 +44,7 @@ pub struct ActorDependencies {
 
 impl std::fmt::Debug for ActorDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Parts").field("runner", &self.runner).finish_non_exhaustive()
+        f.debug_struct("ActorDependencies").field("runner", &self.runner).finish_non_exhaustive()
     }
 }
 

@@ -57,7 +57,10 @@ pub fn describe() {
         Unit::Seconds,
         "On the leader: time until a member has answered a heartbeat"
     );
-    describe_counter!(REFUSED_PROPOSALS, "Commands refused because a node proposed them in another's name");
+    describe_counter!(
+        REFUSED_PROPOSALS,
+        "Forwarded commands that were refused because their sender lacked the right"
+    );
     counter!(REFUSED_PROPOSALS).increment(0);
     describe_gauge!(
         DISK_FREE,

@@ -81,7 +81,7 @@ pub struct HeartbeatReceiver {
 
 impl std::fmt::Debug for HeartbeatReceiver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").field("leads", &self.current().is_some()).finish()
+        f.debug_struct("HeartbeatReceiver").field("leads", &self.current().is_some()).finish()
     }
 }
 

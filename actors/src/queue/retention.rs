@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use domain::settings::RETENTION_HOURS;
-use domain::{ArtifactKey, ClusterState, Command, ExpireArtifacts, RunId, Timestamp};
+use domain::{ArtifactKey, ClusterState, Command, ExpireArtifacts, Reply, RunId, Timestamp};
 use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,9 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         for (what, count, retention_hours, command) in deletions.into_iter().filter(|deletion| deletion.1 > 0)
         {
             match stop.run_until_cancelled(queue.replica.propose(command)).await {
+                Some(Ok(Reply::Refused(why))) => {
+                    tracing::warn!(%why, count, "retention could not delete {what}")
+                }
                 Some(Ok(_)) => tracing::info!(count, retention_hours, "retention deleted {what}"),
                 Some(Err(error)) => {
                     tracing::warn!(%error, count, "retention may not have deleted {what}; trying again")

@@ -26,8 +26,8 @@ use faults::Point;
 
 /// The longest sleep. A change of the system clock takes effect within this time.
 const MAX_SLEEP: Duration = Duration::from_secs(20);
-/// Maximum number of missed schedule times to step through while looking for the latest.
-const MAX_MISSED: usize = 100_000;
+/// More than any change of the clocks in a time zone.
+const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct DueSchedule {
@@ -177,8 +177,11 @@ fn missed_and_next_times(
     let stamp = |time: DateTime<Tz>| Timestamp(time.timestamp_millis() as u64);
     let mut missed = None;
     if last < now {
-        missed =
-            cron.iter_after(at(last)?).take(MAX_MISSED).map(stamp).take_while(|time| *time <= now).last();
+        // The backward search only skips a long outage. The time itself comes from the forward search that also
+        // finds `coming`, so that both agree when the clocks change.
+        let previous = cron.find_previous_occurrence(&at(now)?, false).map_or(now, stamp);
+        let from = last.max(Timestamp(previous.0.saturating_sub(DAY_MILLIS)));
+        missed = cron.iter_after(at(from)?).map(stamp).take_while(|time| *time <= now).last();
     }
     let coming = cron.find_next_occurrence(&at(now.max(last))?, false).ok().map(stamp);
     Some((missed, coming))
@@ -189,6 +192,13 @@ mod tests {
     use super::*;
 
     const HOUR: u64 = 3600 * 1000;
+
+    #[test]
+    fn latest_time_is_due_after_an_outage_of_years() {
+        let now = Timestamp(20_000 * HOUR + 1000);
+        let due = missed_and_next_times("*/5 * * * *", "", Timestamp(HOUR), now);
+        assert_eq!(due, Some((Some(Timestamp(20_000 * HOUR)), Some(Timestamp(20_000 * HOUR + HOUR / 12)))));
+    }
 
     #[test]
     fn only_the_last_missed_time_is_due_and_only_once() {

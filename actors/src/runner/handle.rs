@@ -191,7 +191,11 @@ impl Runners {
     /// Returns when the cleanup is complete. The attempts' results are not reported.
     pub async fn end_all(&self) {
         self.context.deadline.send_replace(Some(Instant::now()));
+        // The pause between rounds keeps a cleanup that always fails from using a whole processor.
+        let mut rounds = tokio::time::interval(POLL_INTERVAL);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            rounds.tick().await;
             match self.context.work.survivors().await {
                 Ok(survivors) if survivors.is_empty() => break,
                 Ok(survivors) => {
@@ -199,7 +203,7 @@ impl Runners {
                         self.context.work.clean(attempt, fence).await;
                     }
                 }
-                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(_) => {}
             }
         }
         self.context.work.tidy(0).await;

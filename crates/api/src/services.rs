@@ -123,6 +123,12 @@ impl Api {
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
 
+    /// Returns how long finished runs are kept. If nodes differ, the longest time applies.
+    #[must_use]
+    pub fn retention_hours(&self) -> u64 {
+        self.store.state().largest_setting(&settings::RETENTION_HOURS).max(self.queue.retention_hours)
+    }
+
     pub(crate) fn max_open_jobs(&self) -> u32 {
         let agreed = self.store.state().agreed_setting(&settings::MAX_OPEN_JOBS);
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)

@@ -57,7 +57,8 @@ impl FakeExecutor {
         if !spec.lease.holds() {
             return Err(Error::NoLease);
         }
-        symlink_mounts(spec).map_err(|error| Error::Machine { action: "link a file", why: error.to_string() })?;
+        symlink_mounts(spec)
+            .map_err(|error| Error::Machine { action: "link a file", why: error.to_string() })?;
         let mut child = Command::new(&self.init)
             .arg("run")
             .arg(&spec.control_dir)

@@ -90,7 +90,11 @@ impl JobSecrets {
     }
 }
 
-fn limits_allow_run(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
+fn limits_allow_run(
+    SecretLimits { refs, events, workflows }: &SecretLimits,
+    event: &Event,
+    path: &str,
+) -> bool {
     event.matches_refs(refs)
         && (events.is_empty() || events.contains(&event.kind))
         && (workflows.is_empty()

@@ -123,7 +123,11 @@ impl<'a> Git<'a> {
         self.run_accepting(args, &[0, 1]).await
     }
 
-    async fn run_accepting<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
+    async fn run_accepting<S: AsRef<OsStr>>(
+        &self,
+        args: &[S],
+        codes: &[i32],
+    ) -> Result<(bool, Vec<u8>), Error> {
         let action = subcommand(args);
         let ended = tokio::time::timeout(self.deadline, run_to_end(&mut self.command(args), &action)).await;
         let (status, stdout, stderr) = ended

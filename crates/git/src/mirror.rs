@@ -200,9 +200,9 @@ impl Mirrors {
         if self.resolve(&dir, commit).await.is_some() {
             // The commit may have been fetched with other credentials, so ask the server whether these may
             // read it. If the server is unreachable, access is allowed.
-            let access = self.check_access(&ActionRepository { url, trust }, commit).await;
-            if let Err(refused @ Error::NoSuchCommit { .. }) = access {
-                return Err(refused);
+            match self.check_access(&ActionRepository { url, trust }, commit).await {
+                Err(error) if is_access_denied(&error) => return Err(error),
+                _ => {}
             }
         } else {
             self.init(&dir).await?;
@@ -450,4 +450,32 @@ fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
     (bytes > MAX_WORKFLOWS_BYTES).then(|| {
         format!("the workflow files have {bytes} bytes together, the limit is {MAX_WORKFLOWS_BYTES}")
     })
+}
+
+/// Whether the server answered and refused, as opposed to being unreachable.
+fn is_access_denied(error: &Error) -> bool {
+    match error {
+        Error::NoSuchCommit { .. } => true,
+        Error::Failed { stderr, .. } => {
+            ["returned error: 403", "Permission denied"].iter().any(|text| stderr.contains(text))
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_is_told_from_an_outage() {
+        let failed = |stderr: &str| Error::Failed { action: "ls-remote".into(), stderr: stderr.to_owned() };
+        assert!(is_access_denied(&failed(
+            "fatal: unable to access 'x': The requested URL returned error: 403"
+        )));
+        assert!(is_access_denied(&failed("git@x: Permission denied (publickey).")));
+        assert!(!is_access_denied(&failed(
+            "fatal: unable to access 'x': The requested URL returned error: 503"
+        )));
+    }
 }

@@ -16,7 +16,11 @@ use super::Error;
 use super::git::Git;
 
 /// Lists the paths of all files in a commit.
-pub(super) async fn tracked_paths(mirror: &Path, commit: &str, timeout: Duration) -> Result<Vec<PathBuf>, Error> {
+pub(super) async fn tracked_paths(
+    mirror: &Path,
+    commit: &str,
+    timeout: Duration,
+) -> Result<Vec<PathBuf>, Error> {
     let listed = Git::new(mirror, timeout).run(&["ls-tree", "-r", "-z", "--name-only", commit]).await?;
     let paths = listed.split(|byte| *byte == 0).filter(|path| !path.is_empty());
     Ok(paths.map(|path| PathBuf::from(OsStr::from_bytes(path))).collect())

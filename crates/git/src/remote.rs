@@ -115,7 +115,8 @@ impl Remote {
             "ClearAllForwardings=yes".to_owned(),
             "LogLevel=ERROR".to_owned(),
         ];
-        let options: Vec<String> = options.iter().map(|option| format!("-o{}", shell_quote(option))).collect();
+        let options: Vec<String> =
+            options.iter().map(|option| format!("-o{}", shell_quote(option))).collect();
         self.env.push(("GIT_SSH_COMMAND".to_owned(), format!("ssh -F /dev/null {}", options.join(" "))));
         self._key = key;
         Ok(())

@@ -128,7 +128,9 @@ mod tests {
             (0..number).map(path).collect()
         };
         assert!(parse_submodules(&entries(MAX_SUBMODULES)).is_ok_and(|all| all.len() == MAX_SUBMODULES));
-        assert!(parse_submodules(&entries(58_000)).is_err_and(|why| why.contains("more than 500 submodules")));
+        assert!(
+            parse_submodules(&entries(58_000)).is_err_and(|why| why.contains("more than 500 submodules"))
+        );
     }
 
     /// Row 23 of docs/internals/bad-input.md: CVE-2018-11235 (names), CVE-2018-17456 (a leading `-`), CVE-2024-32002 (`.git` on the way).

@@ -161,7 +161,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("troupe-forward-{}", std::process::id()));
         std::fs::create_dir_all(&dir)?;
         std::fs::write(dir.join(FORWARDS), format!("nonsense\n{port} {at}\n"))?;
-        let refused = begin(&dir);
+        let refused = start(&dir);
         std::fs::remove_dir_all(&dir)?;
         assert!(refused.len() == 2 && refused[1].starts_with(&format!("localhost:{port} ")), "{refused:?}");
 

@@ -90,7 +90,8 @@ impl Job {
         } else {
             return Ok(());
         };
-        (run_state.deadline, run_state.stopping) = (self.shared.deadline_after(self.plan.grace_ms.max(1)), true);
+        (run_state.deadline, run_state.stopping) =
+            (self.shared.deadline_after(self.plan.grace_ms.max(1)), true);
         self.spool.append(0, FrameKind::Stopping { outcome })
     }
 

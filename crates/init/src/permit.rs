@@ -28,7 +28,8 @@ impl Permit {
     #[must_use]
     pub fn encode(&self) -> [u8; BYTES] {
         let mut bytes = [0; BYTES];
-        let words = [self.until_ms, self.paused_ms, self.until_ms ^ self.paused_ms.rotate_left(32) ^ CHECKSUM_SEED];
+        let words =
+            [self.until_ms, self.paused_ms, self.until_ms ^ self.paused_ms.rotate_left(32) ^ CHECKSUM_SEED];
         for (place, word) in bytes.chunks_exact_mut(8).zip(words) {
             place.copy_from_slice(&word.to_le_bytes());
         }

@@ -111,7 +111,10 @@ fn map_entries<'a>(name: &str, matrix: &'a Object) -> Result<Vec<&'a Object>, Ma
 /// Returns the indexes of the combinations that remain after `exclude`, or an empty list if the matrix has no
 /// variables. Works on indexes because there may be far more combinations before exclusion than the limit
 /// allows.
-fn indexes_after_exclude(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Vec<usize>, MatrixError> {
+fn indexes_after_exclude(
+    vectors: &[(&str, &[Value])],
+    excluded: &[&Object],
+) -> Result<Vec<usize>, MatrixError> {
     if vectors.is_empty() {
         return Ok(Vec::new());
     }

@@ -189,6 +189,7 @@ fn probable_mistakes_are_warnings() {
     for (text, wanted) in [
         (job("if: ${{ github.ref }} == 'refs/heads/never'"), format!("5:9: {always}")),
         (job("if: |\n      ${{ github.ref == 'x' }}"), format!("5:9: {always}")),
+        (job("if: ' ${{ github.ref }}'"), format!("5:9: {always} a line break or a space")),
         (with_step("run: x\nif: a ${{ github.ref }}"), format!("7:13: {always}")),
         (job("timeout-minutes: 14400"), "5:22: timeout-minutes is 14400; the limit is 10080, so".to_owned()),
         (

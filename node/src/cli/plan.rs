@@ -68,7 +68,8 @@ pub fn expand(
     let facts = RunFacts { repository, run_number: 1, variables, ..RunFacts::default() };
     let changed = || changed.clone();
     let occasion = ExpansionInput { event, only_path: "", facts: &facts, files, changed: &changed };
-    let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut current_run_factory()).pop();
+    let run =
+        workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut current_run_factory()).pop();
     run.ok_or_else(|| {
         let why = workflow::read(bytes).0.and_then(|workflow| workflow::skip_reason(&workflow, &occasion));
         why.unwrap_or_default()
@@ -144,9 +145,9 @@ fn print_plan(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, 
     if json {
         let jobs: Vec<_> = rows
             .iter()
-            .map(|(job, needs, labels, group, describe_outcome)| {
+            .map(|(job, needs, labels, group, plan)| {
                 json!({ "key": job.key, "name": job.name, "needs": needs, "group": group, "labels": labels,
-                    "plan": describe_outcome, "may_fail": job.may_fail,
+                    "plan": plan, "may_fail": job.may_fail,
                     "contexts": serde_json::from_str::<Value>(&job.contexts).unwrap_or(Value::Null) })
             })
             .collect();
@@ -156,9 +157,9 @@ fn print_plan(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, 
         )?;
         return Ok(0);
     }
-    let rows = rows.into_iter().map(|(job, needs, labels, _, describe_outcome)| {
+    let rows = rows.into_iter().map(|(job, needs, labels, _, plan)| {
         let labels = table::or_dash(Some(&labels.join(",")));
-        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, describe_outcome]
+        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, plan]
     });
     table::print(&["job", "needs", "runs_on", "plan"], rows)?;
     Ok(0)

@@ -29,7 +29,8 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
     writeln!(out, "{}", colour::paint_heading(lines.next().unwrap_or_default().trim_end()))?;
     for (index, mut line) in lines.enumerate() {
         // Add colours after the layout is done, because escape codes would count towards the column width.
-        if let Some(cell) = state_column.and_then(|column| last_cell_range(&line, rows.get(index)?.get(..=column)?))
+        if let Some(cell) =
+            state_column.and_then(|column| last_cell_range(&line, rows.get(index)?.get(..=column)?))
         {
             line.replace_range(cell.clone(), &colour::paint_state(&line[cell]));
         }

@@ -82,7 +82,7 @@ pub enum Error {
         /// The setting's name, as `section.key`.
         field: &'static str,
         found: String,
-        expected: &'static str,
+        expected: String,
     },
     /// The node's attributes, taints or devices are invalid. `table` is the TOML table that has the mistake.
     #[error("configuration: [{table}]: {why}")]
@@ -138,8 +138,8 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), Error> {
-        let invalid = |field, found: &dyn std::fmt::Display, expected| {
-            Err(Error::Invalid { field, found: found.to_string(), expected })
+        let invalid = |field, found: &dyn std::fmt::Display, expected: &str| {
+            Err(Error::Invalid { field, found: found.to_string(), expected: expected.to_owned() })
         };
         if self.node.name.parse::<domain::NodeName>().is_err() {
             return invalid("node.name", &self.node.name, "1 to 63 characters of a-z, 0-9 and -");
@@ -179,7 +179,7 @@ impl Config {
         }
         for (field, number, from, to) in self.ranges() {
             if !(from..=to).contains(&number) {
-                return invalid(field, &number, sections::range_text(field));
+                return invalid(field, &number, &format!("{from} to {to}"));
             }
         }
         if ![1, 3, 5, 7].contains(&self.cluster.max_voters) {

@@ -391,28 +391,3 @@ impl Default for Log {
         Self { access: false, format: LogFormat::Text, level: "info".to_owned() }
     }
 }
-
-/// Returns a numeric setting's allowed range as text, for error messages.
-pub(super) fn range_text(field: &str) -> &'static str {
-    match field {
-        "node.slots" => "0 to 1024",
-        "storage.copy_timeout_ms" => "100 to 1800000",
-        "artifacts.repository_mib" | "runner.disk_budget_mib" | "runner.disk_low_mib" => "0 to 16777216",
-        "cluster.bootstrap_expect" | "storage.replicas" => "1 to 7",
-        "cluster.dead_after_ms" => "1000 to 604800000",
-        "http.max_body_bytes" | "http.max_hook_bytes" => "1024 to 67108864",
-        "http.header_timeout_ms" | "raft.heartbeat_ms" => "10 to 60000",
-        "http.body_timeout_ms" => "10 to 600000",
-        "raft.min_free_mib" => "1 to 1048576",
-        "raft.log_segment_mib" => "1 to 1024",
-        "raft.propose_timeout_ms" => "100 to 600000",
-        "queue.max_open_jobs" => "1 to 10000000",
-        "queue.retention_hours" => "1 to 876000",
-        "runner.pull_after_seconds" => "0 to 31536000",
-        "runner.pids" => "16 to 1000000",
-        "runner.grace_ms" | "leases.node_ms" => "100 to 600000",
-        "caches.repository_mib" | "caches.cache_mib" | "artifacts.artifact_mib" => "1 to 16777216",
-        "runner.max_log_bytes" => "1024 to 1099511627776",
-        _ => "1 to 1000000",
-    }
-}

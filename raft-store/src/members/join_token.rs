@@ -25,7 +25,7 @@ pub struct JoinTicket {
 /// Debug output must not contain the secret.
 impl fmt::Debug for JoinTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ticket").field("addrs", &self.addrs).finish_non_exhaustive()
+        f.debug_struct("JoinTicket").field("addrs", &self.addrs).finish_non_exhaustive()
     }
 }
 

@@ -79,7 +79,8 @@ mod tests {
                 },
             )
         };
-        let found = recovery_target(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
+        let found =
+            recovery_target(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
         assert_eq!(found.term, 4);
         found.last.map(|last| last.index)
     }

@@ -46,7 +46,10 @@ enum SendOutcome {
         /// True if the status did not report the run as started, so the start may still have to be reported.
         waits: bool,
     },
-    Retry { failure: Failure, why: String },
+    Retry {
+        failure: Failure,
+        why: String,
+    },
 }
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {

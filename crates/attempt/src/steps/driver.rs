@@ -160,7 +160,7 @@ impl StepDriver {
                 Some(ReplayEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
                 Some(ReplayEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
                 None => {
-                    let why = "the journal was written by a later release of this node and cannot be read";
+                    let why = "the replay log was written by a later release of this node and cannot be read";
                     self.mismatch.get_or_insert_with(|| why.to_owned());
                 }
             },

@@ -23,8 +23,11 @@ impl DockerExecutor {
 impl Engine {
     async fn remove_all(&self) -> Result<Vec<String>, Error> {
         let mut removed_objects = Vec::new();
-        let options =
-            query::ListContainersOptions { all: true, filters: Some(self.node_label_filter()), ..Default::default() };
+        let options = query::ListContainersOptions {
+            all: true,
+            filters: Some(self.node_label_filter()),
+            ..Default::default()
+        };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         for id in all.map_err(|e| request_error("list containers", &e))?.into_iter().filter_map(|c| c.id) {
             let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };

@@ -109,8 +109,10 @@ impl Engine {
             }
             present.insert(image.id);
         }
-        let volumes =
-            self.docker.list_volumes(Some(query::ListVolumesOptions { filters: Some(self.node_label_filter()) })).await;
+        let volumes = self
+            .docker
+            .list_volumes(Some(query::ListVolumesOptions { filters: Some(self.node_label_filter()) }))
+            .await;
         for volume in volumes.map_err(|e| request_error("list volumes", &e))?.volumes.unwrap_or_default() {
             self.ledger.add(Kind::Volume, &volume.name, []);
             present.insert(volume.name);

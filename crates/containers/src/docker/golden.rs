@@ -43,9 +43,15 @@ fn container_labels_match_the_first_release() {
 #[test]
 fn engine_names_match_the_first_release() {
     let attempt = attempt();
-    assert_eq!(lifecycle::container_name(attempt, &ContainerRole::Job), "troupe-01MA3M635FBJY7S96667M2C5MV.0-1");
+    assert_eq!(
+        lifecycle::container_name(attempt, &ContainerRole::Job),
+        "troupe-01MA3M635FBJY7S96667M2C5MV.0-1"
+    );
     let service = ContainerRole::Service("db".to_owned());
-    assert_eq!(lifecycle::container_name(attempt, &service), "troupe-01MA3M635FBJY7S96667M2C5MV.0-1-service-db");
+    assert_eq!(
+        lifecycle::container_name(attempt, &service),
+        "troupe-01MA3M635FBJY7S96667M2C5MV.0-1-service-db"
+    );
     assert_eq!(slot_network(NODE, 0), "troupe-36f33b88493ae2b8-slot-0");
     let repo = RepoId(attempt.job.run.0);
     assert_eq!(body::volume(NODE, repo, "data"), "troupe-36f33b88493ae2b8-01MA3M635FBJY7S96667M2C5MV-data");

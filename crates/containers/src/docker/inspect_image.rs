@@ -24,7 +24,8 @@ impl Engine {
         let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let created = self.docker.create_container(Some(options), self.inspection_container_body(&question.0)).await;
+        let created =
+            self.docker.create_container(Some(options), self.inspection_container_body(&question.0)).await;
         created.map_err(|e| start_error("create a container to look at its files", &e))?;
         let about = query::ContainerArchiveInfoOptions { path: path.to_owned() };
         let found = self.docker.get_container_archive_info(&name, Some(about)).await;

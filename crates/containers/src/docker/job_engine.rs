@@ -95,7 +95,11 @@ impl Engine {
 
     /// Makes this process's user the owner of `directories`, so that it can delete what the engine's
     /// containers wrote there.
-    pub(super) async fn reclaim_ownership(&self, id: &ContainerId, directories: &[&str]) -> Result<(), Error> {
+    pub(super) async fn reclaim_ownership(
+        &self,
+        id: &ContainerId,
+        directories: &[&str],
+    ) -> Result<(), Error> {
         let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
         if user.is_root() {
             return Ok(());

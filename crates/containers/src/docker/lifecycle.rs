@@ -144,8 +144,11 @@ impl Engine {
     }
 
     pub(super) async fn list_containers(&self) -> Result<Vec<ListedContainer>, Error> {
-        let options =
-            query::ListContainersOptions { all: true, filters: Some(self.node_label_filter()), ..Default::default() };
+        let options = query::ListContainersOptions {
+            all: true,
+            filters: Some(self.node_label_filter()),
+            ..Default::default()
+        };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         let all = all.map_err(|e| request_error("list containers", &e))?;
         Ok(all.into_iter().filter_map(parse_container).collect())

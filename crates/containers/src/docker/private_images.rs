@@ -9,6 +9,9 @@ use std::sync::{Mutex, PoisonError};
 
 use super::line_file;
 
+/// Saved in place of ids that could not be read, so that they still count as private after a restart.
+const ALL_IMAGES: &str = "*";
+
 #[derive(Debug)]
 pub(super) struct PrivateImages {
     file: Option<PathBuf>,
@@ -18,9 +21,6 @@ pub(super) struct PrivateImages {
 #[derive(Debug, Default)]
 struct Ids {
     private: BTreeSet<String>,
-    /// Set if the file could not be read. Every image then counts as private until it is pulled without
-    /// credentials.
-    is_unreadable: bool,
     /// Images that were pulled without credentials since this process started.
     public: BTreeSet<String>,
 }
@@ -28,18 +28,16 @@ struct Ids {
 impl PrivateImages {
     /// Loads the ids from `file`. Without a file, they are kept only in memory.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
-        let read = line_file::read(file.as_deref());
-        if let Err(error) = &read {
+        let saved = line_file::read(file.as_deref()).unwrap_or_else(|error| {
             tracing::warn!(%error, ?file, "cannot read which images were pulled with credentials; all are pulled again");
-        }
-        let is_unreadable = read.is_err();
-        let private = read.unwrap_or_default().into_iter().collect();
-        Self { file, ids: Mutex::new(Ids { private, is_unreadable, ..Ids::default() }) }
+            vec![ALL_IMAGES.to_owned()]
+        });
+        Self { file, ids: Mutex::new(Ids { private: saved.into_iter().collect(), ..Ids::default() }) }
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
         let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
-        ids.private.contains(id) || ids.is_unreadable && !ids.public.contains(id)
+        ids.private.contains(id) || ids.private.contains(ALL_IMAGES) && !ids.public.contains(id)
     }
 
     /// Records that an image was pulled with credentials.
@@ -85,6 +83,16 @@ mod tests {
         let unread = PrivateImages::open(Some(dir.path().to_owned()));
         unread.remove("sha256:a");
         assert!(unread.has("sha256:b") && !unread.has("sha256:a"));
+        Ok(())
+    }
+
+    #[test]
+    fn images_of_a_damaged_file_stay_private_after_it_is_replaced() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("private-images");
+        std::fs::write(&file, b"sha256:a\n\xff")?;
+        PrivateImages::open(Some(file.clone())).add("sha256:b".to_owned());
+        assert!(PrivateImages::open(Some(file)).has("sha256:a"));
         Ok(())
     }
 }

@@ -97,7 +97,10 @@ impl Engine {
         let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
         let mut body = body::sidecar_container(spec, self.node, &self.init, network, argv)?;
         if part == ContainerRole::Engine {
-            job_engine::grant_engine_rights(body.host_config.get_or_insert_default(), &self.engine_capabilities);
+            job_engine::grant_engine_rights(
+                body.host_config.get_or_insert_default(),
+                &self.engine_capabilities,
+            );
         }
         let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, body).await?;
         let output = match (attach, ran) {

@@ -25,7 +25,8 @@ pub(super) async fn read_from_export(docker: &Docker, id: &str) -> Result<Vec<St
 fn read_triggers(archive: impl Read) -> io::Result<Vec<String>> {
     let mut found: Option<Vec<String>> = None;
     for entry in tar::Archive::new(archive).entries()? {
-        let Ok(json) = serde_json::from_reader::<_, Value>(io::BufReader::new(entry?.take(MAX_IMAGE_CONFIG_BYTES)))
+        let Ok(json) =
+            serde_json::from_reader::<_, Value>(io::BufReader::new(entry?.take(MAX_IMAGE_CONFIG_BYTES)))
         else {
             continue;
         };

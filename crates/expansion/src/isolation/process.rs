@@ -78,9 +78,10 @@ impl TaskSession {
         let ((outcome, status), errors) = tokio::join!(exchange, read_stderr_start(errors));
         let (crash, error) = match outcome {
             Ok(Ok(outcome)) => return outcome,
-            Ok(Err(error)) => {
-                (classify_crash(status.as_ref().ok().filter(|_| child_exited_by_itself(&error)), &errors), error)
-            }
+            Ok(Err(error)) => (
+                classify_crash(status.as_ref().ok().filter(|_| child_exited_by_itself(&error)), &errors),
+                error,
+            ),
             Err(elapsed) => (Crash::Time, elapsed.into()),
         };
         let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use pointer::Object;
-use server::{MAX_BATCH_OBJECTS, Link, Server};
+use server::{Link, MAX_BATCH_OBJECTS, Server};
 use store::ObjectCache;
 use tokio_util::sync::CancellationToken;
 
@@ -94,7 +94,9 @@ pub(super) async fn fill(
         let fetched =
             download_and_write(tree, &server, &store, Arc::new(wanted)).await.map_err(
                 |error| match error {
-                    Error::LargeFiles { why } => refused(why + &credential_scope_hint(&owner, &from.url, scope)),
+                    Error::LargeFiles { why } => {
+                        refused(why + &credential_scope_hint(&owner, &from.url, scope))
+                    }
                     other => other,
                 },
             )?;

@@ -118,8 +118,7 @@ impl ProblemScanner {
         let found = self.matchers[stream].read(line.strip_suffix(b"\r").unwrap_or(line));
         self.spent += began.elapsed();
         self.skip_line(stream);
-        found
-            .map(|found| Annotation { file: self.workspace_path(&found.file).unwrap_or_default(), ..found })
+        found.map(|found| Annotation { file: self.workspace_path(&found.file).unwrap_or_default(), ..found })
     }
 
     /// Matches a final unterminated line, then resets the matchers' state for the next step.

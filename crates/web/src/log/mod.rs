@@ -35,7 +35,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
     let queries = &visit.queries_with(has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
-        let hours = visit.api.queue.retention_hours;
+        let hours = visit.api.retention_hours();
         return Err(Problem::not_found("job", &format!("{id}; finished runs are kept for {hours} hours")));
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };

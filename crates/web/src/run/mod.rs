@@ -37,7 +37,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let missing = || {
         Problem::not_found(
             "run",
-            &format!("{id}; finished runs are kept for {} hours", visit.api.queue.retention_hours),
+            &format!("{id}; finished runs are kept for {} hours", visit.api.retention_hours()),
         )
     };
     let run = queries.run(id).ok_or_else(missing)?;

@@ -118,7 +118,12 @@ pub(super) fn compile_uses(
         let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
         let version = super::versions::behaviour_version(what, git_ref);
         let (used, ignored) = built_in::input_names(what);
-        warn_about_unknown_input(&with, &Vec::from_iter(used.split(' ').chain(ignored.split(' '))), action.at, diags);
+        warn_about_unknown_input(
+            &with,
+            &Vec::from_iter(used.split(' ').chain(ignored.split(' '))),
+            action.at,
+            diags,
+        );
         super::versions::add_defaults(what, git_ref, &mut with);
         // Never fall back to the published artifact actions of version 3 or older. They need a service that
         // nodes do not provide.

@@ -80,12 +80,9 @@ impl Expression {
         else {
             return None;
         };
-        let is_place = |part: &&str| {
-            let number = part.strip_prefix('{');
-            number
-                .is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
-        };
-        let around: String = format.split('}').filter(|part| !is_place(part)).collect();
+        let placeholders = (0..arguments.len() - 1).map(|index| format!("{{{index}}}"));
+        let around =
+            placeholders.fold(format.to_string(), |text, placeholder| text.replace(&placeholder, ""));
         // The result is empty if the format string consists only of placeholders.
         Some(around).filter(|around| !around.is_empty())
     }

@@ -28,15 +28,14 @@ const SUCCESS: &str = "success()";
 const SURROUNDING_TEXT_HINT: &str =
     "there is text outside ${{ }}; put the whole condition inside, or leave ${{ }} out";
 /// The hint for a condition in a YAML block scalar, which ends with a line break.
-const TRAILING_NEWLINE_HINT: &str =
-    "there is a line break or a space after ${{ }}; write it on one line, or use |- instead of |";
+const WHITE_SPACE_HINT: &str =
+    "there is a line break or a space next to ${{ }}; write it on one line, or use |- instead of |";
 
 pub(super) fn condition(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Option<Condition> {
     let written = match &template.content {
         Content::Expression(expression) => {
             if let Some(around) = expression.surrounding_text() {
-                let why =
-                    if around.trim().is_empty() { TRAILING_NEWLINE_HINT } else { SURROUNDING_TEXT_HINT };
+                let why = if around.trim().is_empty() { WHITE_SPACE_HINT } else { SURROUNDING_TEXT_HINT };
                 diags.warn(template.at, format!("this condition is always true: {why}"));
             }
             expression.text().to_owned()

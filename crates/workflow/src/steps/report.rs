@@ -14,11 +14,19 @@ pub enum StepNotice {
         step: u16,
     },
     /// The step has started in the background. [`StepNotice::Started`] follows just before its output.
-    Detached { step: u16 },
+    Detached {
+        step: u16,
+    },
     /// The script that is about to run, with its expressions evaluated.
-    Script { step: u16, text: String },
+    Script {
+        step: u16,
+        text: String,
+    },
     /// The step's evaluated display name. It is not truncated, so that secrets in it can be masked.
-    Named { step: u16, name: String },
+    Named {
+        step: u16,
+        name: String,
+    },
     /// A line for the step's log.
     Message {
         step: u16,
@@ -26,7 +34,10 @@ pub enum StepNotice {
         words: String,
     },
     /// The step's summary, in Markdown.
-    Summary { step: u16, text: Vec<u8> },
+    Summary {
+        step: u16,
+        text: Vec<u8>,
+    },
     Finished {
         step: u16,
         /// The exit code, if the process exited normally.

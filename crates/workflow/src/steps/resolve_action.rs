@@ -21,7 +21,11 @@ impl StepSequencer {
         self.lookup_result = Some((step, found));
     }
 
-    pub(super) fn resolve_action(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<ActionResolution, String> {
+    pub(super) fn resolve_action(
+        &mut self,
+        step: &StepSpec,
+        e: &Evaluator<'_>,
+    ) -> Result<ActionResolution, String> {
         let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
         let (mut lack, mut inputs) = ("", &Variables::new());
         if let Action::Native { what, with, .. } = &step.action {

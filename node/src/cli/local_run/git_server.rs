@@ -50,7 +50,9 @@ async fn serve(listener: TcpListener, repository: PathBuf, path: String) {
 
 /// Serves one connection. Closes it without a response unless the client requests the secret path.
 async fn answer(mut stream: TcpStream, repository: PathBuf, path: String) {
-    let Ok(Ok(line)) = tokio::time::timeout(REQUEST_TIMEOUT, read_pkt_line(&mut stream)).await else { return };
+    let Ok(Ok(line)) = tokio::time::timeout(REQUEST_TIMEOUT, read_pkt_line(&mut stream)).await else {
+        return;
+    };
     let Some(version) = parse_request(&line, &path) else { return };
     let upload = Command::new("git")
         .args(["-c", "core.hooksPath=/dev/null", "upload-pack", "--strict"])

@@ -157,13 +157,14 @@ impl Leftovers {
         let end = Instant::now() + CLEANUP_TIMEOUT;
         let mut empty_checks = 0;
         loop {
-            let tried = match tokio::time::timeout_at(end, self.remove_docker_objects(&mut empty_checks)).await {
-                // Remove the directory last: a later cleanup needs its node id to find the containers. This
-                // step has no timeout, because deleting a large build is slow.
-                Ok(Ok(())) => self.remove_directory().await,
-                Ok(failed) => failed,
-                Err(_) => Err(format!("timed out after {} s", CLEANUP_TIMEOUT.as_secs())),
-            };
+            let tried =
+                match tokio::time::timeout_at(end, self.remove_docker_objects(&mut empty_checks)).await {
+                    // Remove the directory last: a later cleanup needs its node id to find the containers. This
+                    // step has no timeout, because deleting a large build is slow.
+                    Ok(Ok(())) => self.remove_directory().await,
+                    Ok(failed) => failed,
+                    Err(_) => Err(format!("timed out after {} s", CLEANUP_TIMEOUT.as_secs())),
+                };
             let Err(why) = tried else { return Ok(()) };
             if Instant::now() + CLEANUP_RETRY_DELAY >= end {
                 return Err(Error::CleanupFailed { node: self.node, dir: self.dir.clone(), why });

@@ -227,7 +227,7 @@ async fn run_workflow(
         Ok::<_, Failure>((wait_for_run(node, delivery).await?, git_server))
     };
     // Keep the git server alive until the run ends, because jobs fetch their sources from it.
-    let (id, _port) = tokio::select! {
+    let (id, _git_server) = tokio::select! {
         created = created => created?,
         () = interrupts.wait_for(1) => return Ok(None),
     };

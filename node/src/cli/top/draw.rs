@@ -100,8 +100,11 @@ fn column_widths(list: &PaneContent, mut space: u16) -> Vec<u16> {
             break;
         }
         let widest = list.rows.iter().map(|row| row[index].width()).fold(name.len(), usize::max);
-        let width =
-            if index + 1 == list.columns.len() { space } else { space.min(widest.min(MAX_COLUMN_WIDTH) as u16) };
+        let width = if index + 1 == list.columns.len() {
+            space
+        } else {
+            space.min(widest.min(MAX_COLUMN_WIDTH) as u16)
+        };
         widths.push(width);
         space = (space - width).saturating_sub(COLUMN_GAP);
     }
