@@ -20,7 +20,7 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut changes = vault.changes();
     loop {
-        let (state, keys) = (replica.state(), vault.ids());
+        let (state, keys) = (replica.state(), vault.key_ids());
         let has_settings = state.announced_settings.get(&node) == Some(&settings);
         let announcements = [
             ("keys for secrets", state.keys_of(node) == &*keys, Command::from(AnnounceKeys { node, keys })),

@@ -40,7 +40,7 @@ pub fn child(shelf: Arc<dyn BulkService>, incoming: mpsc::Receiver<Link>, option
             loop {
                 tokio::select! {
                     () = stop.cancelled() => return Ok(()),
-                    never = faults::near(Point::Bulk) => match never {},
+                    never = faults::poll_faults_at(Point::Bulk) => match never {},
                     Some(_) = connections.join_next() => {}
                     link = incoming.recv() => match link {
                         Some(link) if connections.len() < options.connections => {

@@ -86,7 +86,7 @@ pub fn is_first_key_common(state: &ClusterState, node: NodeId, own: &[KeyId]) ->
 
 /// Returns the repositories that have a secret whose key is on fewer than half of the members.
 #[must_use]
-pub fn stranded_secrets(state: &ClusterState) -> BTreeSet<&str> {
+pub fn repos_with_rare_keys(state: &ClusterState) -> BTreeSet<&str> {
     let mut holders = BTreeMap::<KeyId, usize>::new();
     for key in state.secret_keys.iter().flat_map(|(_, keys)| keys.iter()) {
         *holders.entry(*key).or_default() += 1;

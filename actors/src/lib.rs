@@ -17,4 +17,4 @@ pub mod supervisor;
 
 pub use raft_store::replica;
 
-pub use faults::plant as plant_faults;
+pub use faults::enable_state_machine_bugs as plant_faults;

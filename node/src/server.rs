@@ -234,7 +234,7 @@ impl Server {
             store: store.clone(),
             http: config.http.clone(),
             hook_memory: api::hook_memory_budget(),
-            hook_readers: api::hook_readers(),
+            hook_readers: api::hook_parser_permits(),
             body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),
             storage,
@@ -289,7 +289,7 @@ impl Server {
         let (links, identity, https) = (Arc::clone(&self.links), self.identity.clone(), self.https.clone());
         let store = self.store.clone();
         let collect = move || {
-            store.record_leadership();
+            store.update_leader_gauge();
             telemetry::record_links(&links(), identity.expiry());
             https.iter().for_each(crate::http::tls::record_expiry);
         };
@@ -319,7 +319,7 @@ impl Server {
 
     /// Stops this node's attempts after its removal from the cluster. Waits at most `SHUTDOWN_GRACE`.
     pub async fn end_attempts(&self) {
-        if tokio::time::timeout(SHUTDOWN_GRACE, self.actors.runners().end_all()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_GRACE, self.actors.runners().kill_all_attempts()).await.is_err() {
             tracing::warn!("timed out ending attempts; their containers may still be running");
         }
     }
@@ -412,7 +412,7 @@ fn watch_secret_keys(
     let file = config.secrets.key_file.clone();
     if !file.as_os_str().is_empty() {
         let (vault, reload, stop) = (vault.clone(), Arc::clone(&reload), shutdown.child_token());
-        tasks.spawn(async move { vault.watch(&file, FILE_CHECK_INTERVAL, &reload, &stop).await });
+        tasks.spawn(async move { vault.watch_key_file(&file, FILE_CHECK_INTERVAL, &reload, &stop).await });
     }
     let (vault, store, settings) = (vault.clone(), store.clone(), Arc::new(config.shared_settings()));
     let announce = async move { actors::announce::keep_announced(&vault, settings, &store, node).await };

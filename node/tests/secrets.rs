@@ -188,7 +188,7 @@ async fn the_key_is_rotated_while_the_node_serves() {
     let use_keys = async |lines: &[&str]| {
         std::fs::write(file.path(), lines.join("\n")).unwrap();
         node.reload_files();
-        let ids = Vault::read(file.path()).unwrap().ids();
+        let ids = Vault::read(file.path()).unwrap().key_ids();
         let known = |_: &u64| store.state().secret_keys.iter().any(|(_, keys)| *keys == ids);
         store.applied().wait_for(known).await.unwrap();
         ids

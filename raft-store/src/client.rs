@@ -124,7 +124,7 @@ impl Client {
     }
 
     #[must_use]
-    pub fn standings(&self) -> watch::Receiver<Vec<NodeRaftStatus>> {
+    pub fn node_statuses(&self) -> watch::Receiver<Vec<NodeRaftStatus>> {
         self.standings.clone()
     }
 

@@ -42,7 +42,7 @@ impl Space {
     pub fn allows(self, command: &Command) -> bool {
         match self {
             Self::Enough => true,
-            Self::Low => !command.brings_work(),
+            Self::Low => !command.adds_work(),
             Self::Full => false,
         }
     }

@@ -141,7 +141,7 @@ impl Recovery {
     }
 
     #[must_use]
-    pub fn found(&self) -> &StoredCluster {
+    pub fn stored_cluster(&self) -> &StoredCluster {
         &self.found
     }
 

@@ -368,7 +368,7 @@ impl Store {
 
     /// Returns how often this node, as leader, found that a member had lost acknowledged entries.
     #[must_use]
-    pub fn shortened_logs(&self) -> u64 {
+    pub fn detected_log_losses(&self) -> u64 {
         self.inner.losses.load(Ordering::Relaxed)
     }
 

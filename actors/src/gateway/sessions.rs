@@ -263,7 +263,7 @@ impl SessionManager {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
-                never = faults::near(Point::Sessions) => match never {},
+                never = faults::poll_faults_at(Point::Sessions) => match never {},
                 Some(who) = self.ended.join_next() => {
                     return Err(format!("{} ended", who.unwrap_or("a part of the gateway")).into());
                 }

@@ -37,7 +37,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Decider) => match never {},
+            never = faults::poll_faults_at(Point::Decider) => match never {},
             Some(ended) = rounds.join_next() => {
                 let (repo, is_done): (_, bool) = ended?;
                 busy.remove(&repo);

@@ -29,7 +29,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Dispatcher) => match never {},
+            never = faults::poll_faults_at(Point::Dispatcher) => match never {},
             Some(done) = calls.join_next() => {
                 in_flight.remove(&done?);
             }

@@ -34,7 +34,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Expansions) => match never {},
+            never = faults::poll_faults_at(Point::Expansions) => match never {},
             Some(delivery) = calls.join_next() => {
                 in_flight.remove(&delivery?);
                 continue;

@@ -78,7 +78,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Leases) => match never {},
+            never = faults::poll_faults_at(Point::Leases) => match never {},
             _ = tick.tick() => {}
         }
         let began = Instant::now();

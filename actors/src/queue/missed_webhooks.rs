@@ -122,7 +122,7 @@ async fn resend_missed(
     let token = token.map_err(|error| CheckError::Temporary(error.to_string(), Duration::ZERO))?;
     let repository = name_at_forge(repo, forge);
     let hooks = Hooks { forge, api_url, repository: &repository, token: &token };
-    let Some(list) = hooks.list() else { return Ok(0) };
+    let Some(list) = hooks.list_request() else { return Ok(0) };
     let interval = queue.options.missed_every;
     // The webhook is often added after the repository is registered, so keep checking.
     let none = || {
@@ -134,7 +134,7 @@ async fn resend_missed(
     let (list, _) = fetch(client, &hooks, list).await?;
     let hook = find_own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
     let attempts = fetch_attempts(client, &hooks, hook, check.checked_up_to).await?;
-    let newest = attempts.range().map_or(0, |(_, newest)| newest);
+    let newest = attempts.attempt_id_range().map_or(0, |(_, newest)| newest);
     let missed = attempts.missed();
     if missed.is_empty() {
         check.checked_up_to = newest.max(check.checked_up_to);
@@ -145,7 +145,7 @@ async fn resend_missed(
         missed.iter().filter(|one| check.due.get(&one.event).is_none_or(|due| *due <= now)).collect();
     let mut count = 0;
     for one in due.into_iter().take(MAX_RESENT) {
-        let Some(resend) = hooks.resend(hook, one.attempt) else { continue };
+        let Some(resend) = hooks.resend_request(hook, one.attempt) else { continue };
         let pause =
             Backoff::new(interval / 2, interval * MAX_RESEND_FACTOR).delay(one.tries.saturating_sub(1));
         let pause = match fetch(client, &hooks, resend).await {
@@ -174,11 +174,11 @@ async fn fetch_attempts(
 ) -> Result<DeliveryHistory, CheckError> {
     let (mut attempts, mut page) = (DeliveryHistory::default(), None);
     for _ in 0..MAX_PAGES {
-        let Some(request) = hooks.attempts(hook, page.as_deref()) else { break };
+        let Some(request) = hooks.attempts_request(hook, page.as_deref()) else { break };
         let (body, link) = fetch(client, hooks, request).await?;
-        attempts.read(&body);
+        attempts.add_page(&body);
         page = link.as_deref().and_then(next_page);
-        if page.is_none() || attempts.range().is_none_or(|(oldest, _)| oldest <= settled) {
+        if page.is_none() || attempts.attempt_id_range().is_none_or(|(oldest, _)| oldest <= settled) {
             break;
         }
     }

@@ -136,7 +136,7 @@ impl HeartbeatReceiver {
     /// Returns the nodes that currently get no jobs, with the reasons.
     pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
         let (leases, state) = (self.current().ok_or(Rejection::NotLeader)?, replica.state());
-        Ok(Answer::Absences(leases.with_table(|table, now| table.absences(&state, now))))
+        Ok(Answer::Absences(leases.with_table(|table, now| table.unavailable_nodes(&state, now))))
     }
 
     /// Returns the nodes that have a valid lease. Empty if this node is not the leader.

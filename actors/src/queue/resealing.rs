@@ -62,7 +62,7 @@ async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Res
 
 /// Builds the commands that reseal the next batch of secrets.
 fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut UnreadableSecrets) -> Vec<Command> {
-    let keys = vault.ids();
+    let keys = vault.key_ids();
     let Some(first) = keys.first().copied().filter(|first| state.nodes_without_key(*first).is_empty()) else {
         return Vec::new();
     };
@@ -187,9 +187,9 @@ mod tests {
             target,
         };
         done(&mut state, PutRule { name: "chat".into(), rule });
-        done(&mut state, AnnounceKeys { node: NodeId(1), keys: both.ids() });
+        done(&mut state, AnnounceKeys { node: NodeId(1), keys: both.key_ids() });
         assert_eq!(reseal_commands(&both, &state, &mut unreadable), [], "the other node may not have it");
-        done(&mut state, AnnounceKeys { node: NodeId(2), keys: both.ids() });
+        done(&mut state, AnnounceKeys { node: NodeId(2), keys: both.key_ids() });
         let commands = reseal_commands(&both, &state, &mut unreadable);
         assert_eq!((commands.len(), unreadable.secrets.len()), (6, 1));
         commands.into_iter().for_each(|command| done(&mut state, command));

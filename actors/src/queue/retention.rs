@@ -21,7 +21,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Retention) => match never {},
+            never = faults::poll_faults_at(Point::Retention) => match never {},
             _ = tick.tick() => {}
         }
         let (state, now) = (queue.replica.state(), clock::now());
@@ -53,7 +53,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 /// deleted.
 fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
     let longest = own.max(Duration::from_secs(state.largest_setting(&RETENTION_HOURS).saturating_mul(3600)));
-    (!own.is_zero() && state.may_delete_by(&RETENTION_HOURS)).then_some(longest)
+    (!own.is_zero() && state.is_agreed_for_deletion(&RETENTION_HOURS)).then_some(longest)
 }
 
 fn old_runs(state: &ClusterState, now: Timestamp, keep: Duration) -> Vec<RunId> {

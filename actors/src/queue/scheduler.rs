@@ -105,7 +105,7 @@ impl State {
         self.tasks.spawn(async move {
             let mut applied = queue.replica.applied();
             tokio::select! {
-                never = faults::near(Point::Scheduler) => match never {},
+                never = faults::poll_faults_at(Point::Scheduler) => match never {},
                 changed = applied.wait_for(|index| *index > seen) => drop(changed?),
                 () = queue.leases.changed.notified() => {}
                 () = tokio::time::sleep(queue.options.reconcile) => {}

@@ -149,7 +149,7 @@ impl State {
             let is_same =
                 |other: &Leadership| other.is_me == now.is_me && (!now.is_me || other.term == now.term);
             tokio::select! {
-                never = faults::near(Point::Queue), if is_open => match never {},
+                never = faults::poll_faults_at(Point::Queue), if is_open => match never {},
                 changed = leadership.wait_for(|other| !is_same(other)) => {
                     Ok(Message::Leadership(changed?.clone()))
                 }

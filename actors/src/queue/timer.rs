@@ -101,7 +101,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let wait = wait.max(Duration::from_millis(50));
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Timer) => match never {},
+            never = faults::poll_faults_at(Point::Timer) => match never {},
             effect = wait_for_wakeup(&mut effects) => effect?,
             () = tokio::time::sleep(wait) => {}
         }
@@ -171,7 +171,7 @@ fn missed_and_next_times(
     now: Timestamp,
 ) -> Option<(Option<Timestamp>, Option<Timestamp>)> {
     let zone = if zone.is_empty() { Tz::UTC } else { Tz::from_str(zone).ok()? };
-    let cron = Cron::from_str(&workflow::model::cron(cron)?).ok()?;
+    let cron = Cron::from_str(&workflow::model::normalize_cron(cron)?).ok()?;
     let at =
         |time: Timestamp| Some(DateTime::<Utc>::from_timestamp_millis(time.0 as i64)?.with_timezone(&zone));
     let stamp = |time: DateTime<Tz>| Timestamp(time.timestamp_millis() as u64);
@@ -257,7 +257,7 @@ mod tests {
                 let mut cron = ["0", "0", "*", "*", "*"];
                 cron[at] = &word;
                 let cron = cron.join(" ");
-                if workflow::model::cron(&cron).is_some() {
+                if workflow::model::normalize_cron(&cron).is_some() {
                     read += 1;
                     assert!(
                         matches!(

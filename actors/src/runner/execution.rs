@@ -89,7 +89,7 @@ pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport)
         tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
         reported = report(&context.replica, failure_report(end.clone(), &why)).await;
     }
-    if faults::is(Bug::DoubleReport) {
+    if faults::is_enabled(Bug::DoubleReport) {
         reported = report(&context.replica, end).await;
     }
     match reported {

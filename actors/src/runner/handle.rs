@@ -189,7 +189,7 @@ impl Runners {
 
     /// Kills all attempts and removes all slot networks, after this node has been removed from the cluster.
     /// Returns when the cleanup is complete. The attempts' results are not reported.
-    pub async fn end_all(&self) {
+    pub async fn kill_all_attempts(&self) {
         self.context.deadline.send_replace(Some(Instant::now()));
         // The pause between rounds keeps a cleanup that always fails from using a whole processor.
         let mut rounds = tokio::time::interval(POLL_INTERVAL);

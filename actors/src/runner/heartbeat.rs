@@ -47,7 +47,7 @@ pub(super) async fn run(
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Heart) => match never {},
+            never = faults::poll_faults_at(Point::Heart) => match never {},
             _ = tick.tick() => {}
             // Send a heartbeat to a new leader at once.
             changed = leadership.changed() => changed?,
@@ -129,7 +129,7 @@ fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
         );
         return;
     }
-    let deadline = sent + faults::lease(left);
+    let deadline = sent + faults::perceived_lease(left);
     runners.context.deadline.send_modify(|d| *d = Some(d.map_or(deadline, |d| d.max(deadline))));
 }
 

@@ -46,13 +46,13 @@ struct OldFiles {
 
 pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let every = runners.context.options.reaper.every;
-    let hurry = faults::is(Bug::ReapTheLiving).then_some(Duration::from_secs(2));
+    let hurry = faults::is_enabled(Bug::ReapTheLiving).then_some(Duration::from_secs(2));
     let mut tick = tokio::time::interval(hurry.unwrap_or(every));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Reaper) => match never {},
+            never = faults::poll_faults_at(Point::Reaper) => match never {},
             _ = tick.tick() => {}
         }
         // Until the runners are ready, it is not known which attempts run here.
@@ -87,7 +87,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
     let options = std::sync::Arc::clone(&context.options);
     blocking("remove what attempts have left", move || {
-        options.storage.exclude_used(&state, &mut found.blobs);
+        options.storage.exclude_needed_blobs(&state, &mut found.blobs);
         remove(&options.attempts, &options.storage.parts().blobs, &options.reaper, &found)
     })
     .await
@@ -99,7 +99,7 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
     let context = &runners.context;
     for survivor in left {
         let Survivor { attempt, fence, .. } = survivor;
-        if faults::is(Bug::ReapTheLiving) {
+        if faults::is_enabled(Bug::ReapTheLiving) {
             context.work.clean(*attempt, *fence).await;
         }
         let over = current_job_state(state, context.options.facts.node, *attempt, *fence).is_none();

@@ -345,7 +345,7 @@ impl State {
                 }
             };
             tokio::select! {
-                never = faults::near(Point::Runners) => match never {},
+                never = faults::poll_faults_at(Point::Runners) => match never {},
                 changed = deadline.changed() => changed?,
                 () = run_out => {}
             }

@@ -108,7 +108,7 @@ impl Default for Queue {
 /// these settings before they have the cluster state, or use them with their own credentials. The health
 /// check only compares the values.
 #[must_use]
-pub fn is_only_compared(name: &str) -> bool {
+pub fn is_per_node_setting(name: &str) -> bool {
     name == settings::BUCKET.name
         || ["leases.", "mail.", "raft."].iter().any(|section| name.starts_with(section))
 }

@@ -22,14 +22,14 @@ impl Context<'_> {
         self.api.queries(Some(self.caller))
     }
 
-    /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::change`].
-    pub(crate) async fn change(&self, command: Command) -> Result<Reply, Problem> {
-        self.api.change(self.caller, command).await
+    /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::propose_and_apply`].
+    pub(crate) async fn propose_and_apply(&self, command: Command) -> Result<Reply, Problem> {
+        self.api.propose_and_apply(self.caller, command).await
     }
 
-    /// Like [`Self::change`], for a command that replies `Done`.
+    /// Like [`Self::propose_and_apply`], for a command that replies `Done`.
     pub(crate) async fn commit(&self, command: Command) -> Result<(), Problem> {
-        expect_done(self.change(command).await?)
+        expect_done(self.propose_and_apply(command).await?)
     }
 
     /// Proposes a command without waiting for this node to apply it.

@@ -24,7 +24,7 @@ pub mod surviving;
 
 pub use declaration::{Operation, Raw};
 pub use expansion::clock::now;
-pub use operations::hooks::{WEBHOOKS, hook_memory_budget, hook_readers};
+pub use operations::hooks::{WEBHOOKS, hook_memory_budget, hook_parser_permits};
 pub use operations::runs::new_run;
 pub use problem::{Code, Problem};
 pub use response::Answer;

@@ -97,7 +97,7 @@ impl Request {
 
     /// Makes [`Request::bytes`] take one permit from `budget` for each byte.
     #[must_use]
-    pub fn within(self, budget: &Arc<Semaphore>) -> Self {
+    pub fn with_memory_budget(self, budget: &Arc<Semaphore>) -> Self {
         Self { budget: Some(Arc::clone(budget)), ..self }
     }
 
@@ -317,8 +317,10 @@ mod tests {
     #[tokio::test]
     async fn body_keeps_its_room_until_its_request_is_dropped() {
         let (budget, timeout) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
-        let (mut first, mut second) =
-            (request_with_body(&[b"abc"]).within(&budget), request_with_body(&[b"de"]).within(&budget));
+        let (mut first, mut second) = (
+            request_with_body(&[b"abc"]).with_memory_budget(&budget),
+            request_with_body(&[b"de"]).with_memory_budget(&budget),
+        );
         assert!(first.bytes(8, timeout).await.is_ok());
         assert_eq!(second.bytes(8, timeout).await.map_err(|why| why.code), Err(Code::Unavailable));
         drop(first);

@@ -64,7 +64,7 @@ impl Api {
 
     /// Like [`Self::queries`], but catches up with the leader if `is_present` returns false. The missing
     /// record may have been created through another node a moment ago.
-    pub async fn queries_with(
+    pub async fn queries_catching_up(
         &self,
         caller: &Caller,
         is_present: impl Fn(&Queries) -> bool,
@@ -148,8 +148,8 @@ impl Api {
     }
 
     /// Fails if the other nodes could not decrypt a secret that this node encrypts.
-    pub(crate) fn may_seal(&self) -> Result<(), Problem> {
-        let keys = self.vault.ids();
+    pub(crate) fn check_can_seal(&self) -> Result<(), Problem> {
+        let keys = self.vault.key_ids();
         // Let a node without keys pass: encryption then fails with a more specific message.
         if keys.is_empty() || actors::keys::may_seal(&self.store.state(), self.storage.parts().node, &keys) {
             return Ok(());
@@ -171,7 +171,11 @@ impl Api {
 
     /// Proposes a command and waits until this node has applied it, so that the caller can read its own
     /// write. If the wait times out, the call still succeeds, because the command is committed.
-    pub(crate) async fn change(&self, caller: &Caller, command: Command) -> Result<Reply, Problem> {
+    pub(crate) async fn propose_and_apply(
+        &self,
+        caller: &Caller,
+        command: Command,
+    ) -> Result<Reply, Problem> {
         let committed = self.store.on_behalf_of(&caller.bearer).propose(command).await?;
         let mut applied = self.store.applied();
         let seen = applied.wait_for(|index| *index >= committed.index);
@@ -186,7 +190,7 @@ impl Api {
 
     /// Asks the leader which nodes currently get no jobs. Returns no nodes if the leader does not answer; the
     /// replicated state is enough to explain most waits.
-    pub async fn absences(&self) -> UnavailableNodes {
+    pub async fn unavailable_nodes(&self) -> UnavailableNodes {
         let Some(leader) = self.store.live_leader() else { return UnavailableNodes::new() };
         let call = async {
             let _permit = ABSENCE_PERMITS.acquire().await;
@@ -200,7 +204,8 @@ impl Api {
 
     /// Explains what a job waits for. Returns `None` if the job does not exist.
     pub async fn explain_job(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
-        let absences = if queries.is_queued(id) { self.absences().await } else { UnavailableNodes::new() };
+        let absences =
+            if queries.is_queued(id) { self.unavailable_nodes().await } else { UnavailableNodes::new() };
         queries.scan(move |queries| queries.why_view(id, now(), absences)).await
     }
 }

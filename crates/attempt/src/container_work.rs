@@ -160,7 +160,13 @@ async fn contents(node: &NodeServices) -> Option<NodeContents> {
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
     let (state, mirrors) = (node.replica.state(), node.mirrors.clone());
     let sources = spawn_blocking(move || {
-        state.repos.iter().map(|(id, _)| *id).filter(|id| mirrors.has(*id)).take(MAX_CONTENTS).collect()
+        state
+            .repos
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(|id| mirrors.has_mirror(*id))
+            .take(MAX_CONTENTS)
+            .collect()
     });
     Some(NodeContents { images, sources: sources.await.ok()? })
 }

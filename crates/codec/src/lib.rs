@@ -6,7 +6,7 @@
 
 /// The newest format version that this build reads and writes.
 pub use domain::FORMAT as VERSION;
-use domain::{ClusterState, FIRST_FORMAT, JobId, in_version, limits, write_format};
+use domain::{ClusterState, FIRST_FORMAT, JobId, limits, with_format_version, write_in_lowest_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -66,7 +66,7 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
 /// Fails if the value cannot be serialised. `bytes` may then end with a partly encoded value.
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), Error> {
     let before = bytes.len();
-    write_format(|version| {
+    write_in_lowest_format(|version| {
         bytes.truncate(before);
         bytes.push(version);
         bincode::serde::encode_into_std_write(value, &mut *bytes, config())
@@ -77,7 +77,7 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), E
 
 /// Returns the number of bytes that [`encode`] produces for a value.
 pub fn encoded_len<T: Serialize>(value: &T) -> Result<u64, Error> {
-    write_format(|_| {
+    write_in_lowest_format(|_| {
         let mut counter = Counter(1);
         bincode::serde::encode_into_std_write(value, &mut counter, config()).map(|_| counter.0)
     })
@@ -120,7 +120,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Erro
     if !(FIRST_FORMAT..=VERSION).contains(version) {
         return Err(Error::Version { what, found: *version });
     }
-    let (value, used) = in_version(*version, || bincode::serde::decode_from_slice(rest, config()))
+    let (value, used) = with_format_version(*version, || bincode::serde::decode_from_slice(rest, config()))
         .map_err(|e| Error::Malformed { what, why: e.to_string() })?;
     match rest.len() - used {
         0 => Ok(value),

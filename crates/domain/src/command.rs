@@ -87,7 +87,7 @@ macro_rules! commands {
 
             /// Returns whether the command adds new work. Other commands only continue or end accepted work.
             #[must_use]
-            pub fn brings_work(&self) -> bool {
+            pub fn adds_work(&self) -> bool {
                 match self { $(Self::$name(_) => $name::ADDS_WORK,)* }
             }
 

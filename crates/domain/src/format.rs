@@ -62,7 +62,7 @@ thread_local! {
 }
 
 /// Runs `work`, which reads or writes records, with the thread's format version set to `version`.
-pub fn in_version<R>(version: u8, work: impl FnOnce() -> R) -> R {
+pub fn with_format_version<R>(version: u8, work: impl FnOnce() -> R) -> R {
     struct RestoreVersion(u8);
     impl Drop for RestoreVersion {
         fn drop(&mut self) {
@@ -77,11 +77,11 @@ pub fn in_version<R>(version: u8, work: impl FnOnce() -> R) -> R {
 ///
 /// Calls `write` with a guessed version, and again if the record turns out to need a different version. The
 /// output of the earlier call must then be discarded. Other errors from `write` are returned.
-pub fn write_format<R, E>(mut write: impl FnMut(u8) -> Result<R, E>) -> Result<R, E> {
+pub fn write_in_lowest_format<R, E>(mut write: impl FnMut(u8) -> Result<R, E>) -> Result<R, E> {
     let mut version = LAST_WRITTEN.get();
     loop {
         let around = NEEDED.replace(FIRST_FORMAT);
-        let written = in_version(version, || write(version));
+        let written = with_format_version(version, || write(version));
         let needed = NEEDED.replace(around);
         // An unrelated error stops the write early, so `needed` may be too low. Do not retry then.
         if needed == version || needed < version && written.is_err() {

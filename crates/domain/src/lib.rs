@@ -35,7 +35,7 @@ pub use authorization::{Denial, Requester};
 pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChange};
 pub use command::{Command, Entry};
 pub use effect::Effect;
-pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, in_version, write_format};
+pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, with_format_version, write_in_lowest_format};
 pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
     RepoName, RunId, RunKey, Timestamp, TokenId,

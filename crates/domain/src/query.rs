@@ -18,7 +18,7 @@ pub struct JobCounts {
 impl ClusterState {
     /// Returns the attempts that a node should be running. The flag is true if the attempt was cancelled or
     /// preempted and must stop.
-    pub fn holdings(&self, node: NodeId) -> impl Iterator<Item = (HeldAttempt, bool)> {
+    pub fn expected_attempts(&self, node: NodeId) -> impl Iterator<Item = (HeldAttempt, bool)> {
         self.held_jobs(node).map(|(job, record)| {
             (
                 HeldAttempt { job, number: record.attempts, fence: record.fence },
@@ -47,7 +47,7 @@ impl ClusterState {
     }
 
     /// Returns the job, followed by its enclosing groups from the innermost to the outermost.
-    pub(crate) fn with_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
+    pub(crate) fn job_and_enclosing_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
         std::iter::successors(Some(id), |id| self.jobs.get(id)?.group.map(|index| JobId { index, ..*id }))
     }
 

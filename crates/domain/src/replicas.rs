@@ -43,12 +43,12 @@ impl<'a> ReplicaPolicy<'a> {
     }
 
     #[must_use]
-    pub fn are_enough(&self, places: &[CopyLocation]) -> bool {
+    pub fn has_enough_copies(&self, places: &[CopyLocation]) -> bool {
         let staying = self.holders(places).filter(|node| !node.drain).count();
         places.contains(&CopyLocation::Bucket) || self.survives_node_loss(places) && staying >= self.staying
     }
 
-    /// Like [`ReplicaPolicy::are_enough`], but also counts copies on draining nodes.
+    /// Like [`ReplicaPolicy::has_enough_copies`], but also counts copies on draining nodes.
     #[must_use]
     pub fn survives_node_loss(&self, places: &[CopyLocation]) -> bool {
         places.contains(&CopyLocation::Bucket) || self.holders(places).count() >= self.live.max(1)
@@ -68,12 +68,12 @@ impl<'a> ReplicaPolicy<'a> {
 
     /// Returns the node whose copy is needed least. Returns None if no copy can be spared.
     #[must_use]
-    pub fn surplus(&self, digest: &Digest, places: &[CopyLocation]) -> Option<NodeId> {
+    pub fn node_with_spare_copy(&self, digest: &Digest, places: &[CopyLocation]) -> Option<NodeId> {
         let holders = places.iter().filter_map(|place| self.state.live_node(*place));
         let spare = holders.filter_map(|(id, node)| {
             let others: Vec<_> =
                 places.iter().copied().filter(|place| *place != CopyLocation::Node(id)).collect();
-            self.are_enough(&others).then(|| (self.rank(digest, id, node, &others), id))
+            self.has_enough_copies(&others).then(|| (self.rank(digest, id, node, &others), id))
         });
         spare.max().map(|(_, id)| id)
     }

@@ -81,7 +81,7 @@ impl TrustLevel {
             cause.map_or(Self::OutsideEvent, |cause| cause.clamp(Self::OutsideEvent, of_ref))
         } else if event.sender == DEPENDABOT && !event.kind.builds_default_branch() {
             Self::Fork
-        } else if event.kind.is_outside() {
+        } else if event.kind.can_come_from_outsiders() {
             Self::OutsideEvent
         } else if event.kind.builds_pull_request() {
             // A merged pull request builds its base, but the workflow may still check out the head branch.
@@ -138,7 +138,7 @@ impl EventKind {
     /// Returns whether someone without push access can cause this kind of event. Among events that build the
     /// default branch, these are the kinds to which GitHub gives read-only caches.
     #[must_use]
-    pub fn is_outside(self) -> bool {
+    pub fn can_come_from_outsiders(self) -> bool {
         match self {
             Self::PullRequestReview | Self::PullRequestReviewComment => true,
             Self::Schedule

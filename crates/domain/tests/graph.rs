@@ -95,7 +95,7 @@ fn a_cancelled_run_ends_when_its_running_job_says_so() {
     cluster.place(id(0));
     cluster.done(domain::CancelRun { run: RUN, force: false });
     assert_eq!(cluster.states(9), [JobState::Placed, JobState::Finished(Outcome::Cancelled)]);
-    assert_eq!(cluster.state.holdings(NODE).map(|(_, cancel)| cancel).collect::<Vec<_>>(), [true]);
+    assert_eq!(cluster.state.expected_attempts(NODE).map(|(_, cancel)| cancel).collect::<Vec<_>>(), [true]);
     assert_eq!(cluster.outcome(9), None);
     cluster.finish(id(0), Outcome::Cancelled);
     assert_eq!(cluster.outcome(9), Some(Outcome::Cancelled));

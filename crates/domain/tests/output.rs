@@ -92,7 +92,7 @@ fn job_that_waits_for_copies_takes_no_slot() {
     let mut cluster = running(&["a"]);
     let PutArtifact { attempt, fence, node, .. } = upload(&cluster, job(1, 0), "", 1);
     cluster.done(FreeSlot { attempt, fence, node });
-    assert_eq!((cluster.state.used(NODE).1, cluster.state.holdings(NODE).count()), (1, 2));
+    assert_eq!((cluster.state.used(NODE).1, cluster.state.expected_attempts(NODE).count()), (1, 2));
     cluster.finish(job(1, 0), Outcome::Lost);
     cluster.start(job(1, 0));
     assert_eq!(cluster.state.used(NODE).1, 2);
@@ -105,8 +105,11 @@ fn copies_go_to_another_zone_and_spread_evenly() {
     let chosen: Vec<_> = (0..200).map(|n| replicas.candidates(&[n; 32], &at(&[1]))[0].0).collect();
     let count = |node| chosen.iter().filter(|chosen| **chosen == node).count();
     assert!(count(3) > 75 && count(4) > 75 && count(2) == 0, "{chosen:?}");
-    assert!((0..200).all(|n| matches!(replicas.surplus(&[n; 32], &at(&[1, 2, 3])), Some(NodeId(1 | 2)))));
-    assert_eq!(replicas.surplus(&[0; 32], &at(&[1, 2])), None);
+    assert!(
+        (0..200)
+            .all(|n| matches!(replicas.node_with_spare_copy(&[n; 32], &at(&[1, 2, 3])), Some(NodeId(1 | 2))))
+    );
+    assert_eq!(replicas.node_with_spare_copy(&[0; 32], &at(&[1, 2])), None);
 }
 
 #[test]

@@ -33,7 +33,8 @@ fn value_is_kept_until_all_voters_have_another() {
             (Some(720), 720)
         );
         assert!(
-            state.deviates(NodeId(node), &RETENTION_HOURS) && !state.deviates(NodeId(3), &RETENTION_HOURS)
+            state.differs_from_agreed(NodeId(node), &RETENTION_HOURS)
+                && !state.differs_from_agreed(NodeId(3), &RETENTION_HOURS)
         );
     }
     let [difference] = &cluster.state.differing_settings()[..] else { panic!("one setting differs") };
@@ -60,7 +61,7 @@ fn longer_retention_of_one_node_holds_deletions_back_at_once() {
 #[test]
 fn nothing_may_be_deleted_before_the_voters_have_agreed() {
     for hours in [&[][..], &[1, 1], &[720, 1, 720]] {
-        assert!(!with_hours(hours).state.may_delete_by(&RETENTION_HOURS), "{hours:?}");
+        assert!(!with_hours(hours).state.is_agreed_for_deletion(&RETENTION_HOURS), "{hours:?}");
     }
     // One difference does not hold up the other settings.
     assert_eq!(with_hours(&[720, 1, 720]).state.agreed_setting(&COMMITS_ONLY), Some(true));
@@ -78,5 +79,5 @@ fn only_member_follows_its_own_configuration() {
     }
     let state = &cluster.state;
     assert_eq!((state.agreed_setting(&RETENTION_HOURS), state.largest_setting(&RETENTION_HOURS)), (None, 0));
-    assert!(state.may_delete_by(&RETENTION_HOURS) && state.differing_settings().is_empty());
+    assert!(state.is_agreed_for_deletion(&RETENTION_HOURS) && state.differing_settings().is_empty());
 }

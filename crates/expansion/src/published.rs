@@ -37,7 +37,7 @@ pub fn shared_repositories(
 impl ActionRules {
     /// Returns these rules with the cluster-wide settings applied over the node's own configuration.
     #[must_use]
-    pub fn in_force(&self, state: &ClusterState) -> Self {
+    pub fn with_cluster_settings(&self, state: &ClusterState) -> Self {
         Self {
             allowed: state.agreed_setting(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
             commits_only: state.agreed_setting(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),

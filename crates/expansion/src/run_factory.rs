@@ -15,7 +15,7 @@ pub struct RunFactory {
     pub release: Release,
 }
 
-impl workflow::Mint for RunFactory {
+impl workflow::RunIdsAndEncoding for RunFactory {
     fn run_id(&mut self) -> RunId {
         // Make each id greater than the last. A delivery's runs are created within the same millisecond, and
         // their numeric ids must still differ.

@@ -77,21 +77,21 @@ pub enum Bug {
 }
 
 /// Enables the requested state machine bugs. Call this before the first log entry is applied.
-pub fn plant() {
+pub fn enable_state_machine_bugs() {
     #[cfg(feature = "test-faults")]
-    domain::plant_bugs(is(Bug::NoFenceCheck), is(Bug::DoubleReport));
+    domain::plant_bugs(is_enabled(Bug::NoFenceCheck), is_enabled(Bug::DoubleReport));
     #[cfg(feature = "test-faults")]
-    domain::plant_divergence(is(Bug::DivergingState));
+    domain::plant_divergence(is_enabled(Bug::DivergingState));
 }
 
 /// Returns the remaining lease time unchanged, or 20 times as much with [`Bug::LeaseTooLong`].
-pub fn lease(left: Duration) -> Duration {
-    if is(Bug::LeaseTooLong) { left * 20 } else { left }
+pub fn perceived_lease(left: Duration) -> Duration {
+    if is_enabled(Bug::LeaseTooLong) { left * 20 } else { left }
 }
 
 /// With [`Bug::ExhaustMemory`], allocates until the process ends.
 pub fn exhaust_memory() {
-    if is(Bug::ExhaustMemory) {
+    if is_enabled(Bug::ExhaustMemory) {
         // Stop at 2 GiB, so that the test fails without harming the machine if no memory limit applies.
         let blocks: Vec<_> = (0..128).map(|_| vec![1_u8; 16 << 20]).collect();
         black_box(blocks);
@@ -103,15 +103,15 @@ pub fn overflow_stack() {
     fn recurse(depth: u64) -> u64 {
         if black_box(true) { black_box(recurse(depth + 1)) + 1 } else { depth }
     }
-    if is(Bug::OverflowStack) {
+    if is_enabled(Bug::OverflowStack) {
         black_box(recurse(0));
     }
 }
 
 #[cfg(not(feature = "test-faults"))]
-pub use none::{at, is, near};
+pub use none::{at, is_enabled, poll_faults_at};
 #[cfg(feature = "test-faults")]
-pub use planted::{at, is, near};
+pub use planted::{at, is_enabled, poll_faults_at};
 
 #[cfg(not(feature = "test-faults"))]
 mod none {
@@ -120,7 +120,7 @@ mod none {
 
     use super::{Bug, Point};
 
-    pub const fn is(_: Bug) -> bool {
+    pub const fn is_enabled(_: Bug) -> bool {
         false
     }
 
@@ -128,7 +128,7 @@ mod none {
         ready(())
     }
 
-    pub fn near(_: Point) -> Pending<Infallible> {
+    pub fn poll_faults_at(_: Point) -> Pending<Infallible> {
         pending()
     }
 }
@@ -244,7 +244,7 @@ mod planted {
         std::process::abort()
     }
 
-    pub fn is(bug: Bug) -> bool {
+    pub fn is_enabled(bug: Bug) -> bool {
         find_fault(|_, fault| (fault == Fault::Bug(bug)).then_some(())).is_some()
     }
 
@@ -280,7 +280,7 @@ mod planted {
     }
 
     /// Polls for faults at `point` and never returns. Meant as one branch of an actor's `select!`.
-    pub async fn near(point: Point) -> Infallible {
+    pub async fn poll_faults_at(point: Point) -> Infallible {
         if std::env::var_os(VARIABLE).is_none() {
             return std::future::pending().await;
         }

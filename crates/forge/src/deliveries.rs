@@ -49,7 +49,7 @@ const MAX_TOTAL_PAYLOAD_BYTES: usize = 16 << 20;
 impl Deliveries {
     /// Summarizes `no_runs` in one line. Returns None if every part of the webhook became a delivery.
     #[must_use]
-    pub fn reason(&self) -> Option<String> {
+    pub fn no_run_summary(&self) -> Option<String> {
         let shown: Vec<&str> = self.no_runs.iter().take(MAX_REASONS).map(String::as_str).collect();
         let more = self.no_runs.len() - shown.len();
         match (shown.is_empty(), more) {

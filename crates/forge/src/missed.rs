@@ -29,14 +29,14 @@ pub struct Hooks<'a> {
 impl Hooks<'_> {
     /// Builds the request that lists the repository's webhooks. None if the forge has no such API.
     #[must_use]
-    pub fn list(&self) -> Option<Request> {
+    pub fn list_request(&self) -> Option<Request> {
         self.hooks_url().map(|base| self.request("GET", format!("{base}?per_page=100")))
     }
 
     /// Builds the request that lists a webhook's delivery attempts. `page` is None for the latest attempts,
     /// or the result of [`next_page`] for older ones.
     #[must_use]
-    pub fn attempts(&self, hook: u64, page: Option<&str>) -> Option<Request> {
+    pub fn attempts_request(&self, hook: u64, page: Option<&str>) -> Option<Request> {
         let last = match self.forge {
             Forge::GitLab => "events?per_page=20",
             _ => "deliveries?per_page=100",
@@ -47,7 +47,7 @@ impl Hooks<'_> {
 
     /// Builds the request that makes the forge resend a delivery.
     #[must_use]
-    pub fn resend(&self, hook: u64, attempt: u64) -> Option<Request> {
+    pub fn resend_request(&self, hook: u64, attempt: u64) -> Option<Request> {
         let what = match self.forge {
             Forge::GitLab => format!("events/{attempt}/resend"),
             _ => format!("deliveries/{attempt}/attempts"),
@@ -141,7 +141,7 @@ pub struct DeliveryHistory(BTreeMap<String, Vec<(u64, u16)>>);
 
 impl DeliveryHistory {
     /// Adds the attempts from one page of the forge's response.
-    pub fn read(&mut self, page: &[u8]) {
+    pub fn add_page(&mut self, page: &[u8]) {
         for attempt in parse_object_list::<DeliveryAttempt>(page) {
             let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
             let event = attempt.event().unwrap_or_else(|| id.to_string());
@@ -151,7 +151,7 @@ impl DeliveryHistory {
 
     /// Returns the ids of the oldest and the newest attempt.
     #[must_use]
-    pub fn range(&self) -> Option<(u64, u64)> {
+    pub fn attempt_id_range(&self) -> Option<(u64, u64)> {
         let ids = || self.0.values().flatten().map(|(id, _)| *id);
         Some((ids().min()?, ids().max()?))
     }
@@ -218,8 +218,8 @@ mod tests {
         ]"#;
         let found = |pages: &[&[u8]]| {
             let mut attempts = DeliveryHistory::default();
-            pages.iter().for_each(|page| attempts.read(page));
-            let range = attempts.range();
+            pages.iter().for_each(|page| attempts.add_page(page));
+            let range = attempts.attempt_id_range();
             let missed = attempts.missed().into_iter().map(|one| (one.attempt, one.tries));
             (range, missed.collect::<Vec<_>>())
         };

@@ -13,7 +13,7 @@ fn told(forge: Forge, event: &str, body: &Value) -> Result<(String, String, Stri
     let told = sent(forge, event, body)?.deliveries();
     let [one] = &told.all[..] else { panic!("{forge:?} {event}: {told:?}") };
     let action = payload(&one.event)["action"].as_str().unwrap_or_default().to_owned();
-    assert_eq!((told.reason(), one.event.from_fork), (None, false), "{forge:?} {event}");
+    assert_eq!((told.no_run_summary(), one.event.from_fork), (None, false), "{forge:?} {event}");
     Ok((one.event.kind.as_str().to_owned(), action, one.event.git_ref.clone(), one.event.commit.clone()))
 }
 
@@ -81,7 +81,7 @@ fn events_that_github_does_not_run_workflows_for_are_answered_with_the_reason() 
     ] {
         let told = sent(Forge::GitHub, event, &hub(body))?.deliveries();
         assert!(told.all.is_empty() && told.implied.is_empty(), "{event}: {told:?}");
-        assert!(told.reason().is_some_and(|why| why.contains(reason)), "{event}: {told:?}");
+        assert!(told.no_run_summary().is_some_and(|why| why.contains(reason)), "{event}: {told:?}");
     }
     Ok(())
 }

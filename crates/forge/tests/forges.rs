@@ -178,7 +178,7 @@ fn pull_requests_of_every_forge_are_parsed() -> Result<(), WebhookError> {
         };
         let delivered = received.deliveries();
         let kept = &delivered.all[0].event;
-        assert_eq!((delivered.all.len(), delivered.reason()), (1, None), "{forge:?}");
+        assert_eq!((delivered.all.len(), delivered.no_run_summary()), (1, None), "{forge:?}");
         assert_eq!(
             (&*kept.git_ref, &*kept.base_ref, &*kept.commit),
             (fetched, "refs/heads/main", commit),
@@ -315,7 +315,7 @@ fn pings_and_events_that_start_nothing_are_answered() -> Result<(), WebhookError
     ] {
         let told = sent(forge, event, &body)?.deliveries();
         assert!(told.all.is_empty(), "{forge:?} {event}");
-        assert!(told.reason().is_some_and(|why| why.contains(reason)), "{forge:?} {event}: {told:?}");
+        assert!(told.no_run_summary().is_some_and(|why| why.contains(reason)), "{forge:?} {event}: {told:?}");
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ fn github(event: &'static str, body: &[u8]) -> BTreeMap<&'static str, String> {
 
 fn event(received: &Webhook) -> domain::Event {
     let mut told = received.deliveries();
-    assert_eq!((told.all.len(), told.reason()), (1, None), "{received:?}");
+    assert_eq!((told.all.len(), told.no_run_summary()), (1, None), "{received:?}");
     told.all.remove(0).event
 }
 
@@ -187,7 +187,7 @@ fn ping_deletion_and_unknown_events_are_answered_with_a_reason() -> Result<(), W
         let received = receive(&github(name, body.as_bytes()), body.as_bytes(), SECRET, NOW)?;
         let told = received.deliveries();
         assert!(told.all.is_empty(), "{name}: {told:?}");
-        assert!(told.reason().is_some_and(|why| why.contains(reason)), "{name}: {told:?}");
+        assert!(told.no_run_summary().is_some_and(|why| why.contains(reason)), "{name}: {told:?}");
         assert!(!received.events.is_empty(), "{name}");
     }
     Ok(())

@@ -82,7 +82,10 @@ fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), Web
         assert!(change.commit == SHA || event == "delete", "{forge:?}: {change:?}");
         let told = received.deliveries();
         let is_delete = told.all.first().is_some_and(|one| one.event.kind == domain::EventKind::Delete);
-        assert!(is_delete || told.reason().as_deref() == Some("refs/tags/v1 was deleted"), "{told:?}");
+        assert!(
+            is_delete || told.no_run_summary().as_deref() == Some("refs/tags/v1 was deleted"),
+            "{told:?}"
+        );
         assert_eq!(is_delete, event == "delete");
     }
     Ok(())
@@ -152,7 +155,7 @@ fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> R
     let keys: Vec<&str> = told.all.iter().map(|one| &*one.key).collect();
     assert_eq!(keys, ["bitbucket-data-center:d-1", "bitbucket-data-center#4:d-1"]);
     assert_ne!(told.all[0].digest, told.all[1].digest);
-    let reason = told.reason().expect("three of them start nothing");
+    let reason = told.no_run_summary().expect("three of them start nothing");
     for part in ["refs/heads/-b", "refs/heads/c was deleted", "refs/notes/d is neither"] {
         assert!(reason.contains(part), "{reason}");
     }
@@ -176,7 +179,7 @@ fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> R
     let alone = json!({ "changes": [change("refs/heads/-b", SHA)] });
     assert!(sent(Forge::BitbucketDataCenter, "repo:refs_changed", &alone).is_err());
     let none = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &json!({}))?;
-    assert_eq!(none.deliveries().reason().as_deref(), Some("the push contains no refs"));
+    assert_eq!(none.deliveries().no_run_summary().as_deref(), Some("the push contains no refs"));
     Ok(())
 }
 
@@ -184,7 +187,7 @@ fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> R
 fn many_reasons_are_shown_in_short() -> Result<(), WebhookError> {
     let change = |n: usize| json!({ "refId": format!("refs/heads/{n}"), "fromHash": SHA, "toHash": ZERO });
     let body = json!({ "changes": (0..4000).map(change).collect::<Vec<_>>() });
-    let reason = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &body)?.deliveries().reason();
+    let reason = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &body)?.deliveries().no_run_summary();
     assert!(
         reason.as_deref().is_some_and(|why| why.ends_with("and 3995 more") && why.len() < 500),
         "{reason:?}"

@@ -25,7 +25,7 @@ impl Mirrors {
     /// branch.
     ///
     /// # Errors
-    /// [`Error::BadRef`], or git's failure. The mirror must have `after`: see [`Mirrors::ensure`].
+    /// [`Error::BadRef`], or git's failure. The mirror must have `after`: see [`Mirrors::ensure_commit`].
     pub async fn changed_paths(&self, repo: RepoId, before: &str, after: &str) -> Result<Vec<String>, Error> {
         check_ref(after)?;
         let dir = self.dir(repo);

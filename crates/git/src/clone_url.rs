@@ -215,7 +215,7 @@ impl CloneUrl {
     /// Resolves a URL from `.gitmodules` against this repository's URL. Returns None if the result is not a
     /// valid clone URL.
     #[must_use]
-    pub fn submodule(&self, text: &str) -> Option<Self> {
+    pub fn submodule_url(&self, text: &str) -> Option<Self> {
         Some(self.join(text).ok()?.with_scheme_of(self))
     }
 

@@ -33,7 +33,8 @@ pub use git::Error;
 pub use lfs::LargeFiles;
 pub use merge::MergeResult;
 pub use mirror::{
-    MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, ResolvedRef, Source, is_commit_id,
+    MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, Mirrors, ResolvedRef, Source,
+    is_commit_id,
 };
 pub use staging::Sparse;
 pub use submodule_checkout::Submodules;

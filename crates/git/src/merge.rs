@@ -33,7 +33,7 @@ impl Mirrors {
     /// forge's merge commit at `git_ref` if it merges the same two commits.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure_commit`].
     pub async fn merge(
         &self,
         base: &Source,
@@ -66,7 +66,7 @@ impl Mirrors {
     /// the pull request's head.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure_commit`].
     pub async fn ensure_merge(&self, head: &Source, merge: &Merge) -> Result<(), Error> {
         let dir = self.dir(head.repo);
         let at = |commit: &str| Source { commit: commit.to_owned(), ..head.clone() };
@@ -74,10 +74,10 @@ impl Mirrors {
             return Ok(());
         }
         let [base, other] = header_ids(&merge.object, "parent")[..] else {
-            return self.ensure(&at(&merge.commit)).await.map(drop);
+            return self.ensure_commit(&at(&merge.commit)).await.map(drop);
         };
-        self.ensure(&at(base)).await?;
-        self.ensure(&at(other)).await?;
+        self.ensure_commit(&at(base)).await?;
+        self.ensure_commit(&at(other)).await?;
         if self
             .merged_tree(&dir, base, other)
             .await?
@@ -87,7 +87,7 @@ impl Mirrors {
         }
         // This node's git gives another result than the git that made the merge. If the forge made it, the
         // commit can still be fetched from there.
-        match self.ensure(&at(&merge.commit)).await {
+        match self.ensure_commit(&at(&merge.commit)).await {
             Err(Error::NoSuchCommit { .. }) => Err(Error::Failed {
                 action: "merge-tree".to_owned(),
                 stderr: format!(

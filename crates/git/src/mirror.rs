@@ -22,7 +22,7 @@ pub const MAX_WORKFLOW_BYTES: u64 = 1024 * 1024;
 pub const MAX_WORKFLOW_FILES: usize = 100;
 /// Maximum total size of a commit's workflow files. A small push can contain the same large file under many
 /// names.
-pub const MAX_WORKFLOWS_BYTES: usize = 8 * 1024 * 1024;
+pub const MAX_TOTAL_WORKFLOW_BYTES: usize = 8 * 1024 * 1024;
 
 /// Linux's path length limit. A longer path cannot exist in a checkout.
 const MAX_PATH_BYTES: usize = 4096;
@@ -112,7 +112,7 @@ impl Mirrors {
 
     /// Whether this node has a mirror of the repository. Blocking.
     #[must_use]
-    pub fn has(&self, repo: RepoId) -> bool {
+    pub fn has_mirror(&self, repo: RepoId) -> bool {
         self.dir(repo).join("HEAD").exists()
     }
 
@@ -122,7 +122,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// [`Error::BadRef`], [`Error::NoSuchCommit`], or git's failure, for example because the server is down.
-    pub async fn ensure(&self, source: &Source) -> Result<ResolvedRef, Error> {
+    pub async fn ensure_commit(&self, source: &Source) -> Result<ResolvedRef, Error> {
         for text in [&source.git_ref, &source.commit] {
             if !text.is_empty() {
                 check_ref(text)?;
@@ -147,7 +147,7 @@ impl Mirrors {
     /// after `since`.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure_commit`].
     pub async fn resolve_ref(&self, source: &Source, since: Instant) -> Result<ResolvedRef, Error> {
         let dir = self.dir(source.repo);
         if self.has_fetched(&dir, since)
@@ -155,11 +155,11 @@ impl Mirrors {
         {
             return Ok(point);
         }
-        self.ensure(source).await
+        self.ensure_commit(source).await
     }
 
     /// Fetches all branches and tags, unless the mirror was already fetched after `since`.
-    /// [`Mirrors::ensure`] must have created the mirror.
+    /// [`Mirrors::ensure_commit`] must have created the mirror.
     ///
     /// # Errors
     /// Git's failure.
@@ -182,7 +182,7 @@ impl Mirrors {
     /// from seeing commits fetched with credentials that it may not use.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Mirrors::ensure`].
+    /// Fails in the same cases as [`Mirrors::ensure_commit`].
     pub(super) async fn ensure_submodule(
         &self,
         owner: RepoId,
@@ -231,20 +231,20 @@ impl Mirrors {
     /// Returns the server's default branch as of the last fetch, as a full ref (`refs/heads/main`).
     ///
     /// # Errors
-    /// The mirror cannot be read. [`Mirrors::ensure`] creates it.
+    /// The mirror cannot be read. [`Mirrors::ensure_commit`] creates it.
     pub async fn default_branch(&self, repo: RepoId) -> Result<String, Error> {
         let dir = self.dir(repo);
         let head = Git::new(&dir, self.fetch_timeout).run(&["symbolic-ref", "HEAD"]).await?;
         Ok(String::from_utf8_lossy(&head).trim().to_owned())
     }
 
-    /// Returns the `(path, content)` of each workflow file at a commit that [`Mirrors::ensure`] has fetched,
+    /// Returns the `(path, content)` of each workflow file at a commit that [`Mirrors::ensure_commit`] has fetched,
     /// sorted by name. Uses the first of the four workflow directories that exists. A file over
     /// [`MAX_WORKFLOW_BYTES`] is not read: it is replaced by spaces, one byte over the limit, so that the
     /// parser rejects only that file.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_WORKFLOWS_BYTES`].
+    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_TOTAL_WORKFLOW_BYTES`].
     pub async fn read_workflows(&self, repo: RepoId, commit: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let dir = self.dir(repo);
         let git = Git::new(&dir, self.fetch_timeout);
@@ -277,15 +277,15 @@ impl Mirrors {
         Ok(Vec::new())
     }
 
-    /// Returns the full message of a commit that [`Mirrors::ensure`] has fetched.
-    pub async fn message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
+    /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
+    pub async fn commit_message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
         let dir = self.dir(repo);
         let whole = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", commit]).await?;
         let whole = String::from_utf8_lossy(&whole);
         Ok(whole.split_once("\n\n").map_or_else(String::new, |(_, message)| message.to_owned()))
     }
 
-    /// Reads a file at a commit that [`Mirrors::ensure`] has fetched, following symbolic links to other files
+    /// Reads a file at a commit that [`Mirrors::ensure_commit`] has fetched, following symbolic links to other files
     /// in the repository. Returns None if the file is missing or exceeds the size limit for workflow files.
     pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
         self.read_following_links(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
@@ -447,8 +447,8 @@ fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
     let size =
         |(path, _, size): &(String, String, u64)| path.len() + (*size).min(MAX_WORKFLOW_BYTES + 1) as usize;
     let bytes: usize = files.iter().map(size).sum();
-    (bytes > MAX_WORKFLOWS_BYTES).then(|| {
-        format!("the workflow files have {bytes} bytes together, the limit is {MAX_WORKFLOWS_BYTES}")
+    (bytes > MAX_TOTAL_WORKFLOW_BYTES).then(|| {
+        format!("the workflow files have {bytes} bytes together, the limit is {MAX_TOTAL_WORKFLOW_BYTES}")
     })
 }
 

@@ -9,15 +9,15 @@ use super::git::Git;
 use super::{Error, Mirrors, ResolvedRef, Source};
 
 impl Mirrors {
-    /// Like [`Mirrors::ensure`], but also requires that the commit is reachable from the source's ref. Forges
+    /// Like [`Mirrors::ensure_commit`], but also requires that the commit is reachable from the source's ref. Forges
     /// store the commits of forks in the same repository, so without this check a forged push event could
     /// build a fork's code.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Mirrors::ensure`], and with [`Error::NoSuchCommit`] if the commit is not
+    /// Fails in the same cases as [`Mirrors::ensure_commit`], and with [`Error::NoSuchCommit`] if the commit is not
     /// reachable from the ref.
     pub async fn ensure_on_ref(&self, source: &Source) -> Result<ResolvedRef, Error> {
-        let point = self.ensure(source).await?;
+        let point = self.ensure_commit(source).await?;
         let dir = self.dir(source.repo);
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
@@ -58,7 +58,7 @@ impl Mirrors {
     }
 
     /// Whether `earlier` is in the history of `later`. False if the mirror lacks one of them.
-    pub async fn contains(&self, repo: RepoId, later: &str, earlier: &str) -> bool {
+    pub async fn history_contains(&self, repo: RepoId, later: &str, earlier: &str) -> bool {
         self.is_ancestor(&self.dir(repo), later, earlier).await
     }
 

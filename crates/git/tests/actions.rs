@@ -308,7 +308,7 @@ async fn mirrors_of_unused_actions_are_removed() -> Result {
         git_ref: "main".to_owned(),
         commit: String::new(),
     };
-    node.mirrors.ensure(&source).await?;
+    node.mirrors.ensure_commit(&source).await?;
     let commit = node.mirrors.resolve_action(&action, "main").await?;
     let mirror = fs::read_dir(node.actions())?.next().ok_or("no mirror")??.path();
     let long_ago = SystemTime::now() - Duration::from_secs(15 * 24 * 3600);

@@ -48,7 +48,7 @@ async fn no_path_makes_git_fail() -> Result {
     let commit = server.commit("!first", "text")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    mirrors.ensure(&source(&server, "refs/heads/main", &commit)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &commit)?).await?;
     assert_eq!(mirrors.read_file(RepoId(7), &commit, "!first").await?, Some(b"text".to_vec()));
     for path in ["", ":(odd)action.yml", ":!first", "!first/action.yml", &"a".repeat(200_000)] {
         assert_eq!(mirrors.read_file(RepoId(7), &commit, path).await?, None, "{path:.20}");
@@ -61,21 +61,21 @@ async fn commit_is_fetched_incrementally_and_its_workflows_are_read() -> Result 
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    let first = mirrors.ensure(&source(&server, "refs/heads/main", "")?).await?.commit;
+    let first = mirrors.ensure_commit(&source(&server, "refs/heads/main", "")?).await?.commit;
     assert_eq!(
         mirrors.read_workflows(RepoId(7), &first).await?,
         [(".github/workflows/ci.yml".to_owned(), b"on: push\n".to_vec())]
     );
     let second = server.commit(".troupe/workflows/b.yaml", "on: push # troupe\n")?;
-    assert_eq!(mirrors.ensure(&source(&server, "refs/heads/main", &second)?).await?.commit, second);
+    assert_eq!(mirrors.ensure_commit(&source(&server, "refs/heads/main", &second)?).await?.commit, second);
     // A short name finds a tag, and then a branch of the same name, which takes precedence.
     git(&server.repo(), &["tag", "stable", &first])?;
     let stable =
         |git_ref: &str, commit: &str| ResolvedRef { git_ref: git_ref.to_owned(), commit: commit.to_owned() };
-    let found = mirrors.ensure(&source(&server, "stable", "")?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "stable", "")?).await?;
     assert_eq!(found, stable("refs/tags/stable", &first));
     git(&server.repo(), &["branch", "stable", &second])?;
-    let found = mirrors.ensure(&source(&server, "stable", "")?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "stable", "")?).await?;
     assert_eq!(found, stable("refs/heads/stable", &second));
     let files = mirrors.read_workflows(RepoId(7), &second).await?;
     assert_eq!(files.iter().map(|(p, _)| p.as_str()).collect::<Vec<_>>(), [".troupe/workflows/b.yaml"]);
@@ -89,13 +89,13 @@ async fn mirrors_of_removed_repositories_are_removed() -> Result {
     let mirrors = mirrors(dir.path());
     assert_eq!(mirrors.remove_unused(|_| false).await?, [], "there are none yet");
     let other = Source { repo: RepoId(8), ..source(&server, "main", "")? };
-    mirrors.ensure(&source(&server, "main", "")?).await?;
-    mirrors.ensure(&other).await?;
+    mirrors.ensure_commit(&source(&server, "main", "")?).await?;
+    mirrors.ensure_commit(&other).await?;
     fs::create_dir(dir.path().join("mirrors/lost+found"))?;
     assert_eq!(mirrors.remove_unused(|repo| repo == RepoId(7)).await?, [RepoId(8)]);
     assert!(mirrors.dir(RepoId(7)).join("HEAD").exists() && !mirrors.dir(RepoId(8)).exists());
     // The mirror is created again when it is needed.
-    mirrors.ensure(&other).await?;
+    mirrors.ensure_commit(&other).await?;
     assert!(mirrors.dir(RepoId(8)).join("HEAD").exists());
     Ok(())
 }
@@ -114,7 +114,7 @@ async fn changed_paths_of_a_push_are_found_for_any_previous_commit() -> Result {
     let third = server.commit("docs/c.md", "two")?;
     git(&server.repo(), &["mv", "docs/c.md", "docs/d.md"])?;
     let renamed = server.commit("docs/e.md", "three")?;
-    mirrors.ensure(&source(&server, "refs/heads/main", &renamed)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &renamed)?).await?;
     assert_eq!(mirrors.default_branch(repo).await?, "refs/heads/main");
     let zeros = "0".repeat(40);
     let gone = "1".repeat(40);
@@ -158,7 +158,7 @@ async fn changed_paths_are_limited_to_the_first_ones() -> Result {
         fs::write(folder.join(format!("{:0100}", number)), "")?;
     }
     let second = server.commit("zz", "")?;
-    mirrors.ensure(&source(&server, "refs/heads/main", &second)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &second)?).await?;
     let found = mirrors.changed_paths(RepoId(7), &first, &second).await?;
     // The byte limit is reached before the limit of paths, and no path is cut off.
     assert!((2000..MAX_CHANGED_PATHS).contains(&found.len()), "{}", found.len());
@@ -174,24 +174,25 @@ async fn default_branch_and_pull_request_heads_are_found() -> Result {
     let first = server.head()?;
     git(&server.repo(), &["checkout", "-q", "-b", "trunk"])?;
     let second = server.commit("file", "x")?;
-    let found = mirrors.ensure(&source(&server, "", "")?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "", "")?).await?;
     assert_eq!((found.git_ref.as_str(), found.commit), ("refs/heads/trunk", second.clone()));
     git(&server.repo(), &["symbolic-ref", "HEAD", "refs/heads/main"])?;
-    let found = mirrors.ensure(&source(&server, "", "")?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "", "")?).await?;
     assert_eq!((found.git_ref.as_str(), &found.commit), ("refs/heads/main", &first));
     // Bitbucket Cloud sends only the first 12 characters of a commit's id.
-    let found = mirrors.ensure(&source(&server, "refs/heads/trunk", &second[..12])?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "refs/heads/trunk", &second[..12])?).await?;
     assert_eq!(found.commit, second);
-    let refused = mirrors.ensure(&source(&server, "refs/heads/trunk", &second[..11])?).await.unwrap_err();
+    let refused =
+        mirrors.ensure_commit(&source(&server, "refs/heads/trunk", &second[..11])?).await.unwrap_err();
     assert!(matches!(refused, Error::BadRef { .. }), "{refused}");
     // A fork's commits are on no branch of the repository.
     git(&server.repo(), &["checkout", "-q", "--detach"])?;
     let third = server.commit("file", "y")?;
     git(&server.repo(), &["update-ref", "refs/pull/1/head", &third])?;
     git(&server.repo(), &["checkout", "-q", "main"])?;
-    let found = mirrors.ensure(&source(&server, "refs/pull/1/head", &third)?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "refs/pull/1/head", &third)?).await?;
     assert_eq!((found.git_ref.as_str(), &found.commit), ("refs/pull/1/head", &third));
-    let found = mirrors.ensure(&source(&server, "refs/pull/1/head", "")?).await?;
+    let found = mirrors.ensure_commit(&source(&server, "refs/pull/1/head", "")?).await?;
     assert_eq!(found.commit, third);
     Ok(())
 }
@@ -202,12 +203,13 @@ async fn missing_commits_and_bad_refs_are_errors() -> Result {
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
     let absent = "0123456789012345678901234567890123456789";
-    let error = mirrors.ensure(&source(&server, "refs/heads/main", absent)?).await.unwrap_err();
+    let error = mirrors.ensure_commit(&source(&server, "refs/heads/main", absent)?).await.unwrap_err();
     assert!(matches!(&error, Error::NoSuchCommit { wanted, .. } if wanted == absent), "{error}");
-    let error = mirrors.ensure(&source(&server, "--upload-pack=touch", "")?).await.unwrap_err();
+    let error = mirrors.ensure_commit(&source(&server, "--upload-pack=touch", "")?).await.unwrap_err();
     assert!(matches!(error, Error::BadRef { .. }), "{error}");
     let url = CloneUrl::parse(&server.url().replace("demo", "absent"))?;
-    let error = mirrors.ensure(&Source { url, ..source(&server, "refs/heads/main", "")? }).await.unwrap_err();
+    let error =
+        mirrors.ensure_commit(&Source { url, ..source(&server, "refs/heads/main", "")? }).await.unwrap_err();
     assert!(matches!(error, Error::Failed { .. }), "{error}");
     Ok(())
 }
@@ -219,7 +221,7 @@ async fn credentials_reach_neither_the_command_line_nor_the_error() -> Result {
     let url = CloneUrl::parse(&format!("http://user:s3cret@127.0.0.1:{closed}/demo"))?;
     let source =
         Source { repo: RepoId(1), url, git_ref: "refs/heads/main".to_owned(), commit: String::new() };
-    let error = mirrors(dir.path()).ensure(&source).await.unwrap_err().to_string();
+    let error = mirrors(dir.path()).ensure_commit(&source).await.unwrap_err().to_string();
     assert!(error.contains("127.0.0.1") && !error.contains("s3cret"), "{error}");
     Ok(())
 }
@@ -231,7 +233,7 @@ async fn checkout_is_a_usable_clone_of_the_requested_depth() -> Result {
     let second = server.commit("file", "two")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    mirrors.ensure(&source(&server, "refs/heads/main", &second)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &second)?).await?;
     let workspace = dir.path().join("workspace");
     fs::create_dir(&workspace)?;
     for (depth, commits) in [(1, "1"), (2, "2"), (0, "3"), (9, "3")] {
@@ -275,7 +277,7 @@ async fn checkout_of_merged_history_has_the_commits_of_a_shallow_clone() -> Resu
     let last = git(&repo, &["rev-parse", "HEAD"])?.trim().to_owned();
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    mirrors.ensure(&source(&server, "refs/heads/main", &last)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &last)?).await?;
     fs::create_dir(dir.path().join("workspace"))?;
     let seen = |at: &Path| -> Result<Vec<String>> {
         let mut seen: Vec<_> = git(at, &["rev-list", "HEAD"])?.lines().map(str::to_owned).collect();
@@ -303,10 +305,10 @@ async fn private_repository_is_fetched_only_with_the_right_token() -> Result {
         Ok(Source { repo: RepoId(7), url, git_ref: "main".to_owned(), commit: String::new() })
     };
     for (token, words) in [("", "terminal prompts disabled"), ("wr0ng-t0ken", "Authentication failed")] {
-        let error = mirrors.ensure(&fetched(token)?).await.unwrap_err().to_string();
+        let error = mirrors.ensure_commit(&fetched(token)?).await.unwrap_err().to_string();
         assert!(error.contains(words) && !error.contains("t0ken"), "{error}");
     }
-    mirrors.ensure(&fetched("r1ght-t0ken")?).await?;
+    mirrors.ensure_commit(&fetched("r1ght-t0ken")?).await?;
     // The token is stored nowhere.
     let kept = fixtures::files_with(dir.path(), "t0ken")?;
     assert!(kept.is_empty(), "{kept:?}");
@@ -323,7 +325,7 @@ async fn redirects_are_not_followed_and_do_not_leak_the_token() -> Result {
         server.redirect(Some(to));
         let url = CloneUrl::parse(&server.url())?.with_token("r1ght-t0ken")?;
         let source = Source { repo: RepoId(7), url, git_ref: "main".to_owned(), commit: String::new() };
-        let error = mirrors.ensure(&source).await.unwrap_err().to_string();
+        let error = mirrors.ensure_commit(&source).await.unwrap_err().to_string();
         assert!(error.contains("302") && !error.contains("t0ken"), "{error}");
     }
     assert_eq!(other.asked(), [], "the other server was asked");
@@ -337,7 +339,7 @@ async fn forbidden_addresses_are_never_contacted() -> Result {
     for url in ["http://0.0.0.0:1/x", "git://[::]:1/x", "ssh://git@0.0.0.0:1/x"] {
         let url = CloneUrl::parse(url)?;
         let source = Source { repo: RepoId(1), url, git_ref: "main".to_owned(), commit: String::new() };
-        let error = mirrors(dir.path()).ensure(&source).await.unwrap_err();
+        let error = mirrors(dir.path()).ensure_commit(&source).await.unwrap_err();
         assert!(matches!(error, Error::Refused { .. }), "{error}");
     }
     Ok(())
@@ -365,7 +367,7 @@ async fn private_key_file_is_private_and_exists_only_while_git_runs() -> Result 
         let text = fs::read_to_string(files[0].path())?;
         Result::Ok((banner, files.len(), (modes.0 & 0o777, modes.1 & 0o777), text))
     };
-    let (fetched, seen) = tokio::join!(mirrors.ensure(&source), seen);
+    let (fetched, seen) = tokio::join!(mirrors.ensure_commit(&source), seen);
     assert_eq!(seen?, (*b"SSH-2.0-", 1, (0o700, 0o600), format!("{key}\n")));
     let error = fetched.unwrap_err().to_string();
     assert!(!error.contains("czNjcmV0"), "{error}");
@@ -389,7 +391,7 @@ async fn pushed_commit_must_be_on_its_ref() -> Result {
         assert_eq!(mirrors.ensure_on_ref(&pushed("refs/heads/main", commit)?).await?.commit, *commit);
     }
     // The mirror now has the commit from another branch.
-    assert_eq!(mirrors.ensure(&pushed("refs/heads/strange", &strange)?).await?.commit, strange);
+    assert_eq!(mirrors.ensure_commit(&pushed("refs/heads/strange", &strange)?).await?.commit, strange);
     let refused = mirrors.ensure_on_ref(&pushed("refs/heads/main", &strange)?).await;
     assert!(matches!(refused, Err(Error::NoSuchCommit { .. })), "{refused:?}");
     // A new ref is found for a commit that the mirror already has.
@@ -406,7 +408,7 @@ async fn checkout_without_shared_objects_has_only_its_own_commits() -> Result {
     let commit = server.head()?;
     git(&server.repo(), &["checkout", "-q", "-b", "private"])?;
     let private = server.commit("secret", "of others")?;
-    mirrors.ensure(&source(&server, "refs/heads/private", &private)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/private", &private)?).await?;
     git(&server.repo(), &["branch", "-q", "-M", "private", "moved"])?;
     fs::create_dir(root.join("workspace"))?;
     let sees = |id: &str| git(&root.join("workspace"), &["cat-file", "-e", id]).is_ok();
@@ -422,12 +424,12 @@ async fn checkout_without_shared_objects_has_only_its_own_commits() -> Result {
         git(&server.repo(), &["branch", "-q", "-D", "moved"])
     })?;
     let later = server.commit("more", "")?;
-    mirrors.ensure(&source(&server, "refs/heads/main", &later)?).await?;
+    mirrors.ensure_commit(&source(&server, "refs/heads/main", &later)?).await?;
     let main = source(&server, "refs/heads/main", "")?;
     assert!(!mirrors.is_on_branch_or_tag(&main, &private).await?, "the commit is on no branch any more");
     assert!(
-        mirrors.contains(RepoId(7), &later, &commit).await
-            && !mirrors.contains(RepoId(7), &commit, &later).await
+        mirrors.history_contains(RepoId(7), &later, &commit).await
+            && !mirrors.history_contains(RepoId(7), &commit, &later).await
     );
     Ok(())
 }

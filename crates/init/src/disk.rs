@@ -3,7 +3,7 @@
 use std::io;
 
 /// The init's exit code when a full or failing disk kept it from writing. The job's result is then unknown.
-pub const FAILED: i32 = 74;
+pub const DISK_FAILURE_EXIT_CODE: i32 = 74;
 /// The error number for an I/O error. It is the same on all supported architectures.
 const EIO: i32 = 5;
 

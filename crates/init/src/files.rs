@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use init::wire::{FILES, FrameKind, MAX_CHUNK, MAX_FILE};
+use init::wire::{COMMAND_FILES, FrameKind, MAX_CHUNK, MAX_FILE};
 
 use crate::spool::Spool;
 
@@ -30,7 +30,7 @@ impl StepFiles {
     pub fn create(control: &Path, order: u32) -> io::Result<Self> {
         let directory = control.join(format!("files-{order}"));
         fs::create_dir_all(&directory)?;
-        for (name, _) in FILES {
+        for (name, _) in COMMAND_FILES {
             let path = directory.join(name);
             File::create(&path)?;
             fs::set_permissions(&path, Permissions::from_mode(0o666))?;
@@ -40,14 +40,14 @@ impl StepFiles {
 
     /// The environment variables with the files' paths.
     pub fn variables(&self) -> impl Iterator<Item = (&'static str, PathBuf)> + '_ {
-        FILES.iter().map(|(name, variable)| (*variable, self.directory.join(name)))
+        COMMAND_FILES.iter().map(|(name, variable)| (*variable, self.directory.join(name)))
     }
 
     /// Copies the files' content to the spool and removes them. Returns a bit mask of the files that were too
     /// large or unreadable.
     pub fn write_to_spool(self, spool: &Spool, step: u16) -> io::Result<u8> {
         let mut bad = 0;
-        for (file, (name, _)) in FILES.iter().enumerate() {
+        for (file, (name, _)) in COMMAND_FILES.iter().enumerate() {
             match read(&self.directory.join(name)) {
                 Some(bytes) => {
                     for piece in bytes.chunks(MAX_CHUNK) {

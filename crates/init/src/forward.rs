@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use init::wire::{FORWARDS, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
+use init::wire::{FORWARDS_FILE, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 
 /// Stack size of a thread that only copies data.
 const COPY_STACK_BYTES: usize = 256 * 1024;
@@ -46,7 +46,7 @@ enum Target {
 
 /// Starts forwarding the ports listed in the control directory. Returns a message for each port that failed.
 pub fn start(control: &Path) -> Vec<String> {
-    let text = std::fs::read_to_string(control.join(FORWARDS)).unwrap_or_default();
+    let text = std::fs::read_to_string(control.join(FORWARDS_FILE)).unwrap_or_default();
     let mut refused = Vec::new();
     for line in text.lines() {
         let Some((Ok(port), Ok(to))) = line.split_once(' ').map(|(port, to)| (port.parse(), to.parse()))
@@ -160,7 +160,7 @@ mod tests {
 
         let dir = std::env::temp_dir().join(format!("troupe-forward-{}", std::process::id()));
         std::fs::create_dir_all(&dir)?;
-        std::fs::write(dir.join(FORWARDS), format!("nonsense\n{port} {at}\n"))?;
+        std::fs::write(dir.join(FORWARDS_FILE), format!("nonsense\n{port} {at}\n"))?;
         let refused = start(&dir);
         std::fs::remove_dir_all(&dir)?;
         assert!(refused.len() == 2 && refused[1].starts_with(&format!("localhost:{port} ")), "{refused:?}");

@@ -38,7 +38,7 @@ fn run(control: PathBuf) -> io::Result<bool> {
 
     lease::watch(Arc::clone(&state));
     let announced = Arc::clone(&state);
-    if control.join(Order::file(1)).exists() {
+    if control.join(Order::file_name(1)).exists() {
         // The node writes the first order before the container starts, so it never announces that order.
         state.change(|s| s.announced = 1);
     }
@@ -74,7 +74,7 @@ fn main() -> ExitCode {
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("troupe-init: cannot carry out the orders in {}: {error}", control.display());
-            ExitCode::from(if disk::is_disk_failure(&error) { disk::FAILED as u8 } else { 2 })
+            ExitCode::from(if disk::is_disk_failure(&error) { disk::DISK_FAILURE_EXIT_CODE as u8 } else { 2 })
         }
     }
 }

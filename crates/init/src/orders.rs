@@ -71,7 +71,7 @@ impl Job {
                 break;
             }
         }
-        let path = self.control.join(Order::file(number));
+        let path = self.control.join(Order::file_name(number));
         let order = Order::decode(&std::fs::read(&path)?).map_err(io::Error::other)?;
         // The order may have secrets, which later steps must not find.
         std::fs::remove_file(&path)?;

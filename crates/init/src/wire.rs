@@ -12,7 +12,7 @@ use std::fmt;
 
 /// The file in the control directory that lists the service ports to forward to the job's `localhost`. Each
 /// line is `PORT ADDRESS:PORT`.
-pub const FORWARDS: &str = "forwards";
+pub const FORWARDS_FILE: &str = "forwards";
 /// The control directory's subdirectory for the cache and artifact services. Holds the node's socket and a
 /// file with the `ADDRESS:PORT` to forward to it. Empty if the job has no such services.
 pub const TOOLKIT: &str = "toolkit";
@@ -25,7 +25,7 @@ pub const MAX_CHUNK: usize = 32 * 1024;
 pub const MAX_BODY: usize = 64 * 1024;
 /// Maximum size of a plan or an order, in bytes.
 pub const MAX_ORDER: usize = 64 * 1024 * 1024;
-/// Maximum size of one of [`FILES`], in bytes.
+/// Maximum size of one of [`COMMAND_FILES`], in bytes.
 pub const MAX_FILE: usize = 1024 * 1024;
 const HEADER_BYTES: usize = 8;
 const PLAN_MAGIC: &[u8; 8] = b"troupe\x00\x02";
@@ -128,7 +128,7 @@ pub struct Run {
     pub env: Vec<(String, String)>,
     /// Directories to prepend to `PATH`. The last entry ends up first.
     pub path: Vec<String>,
-    /// Whether the step gets [`FILES`] and their content is reported.
+    /// Whether the step gets [`COMMAND_FILES`] and their content is reported.
     pub files: bool,
     /// Whether this is the last order. The init ends with it, whatever its outcome.
     pub last: bool,
@@ -136,7 +136,7 @@ pub struct Run {
 
 /// The command files through which a step sets outputs and other state, each with the environment variable
 /// that holds its path.
-pub const FILES: [(&str, &str); 5] = [
+pub const COMMAND_FILES: [(&str, &str); 5] = [
     ("output", "GITHUB_OUTPUT"),
     ("env", "GITHUB_ENV"),
     ("path", "GITHUB_PATH"),
@@ -151,9 +151,9 @@ pub enum FrameKind {
     OrderStarted {
         order: u32,
     },
-    /// A chunk of one of [`FILES`], sent before the order ends. A file's chunks are consecutive.
+    /// A chunk of one of [`COMMAND_FILES`], sent before the order ends. A file's chunks are consecutive.
     File {
-        /// Index in [`FILES`].
+        /// Index in [`COMMAND_FILES`].
         file: u8,
         /// At most [`MAX_CHUNK`] bytes.
         bytes: Vec<u8>,
@@ -166,7 +166,7 @@ pub enum FrameKind {
         signal: Option<i32>,
         /// `Skipped` means that the job is stopping, and the node did not know that when it gave the order.
         outcome: Outcome,
-        /// A bit mask of the [`FILES`] that were unreadable or larger than [`MAX_FILE`].
+        /// A bit mask of the [`COMMAND_FILES`] that were unreadable or larger than [`MAX_FILE`].
         bad_files: u8,
     },
     /// The job is cancelled or out of time. From now on, only orders with `stopping` are run.
@@ -283,7 +283,7 @@ impl Plan {
 impl Order {
     /// Returns the name of an order's file in the control directory.
     #[must_use]
-    pub fn file(number: u32) -> String {
+    pub fn file_name(number: u32) -> String {
         format!("order-{number}")
     }
 
@@ -418,7 +418,7 @@ impl<'a> Reader<'a> {
     }
     fn file(&mut self) -> Result<u8, Error> {
         let file = self.u8()?;
-        if usize::from(file) < FILES.len() { Ok(file) } else { Err(Error::Malformed("unknown file")) }
+        if usize::from(file) < COMMAND_FILES.len() { Ok(file) } else { Err(Error::Malformed("unknown file")) }
     }
     fn words(&mut self) -> Result<Vec<String>, Error> {
         (0..self.u32()?).map(|_| text(self.bytes()?)).collect()

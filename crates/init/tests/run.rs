@@ -7,7 +7,7 @@ use std::process::{Child, Command, ExitStatus};
 
 use init::disk;
 use init::permit::{self, Permit};
-use init::wire::{FILES, Frame, FrameKind, MAX_FILE, Order, Outcome, Plan, Run, Work};
+use init::wire::{COMMAND_FILES, Frame, FrameKind, MAX_FILE, Order, Outcome, Plan, Run, Work};
 
 struct Bench {
     dir: tempfile::TempDir,
@@ -45,7 +45,7 @@ impl Bench {
         let workspace = dir.path().to_str().unwrap().to_owned();
         let plan = Plan { workspace, timeout_ms, grace_ms: 500, drain_ms: 200 };
         std::fs::write(dir.path().join("plan"), plan.encode()).unwrap();
-        std::fs::write(dir.path().join(Order::file(1)), first.encode()).unwrap();
+        std::fs::write(dir.path().join(Order::file_name(1)), first.encode()).unwrap();
         for fifo in ["control", "bell"] {
             assert!(Command::new("mkfifo").arg(dir.path().join(fifo)).status().unwrap().success());
         }
@@ -71,7 +71,7 @@ impl Bench {
     }
 
     fn give(&self, number: u32, order: &Order) {
-        std::fs::write(self.dir.path().join(Order::file(number)), order.encode()).unwrap();
+        std::fs::write(self.dir.path().join(Order::file_name(number)), order.encode()).unwrap();
         self.say(&format!("order {number}\n"));
     }
 
@@ -116,7 +116,7 @@ fn stdout(frames: &[Frame]) -> Vec<u8> {
 
 fn file(frames: &[Frame], wanted: &str) -> Vec<u8> {
     let bytes = |f: &Frame| match &f.kind {
-        FrameKind::File { file, bytes } if FILES[usize::from(*file)].0 == wanted => bytes.clone(),
+        FrameKind::File { file, bytes } if COMMAND_FILES[usize::from(*file)].0 == wanted => bytes.clone(),
         _ => vec![],
     };
     frames.iter().flat_map(bytes).collect()
@@ -161,7 +161,7 @@ fn an_order_is_taken_once_and_what_it_wrote_is_told_before_its_end() {
     };
     let (bench, mut child) = Bench::start(order(Work::Run(both)), 0);
     bench.until(&mut child, |frames| outcomes(frames).len() == 1);
-    assert!(!bench.dir.path().join(Order::file(1)).exists(), "it may hold secrets");
+    assert!(!bench.dir.path().join(Order::file_name(1)).exists(), "it may hold secrets");
     bench.say("order 1\norder 1\n");
     bench.give(2, &finish(true));
     assert!(child.wait().unwrap().success());
@@ -363,6 +363,6 @@ fn limits_do_not_count_how_long_the_job_was_paused() {
 #[test]
 fn an_init_that_cannot_write_for_want_of_disk_says_so_by_its_exit_code() {
     let (frames, status) = Bench::run(vec![sh("ln -s /dev/full script-2"), sh("echo never")]);
-    assert_eq!(status.code(), Some(disk::FAILED));
+    assert_eq!(status.code(), Some(disk::DISK_FAILURE_EXIT_CODE));
     assert_eq!(outcomes(&frames), [Outcome::Succeeded]);
 }

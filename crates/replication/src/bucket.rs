@@ -58,7 +58,7 @@ impl ClusterStorage {
         let bytes = self.read_local(blob, 0..blob.size).await?;
         bucket.put_stream(&object_name(blob), blob.size, bytes).await?;
         if Checksums::for_single_block(blob).is_none() {
-            let sums = blocking(move || blobs.sums(blob)).await?;
+            let sums = blocking(move || blobs.checksums(blob)).await?;
             bucket.put(&(object_name(blob) + SUMS), sums.encode().into()).await?;
         }
         Ok(())

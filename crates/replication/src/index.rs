@@ -26,7 +26,7 @@ impl ClusterStorage {
     /// Adds an artifact whose blobs are on this node. Its copies are made in the background.
     pub async fn add_artifact(&self, artifact: PutArtifact) -> Result<(), IndexError> {
         let blobs = artifact.pack.blobs();
-        self.change(artifact.into()).await?;
+        self.propose_and_apply(artifact.into()).await?;
         blobs.into_iter().for_each(|blob| self.activity.fresh.add(blob));
         Ok(())
     }
@@ -39,14 +39,14 @@ impl ClusterStorage {
         most_bytes: u64,
     ) -> Result<(), IndexError> {
         let blob = entry.blob();
-        self.change(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
+        self.propose_and_apply(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
         self.activity.fresh.add(blob);
         Ok(())
     }
 
     /// Proposes a command and waits until this node has applied it. Retries if the leader changes, so the
     /// command must be idempotent.
-    pub async fn change(&self, command: Command) -> Result<(), IndexError> {
+    pub async fn propose_and_apply(&self, command: Command) -> Result<(), IndexError> {
         let replica = &self.parts.replica;
         let change = async {
             if let Reply::Refused(refusal) = retry_without_leader(|| replica.propose(command.clone())).await?

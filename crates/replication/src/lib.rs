@@ -131,13 +131,14 @@ impl ClusterStorage {
     /// Returns how many copies of a blob must remain when this node drops its own. None if it may not drop
     /// any.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
-        let may_delete = state.may_delete_by(&settings::REPLICAS) && self.uses_agreed_bucket(state);
+        let may_delete = state.is_agreed_for_deletion(&settings::REPLICAS) && self.uses_agreed_bucket(state);
         may_delete.then(|| self.parts.replicas.max(state.largest_setting(&settings::REPLICAS) as u8))
     }
 
     /// Returns whether this node's bucket setting matches the cluster's. Also true if neither has a bucket.
     fn uses_agreed_bucket(&self, state: &ClusterState) -> bool {
-        state.may_delete_by(&settings::BUCKET) && !state.deviates(self.parts.node, &settings::BUCKET)
+        state.is_agreed_for_deletion(&settings::BUCKET)
+            && !state.differs_from_agreed(self.parts.node, &settings::BUCKET)
     }
 
     /// Returns whether this node moves blobs to its bucket. It does not if only this node has that bucket

@@ -227,6 +227,6 @@ impl ClusterStorage {
     }
 
     async fn record(&self, command: impl Into<Command>) -> io::Result<()> {
-        self.change(command.into()).await.map_err(io::Error::other)
+        self.propose_and_apply(command.into()).await.map_err(io::Error::other)
     }
 }

@@ -32,7 +32,7 @@ impl Source for ClusterStorage {
 
 impl ClusterStorage {
     /// Opens a blob's local file, first fetching the blob if it is missing or damaged on this node.
-    pub async fn obtain(&self, blob: Blob) -> io::Result<File> {
+    pub async fn fetch_and_open(&self, blob: Blob) -> io::Result<File> {
         self.fetch(blob, None).await?;
         let path = self.parts.blobs.path(&blob.digest);
         blocking(move || File::open(path)).await

@@ -39,7 +39,8 @@ impl ClusterStorage {
         let spread = self.make_copies(blob).await;
         if !spread.created.is_empty()
             && self.parts.replica.state().copies.contains(&blob.digest)
-            && let Err(error) = self.change(AddCopies { copies: spread.created.clone() }.into()).await
+            && let Err(error) =
+                self.propose_and_apply(AddCopies { copies: spread.created.clone() }.into()).await
         {
             tracing::debug!(%error, "cannot record new copies; the next survey finds them again");
         }
@@ -77,7 +78,7 @@ impl ClusterStorage {
     fn candidates(&self, blob: Blob, places: &[CopyLocation], asked: &[NodeId]) -> Vec<NodeId> {
         let state = self.parts.replica.state();
         let replicas = ReplicaPolicy::new(&state, self.replicas(&state));
-        if replicas.are_enough(places) {
+        if replicas.has_enough_copies(places) {
             return Vec::new();
         }
         let mut nodes = replicas.candidates(&blob.digest, places);

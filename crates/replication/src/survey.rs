@@ -99,7 +99,7 @@ impl ClusterStorage {
             state.caches.iter().filter(|(_, cache)| only_there(cache.blob(), Some(cache.node))).count()
                 as u64;
         risk.to_copy += blobs(state)
-            .filter(|(_, places)| places.contains(&own) && !replicas.are_enough(places))
+            .filter(|(_, places)| places.contains(&own) && !replicas.has_enough_copies(places))
             .count() as u64;
         risk
     }
@@ -111,11 +111,11 @@ impl ClusterStorage {
 
     /// Removes from `garbage` the blobs that this node must keep: its listed copies, and under-replicated
     /// blobs.
-    pub fn exclude_used(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
+    pub fn exclude_needed_blobs(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
         let replicas = ReplicaPolicy::new(state, self.replicas(state));
         for blob in state.used_blobs() {
             let places = state.copy_locations(&blob.digest);
-            if places.contains(&self.local_place()) || !replicas.are_enough(places) {
+            if places.contains(&self.local_place()) || !replicas.has_enough_copies(places) {
                 garbage.remove(&blob.digest);
             }
         }
@@ -135,7 +135,9 @@ impl ClusterStorage {
             duties.stored_bytes += blob.size;
             if lacks_copies(uses_bucket, &replicas, places) {
                 duties.spread.extend((first == Some(self.local_place())).then_some(blob));
-            } else if kept.and_then(|kept| kept.surplus(&blob.digest, places)) == Some(self.parts.node) {
+            } else if kept.and_then(|kept| kept.node_with_spare_copy(&blob.digest, places))
+                == Some(self.parts.node)
+            {
                 duties.surplus.push(blob);
             }
         }
@@ -152,5 +154,5 @@ impl ClusterStorage {
 }
 
 fn lacks_copies(uses_bucket: bool, replicas: &ReplicaPolicy<'_>, places: &[CopyLocation]) -> bool {
-    if uses_bucket { !places.contains(&CopyLocation::Bucket) } else { !replicas.are_enough(places) }
+    if uses_bucket { !places.contains(&CopyLocation::Bucket) } else { !replicas.has_enough_copies(places) }
 }

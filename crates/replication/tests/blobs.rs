@@ -62,7 +62,7 @@ fn fill_disk(parts: &mut StorageParts) {
 
 fn is_garbage(cluster: &Cluster, n: u64, blob: Blob) -> bool {
     let mut garbage = BTreeSet::from([blob.digest]);
-    cluster.node(n).exclude_used(&cluster.state(), &mut garbage);
+    cluster.node(n).exclude_needed_blobs(&cluster.state(), &mut garbage);
     !garbage.is_empty()
 }
 

@@ -145,7 +145,7 @@ impl Vault {
 
     /// Returns the key ids. The first is the key that seals new secrets.
     #[must_use]
-    pub fn ids(&self) -> Arc<[KeyId]> {
+    pub fn key_ids(&self) -> Arc<[KeyId]> {
         key_ids(&self.keys())
     }
 

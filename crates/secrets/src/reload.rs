@@ -26,10 +26,10 @@ impl Vault {
     /// Polls the key file at the interval `every` until `stop` is cancelled. A change takes effect once two
     /// consecutive reads agree, because the file may be half written. Notifying `now` reloads the file
     /// immediately. An invalid file is logged, and the old keys stay in use.
-    pub async fn watch(&self, path: &Path, every: Duration, now: &Notify, stop: &CancellationToken) {
+    pub async fn watch_key_file(&self, path: &Path, every: Duration, now: &Notify, stop: &CancellationToken) {
         let mut tick = tokio::time::interval(every);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut looks = ReloadHistory { last_applied: Ok(self.ids()), last_read: Ok(self.ids()) };
+        let mut looks = ReloadHistory { last_applied: Ok(self.key_ids()), last_read: Ok(self.key_ids()) };
         loop {
             let at_once = tokio::select! {
                 () = stop.cancelled() => return,
@@ -82,7 +82,7 @@ mod tests {
         fs::write(file.path(), &a)?;
         let vault = Vault::read(file.path())?;
         let (clone, old) = (vault.clone(), vault.seal("r", Purpose::Webhooks, "x")?);
-        let mut looks = ReloadHistory { last_applied: Ok(vault.ids()), last_read: Ok(vault.ids()) };
+        let mut looks = ReloadHistory { last_applied: Ok(vault.key_ids()), last_read: Ok(vault.key_ids()) };
         let mut look = |text: &str, at_once| -> Result<usize> {
             fs::write(file.path(), text)?;
             vault.reload_if_stable(
@@ -90,7 +90,7 @@ mod tests {
                 at_once,
                 &mut looks,
             );
-            Ok(clone.ids().len())
+            Ok(clone.key_ids().len())
         };
         let both = format!("{b}\n{a}");
         assert_eq!((look(&both, false)?, look(&both, false)?), (1, 2), "used at the second read");

@@ -57,7 +57,7 @@ pub(super) fn list(visit: &Visit) -> Page {
     let rows = html! {
         @for (id, node) in by_name(&queries) {
             @let (slots, cpus, memory) = reservations(&queries, id, node);
-            @let traits = queries.node_traits(id);
+            @let traits = queries.node_properties(id);
             tr {
                 td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
                 td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::activity::Activity;
 use crate::fragments::run_list;
-use crate::html::widgets::{card, fact, more, slots};
+use crate::html::widgets::{card, fact, omitted_count, slots};
 use crate::html::{Page, Section};
 use crate::visit::Visit;
 use crate::{nodes, queue};
@@ -27,7 +27,7 @@ fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
-    let absences = if has_leader { visit.api.absences().await } else { UnavailableNodes::new() };
+    let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
     let (queries, now) = (visit.queries(), visit.now);
     let (activity, open_runs, [open, finished], turns) = queries
         .scan(move |queries| {
@@ -65,10 +65,10 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
                     }
                 }
             }
-            (more(queries.nodes().count(), MAX_NODES))
+            (omitted_count(queries.nodes().count(), MAX_NODES))
         }))
         div.columns {
-            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (more(open_runs, MAX_ROWS)) }))
+            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (omitted_count(open_runs, MAX_ROWS)) }))
             (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))
         }
         div.columns { @for period in &activity { (period.draw()) } }

@@ -7,18 +7,18 @@ use domain::{JobId, JobState};
 use maud::{Markup, html};
 
 use crate::fragments::{job_link, job_status, run_link, short_ref};
-use crate::html::widgets::{card, empty, fact, more, table, tags};
+use crate::html::widgets::{card, empty, fact, omitted_count, table, tags};
 use crate::html::{Page, Section};
 use crate::visit::Visit;
 
 const MAX_ROWS: usize = 100;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let (absences, queries) = (visit.api.absences().await, visit.queries());
+    let (absences, queries) = (visit.api.unavailable_nodes().await, visit.queries());
     let (queue, count, held) = queries
         .scan(|queries| {
             let held = || queries.jobs().filter(|(_, job)| job.state == JobState::Held);
-            let view = queries.job_viewer(now());
+            let view = queries.job_view_builder(now());
             let first = held().take(MAX_ROWS).map(|(id, job)| view(*id, job));
             (queries.queue_view(now(), absences, MAX_ROWS), held().count(), first.collect::<Vec<_>>())
         })
@@ -32,7 +32,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         (scopes(&queue))
         (queued(visit, &queries, &queue.next))
-        (card("Held jobs", html! { (list(held, "No job is held.")) (more(count, MAX_ROWS)) }))
+        (card("Held jobs", html! { (list(held, "No job is held.")) (omitted_count(count, MAX_ROWS)) }))
         (deliveries(visit, &queries))
     };
     Ok(Page::new(Section::Queue, "Queue", body).live())
@@ -42,7 +42,7 @@ fn scopes(queue: &QueueView) -> Markup {
     let title = "Shares and limits";
     let rows = html! { @for cells in queue.scope_rows().take(MAX_ROWS) { tr { @for cell in cells { td { (cell) } } } } };
     let body = html! {
-        (table(title, &QueueView::SCOPE_COLUMNS, "None.", rows)) (more(queue.scopes.len(), MAX_ROWS))
+        (table(title, &QueueView::SCOPE_COLUMNS, "None.", rows)) (omitted_count(queue.scopes.len(), MAX_ROWS))
         p.more { "The share that uses the least for its weight goes next. Its jobs go in the order below." }
     };
     card(title, body)
@@ -52,7 +52,7 @@ fn scopes(queue: &QueueView) -> Markup {
 pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView]) -> Markup {
     let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
     let list = list(rows, "No job is waiting for a node.");
-    card("Queued jobs", html! { (list) (more(queries.queue_length(), turns.len())) })
+    card("Queued jobs", html! { (list) (omitted_count(queries.queue_length(), turns.len())) })
 }
 
 fn list(rows: Markup, if_empty: &str) -> Markup {
@@ -94,5 +94,5 @@ fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
     };
     let (title, columns) = ("Pushes and other events", ["Repository", "Event", "Received", "Last error"]);
     let list = table(title, &columns, "No event is waiting for its workflow files.", rows);
-    card(title, html! { (list) (more(queries.pending_delivery_count(), MAX_ROWS)) })
+    card(title, html! { (list) (omitted_count(queries.pending_delivery_count(), MAX_ROWS)) })
 }

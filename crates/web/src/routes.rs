@@ -37,7 +37,7 @@ const ROUTES: &[(&str, Handler)] = &[
     ("badges/**", Public(Method::GET, |api, request, file| Box::pin(feeds::badge(api, request, file)))),
     ("cctray.xml", Public(Method::GET, |api, request, _| Box::pin(feeds::cctray(api, request)))),
     ("sign-out", Post(|visit, _, _| Box::pin(sign_in::sign_out(visit)))),
-    ("spare-link", Post(|visit, _, _| Box::pin(sign_in::spare_link(visit)))),
+    ("spare-link", Post(|visit, _, _| Box::pin(sign_in::failover_link(visit)))),
     ("", page!(|visit, _| overview::page(visit).await?)),
     ("runs", page!(|visit, _| runs::page(visit).await?)),
     ("runs/*", page!(|visit, key| run::page(visit, parse("run", key)?).await?)),
@@ -89,7 +89,7 @@ pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         Some((Public(_, handler), rest)) => handler(&api, &mut request, &rest).await,
         route => match sign_in::session(&api, &request).await {
             Err(problem) => Err(problem),
-            Ok(None) => Ok(sign_in::required(&request)),
+            Ok(None) => Ok(sign_in::redirect_to_sign_in(&request)),
             Ok(Some(session)) => {
                 let mut visit = Visit::new(api, request, session).await;
                 let answer = answer_signed_in(&mut visit, route).await;

@@ -35,7 +35,7 @@ pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Signe
 }
 
 /// Redirects to the sign-in form, which later returns the browser to the requested page.
-pub(super) fn required(request: &Request) -> Response {
+pub(super) fn redirect_to_sign_in(request: &Request) -> Response {
     let next = if request.method == Method::POST { String::new() } else { request_url(request) };
     reply::redirect(&url("/sign-in", [("next", if next == "/" { "" } else { &next })]))
 }
@@ -103,7 +103,9 @@ pub(super) async fn with_token(api: &Api, request: &mut Request) -> Answer {
 pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answer {
     // A HEAD request, as from a link checker, must not consume the one-time link.
     if request.method == Method::HEAD {
-        return session(api, request).await?.map_or_else(|| Ok(required(request)), |_| Err(reply::no_page()));
+        return session(api, request)
+            .await?
+            .map_or_else(|| Ok(redirect_to_sign_in(request)), |_| Err(reply::no_page()));
     }
     let link = sessions::find(api, code).await?.filter(|found| found.session.link_until.is_some());
     match (link, session(api, request).await?) {
@@ -139,7 +141,7 @@ pub(super) async fn sign_out(visit: &Visit) -> Answer {
 }
 
 /// Creates a sign-in link that app.js uses to fail over to another node. The link expires with this session.
-pub(super) async fn spare_link(visit: &Visit) -> Answer {
+pub(super) async fn failover_link(visit: &Visit) -> Answer {
     let SignedIn { key, session, caller } = &visit.signed_in;
     let link = sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await?;
     api::response::json(StatusCode::CREATED, &link)

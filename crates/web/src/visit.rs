@@ -79,7 +79,7 @@ pub(super) fn request_url(request: &Request) -> String {
 
 impl Visit {
     pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: SignedIn) -> Self {
-        let health = api.health.recent().await;
+        let health = api.health.recent_report().await;
         Self { api, request, signed_in, now: api::now().0, health }
     }
 
@@ -89,8 +89,11 @@ impl Visit {
 
     /// Returns the current state, after catching up with the leader if `has` returns false. A browser may
     /// follow a link before this node has applied the record that it points to.
-    pub(super) async fn queries_with(&self, has: impl Fn(&Queries) -> bool) -> Result<Queries, Problem> {
-        self.api.queries_with(&self.signed_in.caller, has).await
+    pub(super) async fn queries_catching_up(
+        &self,
+        has: impl Fn(&Queries) -> bool,
+    ) -> Result<Queries, Problem> {
+        self.api.queries_catching_up(&self.signed_in.caller, has).await
     }
 
     /// Returns a trimmed query parameter, or an empty string if it is missing.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use domain::{Event, EventKind, JobForm, RunId};
 use workflow::contexts::RunFacts;
 use workflow::expression::{Object, Value};
-use workflow::{ExpansionInput, Mint, NoFiles, Spec, expand, read, variants};
+use workflow::{ExpansionInput, NoFiles, RunIdsAndEncoding, Spec, expand, read, variants};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -86,7 +86,7 @@ fn contexts() -> Object {
 
 struct Plain(u128);
 
-impl Mint for Plain {
+impl RunIdsAndEncoding for Plain {
     fn run_id(&mut self) -> RunId {
         self.0 += 1;
         RunId(self.0)

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use domain::{Event, EventKind, JobSpec, Outcome, RunId, UndecidedSpec};
 use workflow::contexts::RunFacts;
-use workflow::events::{TriggerEvent, starts};
+use workflow::events::{TriggerEvent, matches_trigger};
 use workflow::expression::{Expression, Function, NoEnvironment, Object, Options, Scope, Value, evaluate};
 use workflow::graph::{self, UpstreamJobs};
 use workflow::model::{Files, Permissions, check_calls};
@@ -25,8 +25,8 @@ use workflow::steps::{
     BuiltInResult, EnvironmentFiles, NextAction, OrderResult, SequencerInput, StepSequencer,
 };
 use workflow::{
-    DecisionInput, ExpansionInput, Filter, Mint, NoFiles, Spec, check_artifacts, decide, expand, lint, read,
-    variants,
+    DecisionInput, ExpansionInput, Filter, NoFiles, RunIdsAndEncoding, Spec, check_artifacts, decide, expand,
+    lint, read, variants,
 };
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -265,7 +265,7 @@ struct Kept {
     undecided: RefCell<Vec<UndecidedSpec>>,
 }
 
-impl Mint for Kept {
+impl RunIdsAndEncoding for Kept {
     fn run_id(&mut self) -> RunId {
         RunId(1)
     }
@@ -348,7 +348,7 @@ impl World {
             changed: Some(&changed),
             ..TriggerEvent::default()
         };
-        workflow.on.iter().for_each(|trigger| drop(starts(trigger, &happened)));
+        workflow.on.iter().for_each(|trigger| drop(matches_trigger(trigger, &happened)));
         if found.is_empty() {
             workflow.jobs.iter().for_each(|job| drop(variants(job, &self.contexts)));
         }
@@ -388,7 +388,7 @@ impl World {
             fixed_env: Vec::new(),
             secrets: ["true".to_owned()].into(),
         });
-        drop(course.container(&spec.container));
+        drop(course.evaluate_container(&spec.container));
         loop {
             match course.next(&NoEnvironment) {
                 NextAction::Done(_) => break,
@@ -397,7 +397,7 @@ impl World {
                 }
                 NextAction::Wait => panic!("it waits, but there is no order"),
                 NextAction::Order(order) => {
-                    course.started(order.number);
+                    course.order_started(order.number);
                     let fails = order.number.is_multiple_of(5);
                     let text = bytes[..bytes.len().min(512)].to_vec();
                     course.complete_order(
@@ -416,7 +416,7 @@ impl World {
                     );
                 }
             }
-            course.notes();
+            course.take_notices();
         }
     }
 

@@ -180,7 +180,7 @@ pub fn text_at(value: &Value, path: &[&str]) -> String {
 
 /// Parses a job's stored contexts from JSON. Returns an empty object if the text is empty or invalid.
 #[must_use]
-pub fn read(text: &str) -> Object {
+pub fn parse_stored(text: &str) -> Object {
     match crate::expression::from_json(text) {
         Ok(Value::Object(object)) => (*object).clone(),
         _ => Object::default(),

@@ -32,7 +32,7 @@ pub(crate) fn default_activity_types(event: &str) -> &'static [&'static str] {
 }
 
 /// Returns true if the event matches the trigger. Fails if a filter has an invalid pattern.
-pub fn starts(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<bool, InvalidPattern> {
+pub fn matches_trigger(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<bool, InvalidPattern> {
     Ok(skip_reason(trigger, incoming)?.is_none())
 }
 

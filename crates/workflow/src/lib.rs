@@ -48,12 +48,12 @@ mod yaml;
 pub use built_in::input_names;
 pub use compile::{
     NoFiles, check_artifacts, compile_runtime_action, default_script_title, digest_of_action, lint,
-    mebibytes, warnings,
+    parse_mebibytes, warnings,
 };
 pub use diagnostic::{Diagnostic, Kind, Position};
 pub use expand::{
-    DecisionInput, ExpansionInput, Mint, Spec, decide, evaluate_output, evaluate_secret, expand,
-    matches_workflow_path, size_problem, skip_reason, triggers, with_inputs,
+    DecisionInput, ExpansionInput, RunIdsAndEncoding, Spec, decide, evaluate_output, evaluate_secret, expand,
+    fill_dispatch_inputs, matches_workflow_path, skip_reason, triggers, why_run_is_too_large,
 };
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;

@@ -6,7 +6,7 @@ mod placement;
 use domain::{
     Action, Condition, Event, EventKind, GroupSpec, JobForm, NewJob, NewRun, UndecidedSpec, Verdict,
 };
-use workflow::contexts::{RunFacts, read};
+use workflow::contexts::{RunFacts, parse_stored};
 use workflow::expression::Value;
 use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::{DecisionInput, ExpansionInput, decide};
@@ -49,7 +49,7 @@ fn a_matrix_is_a_group_with_a_member_for_each_combination() {
     let spec = job_spec(&run, a);
     assert_eq!((spec.timeout_seconds, spec.expressions), (300, true));
     assert!(matches!(&spec.steps[0].action, Action::Run { script, .. } if script.contains("matrix.os")));
-    let Some(Value::Object(matrix)) = read(&b.contexts).get("matrix").cloned() else {
+    let Some(Value::Object(matrix)) = parse_stored(&b.contexts).get("matrix").cloned() else {
         panic!("{}", b.contexts)
     };
     assert!(matrix.get("os").is_some_and(|os| &*os.as_text() == "b"));
@@ -165,7 +165,7 @@ fn a_called_workflow_is_a_group_of_its_jobs() {
     assert!(group.is_call && group.outputs == [("said".to_owned(), "${{ jobs.say.outputs.it }}".to_owned())]);
     let say = job(&run, "c/say");
     assert_eq!((say.group, job(&run, "c/more").needs.as_slice()), (Some(0), [2].as_slice()));
-    let contexts = read(&say.contexts);
+    let contexts = parse_stored(&say.contexts);
     let of = |name: &str, key: &str| match contexts.get(name) {
         Some(Value::Object(object)) => object.get(key).map(|value| value.as_text().to_string()),
         _ => None,
@@ -319,7 +319,7 @@ fn a_dispatch_has_all_inputs_as_texts_in_its_event() {
     let asked = |inputs: &str| {
         let payload = format!("{{\"inputs\":{inputs},\"ref\":\"r\"}}");
         let dispatch = Event { payload, ..event(EventKind::WorkflowDispatch, "refs/heads/main") };
-        workflow::with_inputs(dispatch, text.as_bytes())
+        workflow::fill_dispatch_inputs(dispatch, text.as_bytes())
     };
     let filled = asked("{}");
     let payload: serde_json::Value = serde_json::from_str(&filled.payload).expect("JSON");

@@ -1,6 +1,6 @@
 //! Events, matrices and conditions, as in GitHub's documentation.
 
-use workflow::events::{TriggerEvent, starts};
+use workflow::events::{TriggerEvent, matches_trigger};
 use workflow::expression::{NoEnvironment, Object, Value};
 use workflow::graph::{Outcome, StepStatus, UpstreamJobs, ancestors, job_runs, step_runs};
 use workflow::matrix::{MatrixError, combinations, name_suffix};
@@ -209,7 +209,7 @@ fn an_event_starts_what_asks_for_it() {
     let wants = |on: &str, happened: TriggerEvent<'_>| {
         let (workflow, found) = read(format!("on: {on}\njobs: {{a: {{runs-on: x}}}}\n").as_bytes());
         assert!(found.is_empty(), "{found:?}");
-        workflow.unwrap().on.iter().any(|trigger| starts(trigger, &happened).unwrap())
+        workflow.unwrap().on.iter().any(|trigger| matches_trigger(trigger, &happened).unwrap())
     };
     let push = |git_ref: &'static str| TriggerEvent { event: "push", git_ref, ..TriggerEvent::default() };
     let branches = "{push: {branches: ['releases/**', '!releases/**-alpha']}}";

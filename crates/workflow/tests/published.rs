@@ -285,7 +285,7 @@ fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &StepWork) -> OrderResult) -> (
         };
         let over = went(&name, &order.what);
         seen.push(name);
-        course.started(order.number);
+        course.order_started(order.number);
         course.complete_order(order.number, over);
     }
 }

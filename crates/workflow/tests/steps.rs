@@ -110,7 +110,7 @@ fn wrote(output: &str, env: &str) -> OrderResult {
 impl Told {
     fn next(&mut self) -> NextAction {
         let next = self.course.next(&self.files);
-        self.notes.extend(self.course.notes());
+        self.notes.extend(self.course.take_notices());
         next
     }
 
@@ -122,7 +122,7 @@ impl Told {
     }
 
     fn over(&mut self, number: u32, over: OrderResult) {
-        self.course.started(number);
+        self.course.order_started(number);
         self.course.complete_order(number, over);
     }
 
@@ -478,7 +478,7 @@ fn takes(told: &mut Told, now: &mut u64, ms: u64, outcome: Outcome) -> (String, 
     let order = told.order();
     let StepWork::Run { script, .. } = order.what else { panic!("no script: {order:?}") };
     told.course.set_time(*now);
-    told.course.started(order.number);
+    told.course.order_started(order.number);
     *now += ms;
     told.course.set_time(*now);
     told.course.complete_order(order.number, went(outcome));
@@ -538,7 +538,7 @@ fn annotation_limit_keeps_room_for_the_environment_url() {
                 column: 0,
                 step: 0,
             });
-            told.course.started(order.number);
+            told.course.order_started(order.number);
             told.course.apply_command(command);
         }
         told.over(order.number, ok());

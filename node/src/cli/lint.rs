@@ -56,7 +56,8 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
         let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
         let mut findings = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
         findings.extend(workflow::warnings(&bytes, &checkout));
-        let too_large = workflow::size_problem("", &bytes, &checkout, &super::plan::current_run_factory());
+        let too_large =
+            workflow::why_run_is_too_large("", &bytes, &checkout, &super::plan::current_run_factory());
         findings.extend(too_large.map(|why| finding(Position::START, Kind::Unsupported, why)));
         if let Some(workflow) = workflow::read(&bytes).0 {
             let container_findings = all_containers(&workflow).flat_map(check_container);

@@ -35,7 +35,7 @@ pub fn run(
         event.git_ref = "refs/heads/main".to_owned();
     }
     let name = file.display().to_string();
-    let event = workflow::with_inputs(event, &bytes);
+    let event = workflow::fill_dispatch_inputs(event, &bytes);
     let checkout = Checkout::around(file);
     let run = expand(&name, &bytes, &checkout, &event, changed, variables);
     if !matches!(&run, Ok(NewRun { error: Some(_), .. })) {

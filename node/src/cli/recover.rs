@@ -23,7 +23,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let _lock = server::lock_data_dir(data)?;
     let recovery = Recovery::open(data).await?;
-    let (node, found) = (recovery.node(), recovery.found().clone());
+    let (node, found) = (recovery.node(), recovery.stored_cluster().clone());
     let (state, mut survivors) = (recovery.state(), AvailableOutput::default());
     survivors.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lost = LostOutputView::new(&survivors.lost(&state), usize::MAX);

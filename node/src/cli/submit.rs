@@ -119,7 +119,7 @@ impl JobArgs {
 }
 
 fn parse_disk(text: &str) -> Result<u32, &'static str> {
-    workflow::mebibytes(text).ok_or("expected a whole number of MiB, or a value such as 500Mi or 20Gi")
+    workflow::parse_mebibytes(text).ok_or("expected a whole number of MiB, or a value such as 500Mi or 20Gi")
 }
 
 fn parse_device(text: &str) -> Result<(String, u16), &'static str> {

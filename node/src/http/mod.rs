@@ -79,7 +79,7 @@ impl Routes {
 }
 
 async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
-    match request.map(|request| request.within(&api.body_memory)) {
+    match request.map(|request| request.with_memory_budget(&api.body_memory)) {
         Ok(request) if web::serves(&request) => web::answer(api.clone(), request).boxed().await,
         Ok(request) => api::route(api, request).await.unwrap_or_else(Problem::into_response),
         Err(problem) => problem.into_response(),

@@ -11,7 +11,7 @@ use workflow::contexts::RunFacts;
 use workflow::expression::Value;
 use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::model::Files;
-use workflow::{DecisionInput, ExpansionInput, Mint, Spec};
+use workflow::{DecisionInput, ExpansionInput, RunIdsAndEncoding, Spec};
 
 use super::old_texts;
 
@@ -34,7 +34,7 @@ pub fn plan(bytes: &[u8], files: &dyn Files) -> Result<String, String> {
     let wanted = |kind: &EventKind| workflow.on.iter().any(|one| one.event.value == kind.as_str());
     for kind in EVENTS.into_iter().filter(wanted) {
         for branch in BRANCHES {
-            let event = workflow::with_inputs(event(kind, branch), bytes);
+            let event = workflow::fill_dispatch_inputs(event(kind, branch), bytes);
             let facts = known();
             let occasion =
                 ExpansionInput { event: &event, only_path: "", facts: &facts, files, changed: &|| None };
@@ -167,7 +167,7 @@ fn of_job(at: &str, job: &NewJob, jobs: &[NewJob], text: &mut String) {
 /// Specifications are stored as lines that say what they are.
 struct Essence;
 
-impl Mint for Essence {
+impl RunIdsAndEncoding for Essence {
     fn run_id(&mut self) -> RunId {
         RunId(0)
     }

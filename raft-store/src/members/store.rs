@@ -70,7 +70,7 @@ impl Store {
 
     /// Updates the leader gauge. Call this before each metrics scrape, because Raft reports no change when a
     /// leader loses its quorum.
-    pub fn record_leadership(&self) {
+    pub fn update_leader_gauge(&self) {
         metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.is_leader())));
     }
 

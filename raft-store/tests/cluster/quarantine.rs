@@ -168,7 +168,7 @@ async fn leader_repairs_a_loss_that_the_node_cannot_see() -> Result {
     nodes.start(cut).await?;
     assert_eq!(nodes.store(cut).quarantine(), None);
     nodes.sees(cut, "the lost entries", |store| store.status().applied >= last).await?;
-    assert_eq!(nodes.store(leader).shortened_logs(), 1);
+    assert_eq!(nodes.store(leader).detected_log_losses(), 1);
     nodes.stop_all().await;
     Ok(())
 }
@@ -187,7 +187,7 @@ async fn only_node_with_a_shortened_log_starts_only_after_a_recovery() -> Result
         );
     }
     let recovery = Recovery::open(&nodes.data_dir(0)).await?;
-    assert!(recovery.found().doubt.is_some());
+    assert!(recovery.stored_cluster().doubt.is_some());
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
     recovery.recover(me, Timestamp(1)).await?;
     nodes.start(0).await?;

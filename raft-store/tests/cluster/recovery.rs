@@ -36,7 +36,7 @@ async fn stopped(count: u128) -> Result<Nodes> {
 async fn recover(nodes: &Nodes, n: usize) -> Result<domain::ClusterId> {
     let recovery = Recovery::open(&nodes.data_dir(n)).await?;
     assert_eq!(recovery.node(), nodes.id(n)?);
-    let found = recovery.found();
+    let found = recovery.stored_cluster();
     assert_eq!(found.members.iter().filter(|(_, _, votes)| *votes).count(), 3);
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
     let old = found.cluster;
@@ -48,7 +48,7 @@ async fn recover(nodes: &Nodes, n: usize) -> Result<domain::ClusterId> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_survivor_goes_on_alone_with_all_it_has_and_takes_new_nodes_in() -> Result {
     let mut nodes = stopped(5).await?;
-    let looked = Recovery::open(&nodes.data_dir(0)).await?.found().clone();
+    let looked = Recovery::open(&nodes.data_dir(0)).await?.stored_cluster().clone();
     let cluster = recover(&nodes, 0).await?;
     nodes.start(0).await?;
     nodes.leader().await?;
@@ -106,7 +106,7 @@ async fn interrupted_recovery_has_taken_effect_and_can_be_repeated() -> Result {
     nodes.stop(0).await;
 
     let again = Recovery::open(&nodes.data_dir(0)).await?;
-    assert_eq!((again.found().cluster, again.found().members.len()), (first, 1));
+    assert_eq!((again.stored_cluster().cluster, again.stored_cluster().members.len()), (first, 1));
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
     let second = again.recover(me, AT).await?;
     nodes.start(0).await?;

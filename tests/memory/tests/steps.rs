@@ -30,7 +30,7 @@ fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> EnvironmentFiles, w
     };
     let reason = BOUND.check(name, 0, || {
         let mut course = StepSequencer::new(given);
-        if let Err(why) = course.services() {
+        if let Err(why) = course.evaluate_services() {
             return why;
         }
         loop {
@@ -46,7 +46,7 @@ fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> EnvironmentFiles, w
                 NextAction::Done(end) => return end.reason,
                 NextAction::Wait | NextAction::Read(_) => panic!("no order is open"),
             }
-            course.notes();
+            course.take_notices();
         }
     });
     assert!(reason.contains(words), "{name}: {reason:.600}");

@@ -95,8 +95,8 @@ fn refs_do_not_multiply_the_repository() {
         let changes: Vec<_> = (0..random.between(3000, 4096)).map(change).collect();
         let body = json!({ "repository": { "slug": name, "project": { "key": "p" } }, "changes": changes });
         let told = receive("many refs", ("x-event-key", "repo:refs_changed"), &body.to_string()).unwrap();
-        assert!(told.all.len() > 1000, "{:?}", told.reason());
-        assert!(told.reason().unwrap().contains("their payloads take 16 MiB"));
+        assert!(told.all.len() > 1000, "{:?}", told.no_run_summary());
+        assert!(told.no_run_summary().unwrap().contains("their payloads take 16 MiB"));
     });
 }
 
@@ -106,7 +106,7 @@ fn answers_of_forges_stay_within_the_multiple() {
         let page =
             format!(r#"[{{"id":7,"request_data":[{}0]}}]"#, r#"{"a":0},"#.repeat(random.near(400_000)));
         let mut attempts = forge::missed::DeliveryHistory::default();
-        BOUND.check("a page of attempts", page.len(), || attempts.read(page.as_bytes()));
-        assert_eq!(attempts.range(), Some((7, 7)));
+        BOUND.check("a page of attempts", page.len(), || attempts.add_page(page.as_bytes()));
+        assert_eq!(attempts.attempt_id_range(), Some((7, 7)));
     });
 }

@@ -3,7 +3,7 @@
 use domain::{Event, EventKind, NewRun, RunId};
 use workflow::contexts::RunFacts;
 use workflow::model::Files;
-use workflow::{ExpansionInput, Mint, Spec};
+use workflow::{ExpansionInput, RunIdsAndEncoding, Spec};
 
 use crate::property::{Bound, KIB, MIB, Random, each, long_expression, rounds};
 
@@ -21,7 +21,7 @@ impl Files for Everywhere<'_> {
 
 struct Json;
 
-impl Mint for Json {
+impl RunIdsAndEncoding for Json {
     fn run_id(&mut self) -> RunId {
         RunId(1)
     }

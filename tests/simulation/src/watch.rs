@@ -43,7 +43,7 @@ impl InvariantChecker {
         if let Some(why) = store.quarantine() {
             return Err(format!("n{index}: {why}"));
         }
-        if store.shortened_logs() > 0 {
+        if store.detected_log_losses() > 0 {
             return Err(format!("a member has lost entries that it had acknowledged to n{index}"));
         }
         let leadership = store.leadership().borrow().clone();

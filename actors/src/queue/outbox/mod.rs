@@ -69,7 +69,7 @@ async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), Act
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            never = faults::near(Point::Outbox) => match never {},
+            never = faults::poll_faults_at(Point::Outbox) => match never {},
             Some(sent) = requests.join_next() => record_result(&mut lanes, &mut started, sent?),
             effect = effects.recv() => match effect {
                 Ok((_, Effect::WakeOutbox)) | Err(RecvError::Lagged(_)) => {}

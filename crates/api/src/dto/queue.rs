@@ -84,7 +84,7 @@ impl QueueView {
                 .iter()
                 .map(|standing| ScopeView::from_state(state, standing))
                 .collect(),
-            next: TurnView::first(state, now, absences, limit),
+            next: TurnView::next_due(state, now, absences, limit),
         }
     }
 }
@@ -93,7 +93,7 @@ impl TurnView {
     /// Returns the first `limit` queued jobs by due time. Cost: O(`limit` × nodes + queued jobs that were
     /// tried before).
     #[must_use]
-    pub fn first(
+    pub fn next_due(
         state: &ClusterState,
         now: Timestamp,
         absences: UnavailableNodes,

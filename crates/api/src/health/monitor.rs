@@ -142,7 +142,7 @@ impl Monitor {
     }
 
     /// Returns a report whose facts were gathered after this call began.
-    pub async fn fresh(&self) -> Arc<Report> {
+    pub async fn fresh_report(&self) -> Arc<Report> {
         let asked = Instant::now();
         let mut history = self.history.lock().await;
         if let Some(last) = self.last().filter(|last| last.started_at >= asked) {
@@ -157,10 +157,10 @@ impl Monitor {
     }
 
     /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader since.
-    pub async fn recent(&self) -> Arc<Report> {
+    pub async fn recent_report(&self) -> Arc<Report> {
         match self.last() {
             Some(last) if last.facts.has_leader == self.has_leader() => last,
-            _ => self.fresh().await,
+            _ => self.fresh_report().await,
         }
     }
 
@@ -188,7 +188,7 @@ impl Monitor {
     pub async fn run(self) {
         let (mut log, mut handed_over) = (ProblemLog::default(), None::<Instant>);
         loop {
-            let report = self.fresh().await;
+            let report = self.fresh_report().await;
             log.update(&report.verdict);
             if report.facts.has_leader {
                 self.leader_seen_at.send_replace(Instant::now());

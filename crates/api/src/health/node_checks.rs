@@ -10,7 +10,7 @@ use domain::{LogIndex, NodeId, Release, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, MemberFacts, join_names};
-use crate::config::is_only_compared;
+use crate::config::is_per_node_setting;
 
 const EXPIRES_SOON_MILLIS: u64 = 14 * 24 * 3600 * 1000;
 
@@ -24,7 +24,7 @@ fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
 
 /// Builds a single finding that names all of `nodes`. Returns `None` if `nodes` is empty.
 fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
-    (!nodes.is_empty()).then(|| finding(join_names(nodes)).on(nodes))
+    (!nodes.is_empty()).then(|| finding(join_names(nodes)).with_nodes(nodes))
 }
 
 pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
@@ -48,14 +48,14 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
         "start the missing voters, and check the links to their cluster ports; if they are lost for good, use \
          `troupe cluster recover`"
     };
-    vec![Finding::new(Critical, problem, advice).on(&missing)]
+    vec![Finding::new(Critical, problem, advice).with_nodes(&missing)]
 }
 
 pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
     let refusing = facts.members.iter().filter_map(|member| {
         let problem = format!("{} runs, but refuses this node", member.name);
         let advice = format!("{} says: {}", member.name, member.refusal.as_ref()?);
-        Some(Finding::new(Warning, problem, advice).on(&[&member.name]))
+        Some(Finding::new(Warning, problem, advice).with_nodes(&[&member.name]))
     });
     let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
         let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
@@ -78,7 +78,7 @@ pub(super) fn quarantine(facts: &Facts) -> Vec<Finding> {
         let problem = format!("{} says: {}", member.name, checkup.quarantine.as_ref()?);
         Some(
             Finding::new(Warning, problem, "start all voters, and check that node's disk")
-                .on(&[&member.name]),
+                .with_nodes(&[&member.name]),
         )
     });
     quarantined.collect()
@@ -97,7 +97,7 @@ fn obstacles(facts: &Facts, predicate: fn(&Obstacle) -> bool) -> Vec<Finding> {
         checkups(facts).flat_map(|(member, checkup)| checkup.obstacles.iter().map(move |one| (member, one)));
     let finding = |(member, obstacle): (&MemberFacts, &Obstacle)| {
         let problem = format!("{} takes no work: {obstacle}", member.name);
-        Finding::new(Critical, problem, obstacle.advice()).on(&[&member.name])
+        Finding::new(Critical, problem, obstacle.advice()).with_nodes(&[&member.name])
     };
     all.filter(|(_, obstacle)| predicate(obstacle)).map(finding).collect()
 }
@@ -126,7 +126,7 @@ pub(super) fn keys(facts: &Facts) -> Vec<Finding> {
         Finding::new(Warning, problem, "give all nodes the same key file")
     });
     findings.extend(odd);
-    let stranded = Vec::from_iter(actors::keys::stranded_secrets(state));
+    let stranded = Vec::from_iter(actors::keys::repos_with_rare_keys(state));
     if !stranded.is_empty() {
         let problem = format!("most nodes cannot open some secrets of {}", join_names(&stranded));
         findings.push(Finding::new(Warning, problem, "add their key to all key files, or store them again"));
@@ -139,7 +139,7 @@ pub(super) fn actors(facts: &Facts) -> Vec<Finding> {
         let problem = format!("an actor of {} is failing: {}", member.name, checkup.actors.as_ref()?);
         Some(
             Finding::new(Critical, problem, "see `troupe node actors` at that node, and its log")
-                .on(&[&member.name]),
+                .with_nodes(&[&member.name]),
         )
     });
     failing.collect()
@@ -177,7 +177,7 @@ pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
     let finding = |Difference { name, agreed, values }: Difference<'_>| {
         let each = values.iter().map(|(value, ids)| format!("{value} on {}", join_names(&names_of(ids))));
         let effect = match agreed {
-            _ if is_only_compared(name) => "each node uses its own".to_owned(),
+            _ if is_per_node_setting(name) => "each node uses its own".to_owned(),
             Some(agreed) => format!("the cluster keeps {agreed}"),
             None => "the voters have never agreed, so nothing is deleted or demoted because of it".to_owned(),
         };
@@ -185,7 +185,7 @@ pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
         let deviating = values.iter().filter(|(value, _)| Some(**value) != agreed);
         let deviating: Vec<_> = deviating.flat_map(|(_, ids)| names_of(ids)).collect();
         Finding::new(Warning, problem, "set the same value on all nodes, and restart those that you change")
-            .on(&deviating)
+            .with_nodes(&deviating)
     };
     facts.state.differing_settings().into_iter().map(finding).collect()
 }
@@ -212,7 +212,7 @@ pub(super) fn state(facts: &Facts) -> Vec<Finding> {
     let problem =
         format!("the state on {} differs from that of other nodes at log entry {index}", join_names(&odd));
     let advice = "stop the node that differs, keep a copy of its data for a bug report, and run `troupe cluster reseed` there";
-    vec![Finding::new(Critical, problem, advice).on(&odd)]
+    vec![Finding::new(Critical, problem, advice).with_nodes(&odd)]
 }
 
 pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {

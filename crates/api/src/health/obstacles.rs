@@ -23,7 +23,7 @@ pub fn watch(
     let (sender, firewall) = watch::channel(None);
     let fitness = Fitness::new(move || {
         let disk = (store.space() != Space::Enough).then_some(Obstacle::DiskFull);
-        let key = actors::keys::missing_key(&store.state(), node, &vault.ids()).map(Obstacle::MissingKey);
+        let key = actors::keys::missing_key(&store.state(), node, &vault.key_ids()).map(Obstacle::MissingKey);
         [disk, key, firewall.borrow().clone()].into_iter().flatten().collect()
     });
     let guard = async move {

@@ -93,7 +93,7 @@ impl Finding {
         Self { severity, problem: problem.into(), advice: advice.into(), nodes: Vec::new() }
     }
 
-    pub(super) fn on(self, nodes: &[&str]) -> Self {
+    pub(super) fn with_nodes(self, nodes: &[&str]) -> Self {
         Self { nodes: nodes.iter().map(|name| (*name).to_owned()).collect(), ..self }
     }
 }

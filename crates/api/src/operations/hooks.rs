@@ -40,7 +40,7 @@ pub fn hook_memory_budget() -> Arc<Semaphore> {
 /// Creates the semaphore that limits concurrent webhook parsing. Parsing may briefly need several times the
 /// body's size in memory.
 #[must_use]
-pub fn hook_readers() -> Arc<Semaphore> {
+pub fn hook_parser_permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(4))
 }
 
@@ -194,7 +194,7 @@ async fn relevant_deliveries(
         api.store.linearizable().await?;
     }
     let queries = api.queries(None);
-    let reason = reported.reason().or_else(|| {
+    let reason = reported.no_run_summary().or_else(|| {
         let reasons = reported.all.iter().map(|one| ignore_reason(&queries, repo, one));
         reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
     });
@@ -203,7 +203,7 @@ async fn relevant_deliveries(
     // Otherwise almost every push to a new repository would add a `create` delivery.
     let is_subscribed = |one: &Delivery| {
         let (kind, action) = (one.event.kind, &one.action);
-        let has_known_listener = || queries.listens(repo, kind, action) == Some(true);
+        let has_known_listener = || queries.has_listener(repo, kind, action) == Some(true);
         has_listener(one) && (kind == EventKind::PullRequestTarget || has_known_listener())
     };
     let mut deliveries: Vec<_> = reported.all.into_iter().filter(has_listener).collect();
@@ -219,7 +219,8 @@ fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option
     if queries.release() < kind.since() {
         return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
     }
-    let lacks_listener = kind.builds_default_branch() && queries.listens(repo, kind, action) == Some(false);
+    let lacks_listener =
+        kind.builds_default_branch() && queries.has_listener(repo, kind, action) == Some(false);
     lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
 }
 

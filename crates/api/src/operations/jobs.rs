@@ -48,7 +48,7 @@ async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
     let id = call.path_job()?;
     let queries = call.queries();
     let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
-    Ok(queries.job_viewer(now())(id, job))
+    Ok(queries.job_view_builder(now())(id, job))
 }
 
 operation! {

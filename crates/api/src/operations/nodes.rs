@@ -133,5 +133,5 @@ operation! {
 }
 
 async fn get_health(call: &Call<'_, GetHealth>) -> Result<HealthView, Problem> {
-    Ok(HealthView::from_report(&*call.api.health.fresh().await))
+    Ok(HealthView::from_report(&*call.api.health.fresh_report().await))
 }

@@ -53,7 +53,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
     let (name, before) = find_rule(call).await?;
     let existed = before.is_some();
     if input.url.is_some() {
-        call.api.may_seal()?;
+        call.api.check_can_seal()?;
     }
     let (target, secret) = build_target(&call.api.notify, &name, &input, before)?;
     let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));

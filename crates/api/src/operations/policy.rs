@@ -59,7 +59,7 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
 fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
     let repos: BTreeSet<_> = queries.repo_names().map(|(name, _)| name.as_str()).collect();
     let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
-    let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_traits(*id).pool).collect();
+    let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_properties(*id).pool).collect();
     let matches = |pattern: &str| match pattern.strip_suffix('*') {
         Some(start) => repos.range(start..).next().is_some_and(|name| name.starts_with(start)),
         None => repos.contains(pattern),

@@ -27,7 +27,7 @@ operation! {
 
 async fn get_queue(call: &Call<'_, GetQueue>) -> Result<QueueView, Problem> {
     let limit = PageRequest::<JobId>::from_request(call.request)?.limit;
-    let absences = call.api.absences().await;
+    let absences = call.api.unavailable_nodes().await;
     call.queries().scan(move |queries| queries.queue_view(now(), absences, limit)).await
 }
 
@@ -75,7 +75,7 @@ async fn plan_job(call: &mut Call<'_, PlanJob>) -> Result<PlanView, Problem> {
 
     let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.resolve_repo(&name)).transpose()?;
     let refusal = check_accepted(call, &queries, repo, &job).err().map(|problem| problem.detail);
-    let absences = call.api.absences().await;
+    let absences = call.api.unavailable_nodes().await;
     queries.scan(move |queries| queries.plan_view(repo, &job, now(), absences, refusal)).await
 }
 

@@ -109,7 +109,7 @@ fn strict_trust(is_third: bool) -> TrustSettings {
 
 fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
     // Accept URLs as well as paths, because people copy them from `.gitmodules`.
-    let submodule_path = |text: &String| match url.submodule(text) {
+    let submodule_path = |text: &String| match url.submodule_url(text) {
         Some(other) if other.has_same_origin(url) => Ok(other.repository()),
         Some(other) => {
             let why = format!("{} is on another server, which never gets the credentials", other.redacted());
@@ -131,7 +131,7 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
 
 /// Encrypts a secret. Fails if this node has no key, or a key that the other nodes lack.
 pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
-    api.may_seal()?;
+    api.check_can_seal()?;
     let sealed = api.vault.seal(repo, purpose, text);
     Ok(Sealed(sealed.map_err(|NoKey| Problem::new(Code::Conflict, NoKey.to_string()))?.into()))
 }

@@ -132,7 +132,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
             registration.webhook_secret,
         )
     });
-    match call.change(command).await? {
+    match call.propose_and_apply(command).await? {
         Reply::Repo { id, existed } => {
             let new_secrets = secret_names(call, &name);
             let dropped_secrets =

@@ -42,7 +42,7 @@ async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
 /// Returns the full view of a run. Catches up with the leader before answering 404, because the run may have
 /// been created through another node a moment ago.
 pub(super) async fn find_view(call: &Context<'_>, key: RunId) -> Result<RunView, Problem> {
-    let queries = call.api.queries_with(call.caller, |queries| queries.run(key).is_some()).await?;
+    let queries = call.api.queries_catching_up(call.caller, |queries| queries.run(key).is_some()).await?;
     let run = queries.run(key).ok_or_else(|| Problem::not_found("run", &key))?;
     Ok(queries.full_run_view(key, run))
 }
@@ -282,7 +282,7 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
         None => Command::from(domain::Rerun { id, of, sender, key }),
         Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
     };
-    created_run(call.change(command).await?)
+    created_run(call.propose_and_apply(command).await?)
 }
 
 /// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.

@@ -55,17 +55,17 @@ pub async fn open(
     let pad: Vec<u8> = secret.iter().map(|_| rand::random()).collect();
     let code = URL_SAFE_NO_PAD.encode(xor(secret, &pad));
     let command = OpenSession { key: auth::hash(&code), pad, link_until, from };
-    let mut reply = api.change(caller, command.clone().into()).await;
+    let mut reply = api.propose_and_apply(caller, command.clone().into()).await;
     // Retry once if the outcome is unknown. Browsers switch nodes just after a leader fails, and cannot retry
     // themselves because a sign-in link works only once.
     if reply.as_ref().is_err_and(|problem| problem.code == Code::OutcomeUnknown) {
-        reply = api.change(caller, command.into()).await;
+        reply = api.propose_and_apply(caller, command.into()).await;
     }
     expect_done(reply?).map(|()| code)
 }
 
 pub async fn close(api: &Api, caller: &Caller, key: Digest) -> Result<(), Problem> {
-    expect_done(api.change(caller, CloseSession { key }.into()).await?)
+    expect_done(api.propose_and_apply(caller, CloseSession { key }.into()).await?)
 }
 
 operation! {

@@ -77,7 +77,7 @@ impl Queries {
         self.state.member_name(id)
     }
 
-    pub fn node_traits(&self, id: NodeId) -> &NodeProperties {
+    pub fn node_properties(&self, id: NodeId) -> &NodeProperties {
         self.state.node_properties(id)
     }
 
@@ -114,7 +114,7 @@ impl Queries {
 
     /// Returns whether a workflow on the default branch is triggered by an event, or `None` if that is
     /// unknown.
-    pub(crate) fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
+    pub(crate) fn has_listener(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
         self.state.has_listener(repo, kind, action)
     }
 
@@ -241,7 +241,7 @@ impl Queries {
         self.state.members(group.run, group.index)
     }
 
-    pub fn hold(&self, id: JobId) -> Option<HoldReason> {
+    pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {
         self.state.hold_reason(id)
     }
 

@@ -130,7 +130,7 @@ impl Queries {
 
     /// Returns a function that builds job views. All views share one `WaitExplainer`, which saves repeated
     /// work.
-    pub fn job_viewer(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
+    pub fn job_view_builder(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
         let waits = WaitExplainer::new(&self.state, now);
         move |id, job| JobView::from_state(&self.state, &waits, id, job)
     }
@@ -141,7 +141,7 @@ impl Queries {
         job_state: Option<&str>,
         now: Timestamp,
     ) -> Page<JobView> {
-        let view = self.job_viewer(now);
+        let view = self.job_view_builder(now);
         let newest_first = self.state.jobs.range((Bound::Unbounded, page.end())).rev();
         let matching =
             newest_first.filter(|(_, job)| job_state.is_none_or(|name| job.state.as_str() == name));
@@ -166,7 +166,7 @@ impl Queries {
     }
 
     pub fn next_turns(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> Vec<TurnView> {
-        TurnView::first(&self.state, now, absences, limit)
+        TurnView::next_due(&self.state, now, absences, limit)
     }
 
     pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: UnavailableNodes) -> Option<WhyView> {

@@ -151,7 +151,7 @@ async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
 /// Fetches a cache and restores its files.
 async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> Result<(), String> {
     // Verify the whole archive before unpacking it. Otherwise the job could continue with a partial cache.
-    let archive = ctx.node.storage.obtain(entry.blob()).await.map_err(|e| e.to_string())?;
+    let archive = ctx.node.storage.fetch_and_open(entry.blob()).await.map_err(|e| e.to_string())?;
     let container_files = container_for(ctx, &paths).await?;
     let home =
         container_files.as_ref().map(|container_files| container_files.home.clone()).unwrap_or_default();

@@ -201,7 +201,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
             node.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
             ResolvedRef { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
         }
-        None => node.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
+        None => node.mirrors.ensure_commit(&source).await.map_err(|e| e.to_string())?,
     };
     // An earlier job may have pushed a tag after this node fetched the commit.
     if (depth == 0 || tags)
@@ -273,7 +273,7 @@ async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -
 /// Returns the repository's web URL on its forge, if known.
 fn web_url(repo: &Repo) -> Option<CloneUrl> {
     let server = urls::forge_urls(repo).server;
-    CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository(repo))).ok()
+    CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository_name(repo))).ok()
 }
 
 /// Checks out a commit of another repository of the same forge. Reads only what the step's `token`

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarExecutor, SidecarSpec};
 use domain::ActionSource;
 use futures::StreamExt;
-use init::wire::{FILES, MAX_FILE};
+use init::wire::{COMMAND_FILES, MAX_FILE};
 use rustix::fs::OFlags;
 use storage::logs::Stream;
 use storage::traced::{blocking, spawn_blocking};
@@ -250,7 +250,9 @@ fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, 
         }
     }
     env.extend(with.iter().map(|(input, value)| (input_variable(input), value.clone())));
-    env.extend(FILES.map(|(file, variable)| (variable.to_owned(), format!("{COMMAND_FILES_MOUNT}/{file}"))));
+    env.extend(
+        COMMAND_FILES.map(|(file, variable)| (variable.to_owned(), format!("{COMMAND_FILES_MOUNT}/{file}"))),
+    );
     env
 }
 
@@ -264,7 +266,7 @@ fn make_writable(directory: &Path) -> io::Result<()> {
 fn create_command_files(directory: &Path) -> io::Result<()> {
     safe_fs::remove_tree(directory)?;
     make_writable(directory)?;
-    for (file, _) in FILES {
+    for (file, _) in COMMAND_FILES {
         let path = directory.join(file);
         File::create(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o666))?;
@@ -278,7 +280,7 @@ fn read_command_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
     let root =
         safe_fs::open_root(directory).map_err(|e| format!("cannot open the files of the step: {e}"))?;
     let (mut all, mut bad) = (<[Vec<u8>; 5]>::default(), 0);
-    for (at, ((file, _), bytes)) in FILES.into_iter().zip(&mut all).enumerate() {
+    for (at, ((file, _), bytes)) in COMMAND_FILES.into_iter().zip(&mut all).enumerate() {
         match read_file(root.as_fd(), file) {
             Some(found) => *bytes = found,
             None => bad |= 1 << at,
@@ -384,7 +386,11 @@ mod tests {
         std::os::unix::fs::symlink(dir.path().join("secret"), files.join("state"))?;
         fs::write(files.join("summary"), vec![b'x'; MAX_FILE + 1])?;
         let (read, bad) = read_command_files(&files)?;
-        let bad = FILES.iter().enumerate().filter(|(at, _)| bad & (1 << at) != 0).map(|(_, (_, name))| *name);
+        let bad = COMMAND_FILES
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| bad & (1 << at) != 0)
+            .map(|(_, (_, name))| *name);
         assert_eq!(bad.collect::<Vec<_>>(), ["GITHUB_STEP_SUMMARY", "GITHUB_STATE"]);
         assert!(read[1..].iter().all(Vec::is_empty), "nothing of them is taken");
         create_command_files(&files)?;

@@ -115,8 +115,9 @@ async fn belongs_to_repository(mirrors: &Mirrors, wanted: &Source, commit: &str)
     match wanted.git_ref.strip_suffix("/merge").filter(|name| name.starts_with("refs/") && !is_branch_or_tag)
     {
         Some(request) => {
-            let head =
-                mirrors.ensure(&Source { git_ref: format!("{request}/head"), ..wanted.clone() }).await?;
+            let head = mirrors
+                .ensure_commit(&Source { git_ref: format!("{request}/head"), ..wanted.clone() })
+                .await?;
             mirrors.is_on_branch_or_tag(wanted, &head.commit).await
         }
         None => mirrors.is_on_branch_or_tag(wanted, commit).await,

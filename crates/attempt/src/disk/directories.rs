@@ -14,9 +14,9 @@ use std::time::Duration;
 use containers::Mount;
 use domain::{AttemptId, Fence};
 use init::permit::{self, Permit};
-use init::wire::{FORWARDS, Order, TOOLKIT};
+use init::wire::{FORWARDS_FILE, Order, TOOLKIT};
 use rustix::fs::{FileType, Mode, OFlags};
-use storage::artifacts::REMEMBERED;
+use storage::artifacts::UPLOAD_RECORD_FILE;
 use storage::logs::LogStore;
 use tokio::net::unix::pipe;
 
@@ -142,7 +142,7 @@ impl AttemptDirectory {
         for directory in self.job_directories() {
             safe_fs::remove_tree(directory)?;
         }
-        for file in [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE] {
+        for file in [UPLOAD_RECORD_FILE, PAUSE_FILE, permit::FILE, EVENT_FILE] {
             remove_file(&self.root.join(file))?;
         }
         // The container may run as any user, so these directories are world-writable. Other users of this
@@ -174,7 +174,7 @@ impl AttemptDirectory {
 
     /// Writes an order for the init. Blocking.
     pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
-        let path = self.control.join(Order::file(number));
+        let path = self.control.join(Order::file_name(number));
         remove_file(&path)?;
         // Use `create_new`, so that the write cannot go through a link that the job has put there.
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path)?;
@@ -183,7 +183,7 @@ impl AttemptDirectory {
 
     /// Writes the ports that the init must forward. Call before the container starts. Blocking.
     pub(crate) fn write_forwards(&self, text: &str) -> io::Result<()> {
-        fs::write(self.control.join(FORWARDS), text)
+        fs::write(self.control.join(FORWARDS_FILE), text)
     }
 
     /// Opens the FIFO through which the init wakes the node for events other than output. Needs a Tokio
@@ -270,9 +270,15 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
     let all = AttemptDirectory::new(root.to_owned());
     trash.discard(all.job_directories().into_iter().chain([&all.toolkit]))?;
     // Remove the fence file last: as long as it exists, the cleanup is retried.
-    for file in
-        [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE, VARIABLES, TOKEN, LogStore::REPLAY_LOG_FILE]
-    {
+    for file in [
+        UPLOAD_RECORD_FILE,
+        PAUSE_FILE,
+        permit::FILE,
+        EVENT_FILE,
+        VARIABLES,
+        TOKEN,
+        LogStore::REPLAY_LOG_FILE,
+    ] {
         remove_file(&root.join(file))?;
     }
     remove_file(&root.join(FENCE_FILE))

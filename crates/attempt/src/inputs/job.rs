@@ -169,8 +169,8 @@ impl JobInputs {
             spec: Arc::clone(&spec),
         };
         let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
-        let mut container = sequencer.container(&spec.container)?;
-        let services = sequencer.services()?;
+        let mut container = sequencer.evaluate_container(&spec.container)?;
+        let services = sequencer.evaluate_services()?;
         let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
         let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
         let has_engine = wants_engine && run.event.may_use(Resource::Engine);

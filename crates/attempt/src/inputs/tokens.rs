@@ -81,7 +81,7 @@ fn token_request(node: &NodeServices, attempt: AttemptId) -> Option<(&App, Strin
     let run = state.runs.get(&attempt.job.run)?;
     let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
     let contexts = state.contexts.get(&attempt.job).map(|text| &**text).unwrap_or_default();
-    Some((app, urls::repository(repo), permissions(contexts, &run.event)))
+    Some((app, urls::repository_name(repo), permissions(contexts, &run.event)))
 }
 
 #[cfg(test)]

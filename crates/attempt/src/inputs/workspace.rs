@@ -37,7 +37,7 @@ impl Workspace {
         let Some(repo) = repo.filter(|_| *run.is_like_github) else {
             return Self { path: node.path_in_job(&directories.workspace, WORKSPACE), mounts: Vec::new() };
         };
-        let name = folder_name(&urls::repository(repo));
+        let name = folder_name(&urls::repository_name(repo));
         let (parent, path) =
             (format!("{GITHUB_WORK_DIRECTORY}/{name}"), format!("{GITHUB_WORK_DIRECTORY}/{name}/{name}"));
         Self {

@@ -75,7 +75,7 @@ async fn try_resolve_action(
     provider: &ActionProvider,
     ActionRequest { late, inputs, .. }: ActionRequest,
 ) -> Result<ActionLookup, String> {
-    let rules = Arc::new(provider.published.rules.in_force(&provider.node.replica.state()));
+    let rules = Arc::new(provider.published.rules.with_cluster_settings(&provider.node.replica.state()));
     let files = Arc::new(WorkspaceFiles {
         workspace: provider.directories.workspace.clone(),
         path_in_job: provider.workspace.clone().into(),

@@ -181,7 +181,7 @@ impl StepDriver {
                     self.check_expected_step(frame.step);
                     self.started = true;
                     self.command_files = Default::default();
-                    self.sequencer.started(order);
+                    self.sequencer.order_started(order);
                 }
             }
             FrameKind::File { file, bytes } => {
@@ -254,7 +254,7 @@ impl StepDriver {
                 None => {}
             }
         }
-        let bad = wire::FILES.iter().enumerate().filter(|(at, _)| bad_files & (1 << at) != 0);
+        let bad = wire::COMMAND_FILES.iter().enumerate().filter(|(at, _)| bad_files & (1 << at) != 0);
         let bad = bad.map(|(_, (_, variable))| *variable).collect();
         let [output, env, path, summary, state] = written;
         OrderResult {
@@ -278,7 +278,7 @@ impl StepDriver {
                 }
             }
         }
-        let notes = self.sequencer.notes();
+        let notes = self.sequencer.take_notices();
         notes.into_iter().map(|note| (self.time_of(&note), self.apply_note(note))).collect()
     }
 
@@ -380,7 +380,7 @@ impl StepDriver {
     }
 
     fn finish_number(&self) -> u32 {
-        self.sequencer.count() + 1
+        self.sequencer.order_count() + 1
     }
 
     /// Returns the current order if the init has reached it and the node must run it.

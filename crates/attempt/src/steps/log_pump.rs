@@ -106,7 +106,7 @@ impl PumpState {
             // Messages are written together with the next start or finish notice. So if the log already has
             // that notice, it has the messages too.
             let Some(content) = content else { continue };
-            if self.logged_notes == self.copier.notes() {
+            if self.logged_notes == self.copier.step_marker_count() {
                 self.copier.write_message(at, step, &message, Some(content))?;
             }
             self.logged_notes += 1;

@@ -92,7 +92,7 @@ pub(crate) fn conclude(
             Outcome::Lost,
             "its node did not renew the lease in time, so its container ended itself".to_owned(),
         ),
-        (None, None, Ok(Exit { code, .. })) if *code == i64::from(disk::FAILED) => {
+        (None, None, Ok(Exit { code, .. })) if *code == i64::from(disk::DISK_FAILURE_EXIT_CODE) => {
             (Outcome::Lost, "its init could not write: the node's disk is full or failing".to_owned())
         }
         (None, None, Ok(Exit { code, error, .. })) => {
@@ -193,7 +193,7 @@ mod tests {
         // what happens to the job.
         assert_eq!(outcome(Some(StopCause::Killed), said(Cancelled), &exit(1, false), true), Lost);
         assert_eq!(outcome(Some(StopCause::Overdue), said(Cancelled), &exit(1, false), false), TimedOut);
-        let of_disk = i64::from(disk::FAILED);
+        let of_disk = i64::from(disk::DISK_FAILURE_EXIT_CODE);
         for code in EXTERNAL_KILL_CODES.into_iter().chain(PERMIT_EXPIRED_CODES).chain([of_disk]) {
             assert_eq!(outcome(None, None, &exit(code, false), false), Lost, "{code}");
         }

@@ -35,7 +35,7 @@ impl Engine {
             None => self.network(slot_network(self.node, spec.slot)).await?,
         };
         self.create_volumes(&spec.extras).await?;
-        let by_name = faults::is(Bug::AdoptByName);
+        let by_name = faults::is_enabled(Bug::AdoptByName);
         let name = match by_name {
             true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
             false => container_name(spec.attempt, &ContainerRole::Job),

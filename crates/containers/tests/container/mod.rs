@@ -114,7 +114,7 @@ impl Bench {
         let plan = Plan { workspace, timeout_ms: 60_000, grace_ms, drain_ms: 200 };
         let control = self.dir.path().join("control");
         fs::write(control.join("plan"), plan.encode())?;
-        fs::write(control.join(Order::file(1)), order.encode())?;
+        fs::write(control.join(Order::file_name(1)), order.encode())?;
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ impl ApplyContext<'_> {
     pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
         let (fence, now) = (self.fence, self.state.now);
         let node = self.state.jobs.get(&id).and_then(|job| self.state.nodes.get(&job.node));
-        let counts = !node.is_some_and(|node| node.is_drained_by(now));
+        let counts = !node.is_some_and(|node| node.is_past_drain_deadline(now));
         let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
             job.losses += u16::from(counts);
             job.fence = fence;

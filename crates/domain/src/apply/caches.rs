@@ -52,7 +52,7 @@ impl ApplyCommand for PutCache {
             return Err(removed_node_refusal(entry.node, "keeping a cache"));
         }
         let id = entry.id(repo);
-        if !context.state.has_cache(&id, *entry.trust) {
+        if !context.state.has_irreplaceable_cache(&id, *entry.trust) {
             let now = context.state.now;
             context.state.use_blob(entry.blob(), entry.node);
             context.remove_cache(&id);
@@ -175,7 +175,7 @@ impl ClusterState {
 
     /// Returns whether the cache exists, is available, and cannot be replaced by a run at this trust level.
     #[must_use]
-    pub fn has_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
+    pub fn has_irreplaceable_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
         self.caches
             .get(id)
             .is_some_and(|there| self.is_cache_available(there) && !there.is_replaceable_by(level))

@@ -43,7 +43,7 @@ impl ClusterState {
     /// Returns whether a job still runs after its run is cancelled. True for `lasting` and undecided jobs,
     /// and for jobs inside a `lasting` or undecided group.
     pub(crate) fn runs_after_cancel(&self, id: JobId) -> bool {
-        self.with_groups(id)
+        self.job_and_enclosing_groups(id)
             .any(|id| self.jobs.get(&id).is_some_and(|job| job.lasting || job.form == JobForm::Undecided))
     }
 

@@ -47,7 +47,7 @@ impl ApplyCommand for DropCopies {
         let state = &mut *context.state;
         for digest in &self.digests {
             let rest = remove_location(state.copy_locations(digest), CopyLocation::Node(self.node));
-            if self.keep.is_none_or(|keep| ReplicaPolicy::new(state, keep).are_enough(&rest)) {
+            if self.keep.is_none_or(|keep| ReplicaPolicy::new(state, keep).has_enough_copies(&rest)) {
                 state.copies.update(digest, |copies| copies.places = rest.into());
             }
         }

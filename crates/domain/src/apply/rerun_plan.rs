@@ -58,7 +58,7 @@ impl ClusterState {
                     || job.group.is_some_and(|group| fresh.contains(&group))
                 {
                     fresh.insert(id.index);
-                    changing.extend(self.with_groups(*id).map(|id| id.index));
+                    changing.extend(self.job_and_enclosing_groups(*id).map(|id| id.index));
                 }
             }
             if fresh.len() + changing.len() == known {
@@ -67,7 +67,9 @@ impl ClusterState {
         }
         let is_decided_again = |id: JobId| fresh.contains(&id.index) && self.once_undecided.contains(&id);
         let action = |id: JobId| match (fresh.contains(&id.index), changing.contains(&id.index)) {
-            (true, _) if self.with_groups(id).skip(1).any(is_decided_again) => RerunAction::Dropped,
+            (true, _) if self.job_and_enclosing_groups(id).skip(1).any(is_decided_again) => {
+                RerunAction::Dropped
+            }
             (true, _) => RerunAction::Fresh,
             (false, true) => RerunAction::Reopened,
             (false, false) => RerunAction::Reused,
@@ -101,7 +103,7 @@ impl ClusterState {
                 .get(&id)
                 .is_some_and(|job| job.form == JobForm::Undecided || self.condition_holds(id, job))
         };
-        if self.with_groups(id).all(may_start) {
+        if self.job_and_enclosing_groups(id).all(may_start) {
             return Ok(id.index);
         }
         let state = "ruled out by its `if`, or by the outcome of the jobs that it needs";

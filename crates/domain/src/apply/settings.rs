@@ -77,13 +77,17 @@ impl ClusterState {
     /// Returns whether data may be deleted because of this setting, which requires that all voters have
     /// agreed on a value.
     #[must_use]
-    pub fn may_delete_by<T: SettingType>(&self, setting: &Setting<T>) -> bool {
+    pub fn is_agreed_for_deletion<T: SettingType>(&self, setting: &Setting<T>) -> bool {
         self.has_one_member() || self.agreed_setting(setting).is_some()
     }
 
     /// Returns whether the node has announced a value that differs from the adopted value.
     #[must_use]
-    pub fn deviates<T: SettingType + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
+    pub fn differs_from_agreed<T: SettingType + PartialEq>(
+        &self,
+        node: NodeId,
+        setting: &Setting<T>,
+    ) -> bool {
         let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
         own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
     }

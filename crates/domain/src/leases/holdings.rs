@@ -39,7 +39,7 @@ impl Heartbeat {
     pub fn corrections(&self, state: &ClusterState) -> Vec<Correction> {
         let cancel = |holding: &HeldAttempt| Correction::Cancel(attempt_of(holding), holding.fence);
         let (mut corrections, mut unwanted) = (Vec::new(), self.holdings.clone());
-        for (holding, must_stop) in state.holdings(self.node) {
+        for (holding, must_stop) in state.expected_attempts(self.node) {
             unwanted.retain(|held| *held != holding);
             if must_stop {
                 corrections.push(cancel(&holding));

@@ -162,7 +162,7 @@ impl LeaseTable {
 
     /// Returns the nodes that cannot take jobs, each with the reason. Omits lost nodes.
     #[must_use]
-    pub fn absences(&self, state: &ClusterState, now: Duration) -> UnavailableNodes {
+    pub fn unavailable_nodes(&self, state: &ClusterState, now: Duration) -> UnavailableNodes {
         let heartbeats: BTreeMap<_, _> = self.valid_heartbeats(now).map(|it| (it.node, it)).collect();
         let absences = state.nodes.iter().filter(|(_, node)| !node.lost).filter_map(|(id, node)| {
             let Some(heartbeat) = heartbeats.get(id) else { return Some((*id, Unavailability::Silent)) };

@@ -50,7 +50,7 @@ impl Node {
 
     /// Returns whether the node has a drain deadline that has passed at `now`.
     #[must_use]
-    pub fn is_drained_by(&self, now: Timestamp) -> bool {
+    pub fn is_past_drain_deadline(&self, now: Timestamp) -> bool {
         let untils = [self.drain_until, self.leave.and_then(|leave| leave.until)];
         untils.into_iter().flatten().any(|until| until <= now)
     }

@@ -69,7 +69,7 @@ fn candidates_have_a_recent_heartbeat_of_their_present_boot_and_offer_all_slots(
     let absence = |heartbeat| {
         let mut table = LeaseTable::new(LEASE);
         table.renew(heartbeat).unwrap();
-        let absence = table.absences(&cluster.state, at(6)).remove(&NODE);
+        let absence = table.unavailable_nodes(&cluster.state, at(6)).remove(&NODE);
         assert_eq!(table.candidates(&cluster.state, at(6)).is_empty(), absence.is_some());
         absence
     };
@@ -93,7 +93,7 @@ fn rest_of_a_node_doubles_until_an_attempt_goes_well() {
         );
         assert_eq!(table.start_cooldown(NODE, at(now)), at(seconds), "losses at the same time count once");
         assert!(table.candidates(&state, at(now)).is_empty());
-        assert_eq!(table.absences(&state, at(now))[&NODE], Unavailability::Resting);
+        assert_eq!(table.unavailable_nodes(&state, at(now))[&NODE], Unavailability::Resting);
         now += seconds;
     }
     let now = (0..40).fold(at(now), |now, _| now + table.start_cooldown(NODE, now));

@@ -458,7 +458,7 @@ impl World {
         self.hold_nothing()?;
         self.plan()?;
         for node in (1..=NODES).map(NodeId) {
-            let held: Vec<_> = self.state.holdings(node).map(|(holding, _)| holding).collect();
+            let held: Vec<_> = self.state.expected_attempts(node).map(|(holding, _)| holding).collect();
             for holding in held {
                 let attempt = AttemptId { job: holding.job, number: holding.number };
                 let what = Progress::finished(Outcome::Succeeded, "");

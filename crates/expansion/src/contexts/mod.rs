@@ -64,7 +64,7 @@ pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     // under a path prefix.
     let in_api = Forge::ALL.into_iter().find(is_own).map(|forge| urls::name_at_forge(repo, forge));
     contexts::RunFacts {
-        repository: urls::repository(repo),
+        repository: urls::repository_name(repo),
         other_names: in_api.into_iter().chain([repo.name.to_string()]).collect(),
         repository_id: repo.trust.forge_id.unwrap_or(id.numeric()).to_string(),
         owner_id: repo.trust.forge_owner_id.map(|id| id.to_string()).unwrap_or_default(),

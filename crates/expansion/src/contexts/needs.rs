@@ -222,7 +222,7 @@ impl Evaluation<'_> {
 
     /// Builds the contexts for a called workflow's outputs: its stored contexts, `jobs`, `github` and `vars`.
     fn called_workflow_contexts(&mut self, own: &str, jobs: &[NeededJob]) -> Result<Object, String> {
-        let mut contexts = workflow::contexts::read(own);
+        let mut contexts = workflow::contexts::parse_stored(own);
         contexts.insert("jobs", self.jobs(jobs)?);
         let run_contexts = self.run_contexts.get_or_init(|| {
             let github = workflow::contexts::github(self.event, self.facts);

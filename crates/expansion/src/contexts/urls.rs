@@ -12,7 +12,7 @@ pub fn forge_urls(repo: &Repo) -> Urls {
 
 /// Returns the repository's `owner/name` from its clone URL. Falls back to the repository's name in Troupe if
 /// the URL's path has no owner.
-pub fn repository(repo: &Repo) -> String {
+pub fn repository_name(repo: &Repo) -> String {
     repository_path(&repo.clone_url).unwrap_or_else(|| repo.name.to_string())
 }
 

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use domain::RepoId;
-use git::MAX_WORKFLOWS_BYTES;
+use git::MAX_TOTAL_WORKFLOW_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum total size of the workflow files that expansions hold in memory.
-const MAX_BYTES: usize = 16 * MAX_WORKFLOWS_BYTES;
+const MAX_BYTES: usize = 16 * MAX_TOTAL_WORKFLOW_BYTES;
 /// The minimum size of a reservation. It allows at most 256 expansions, half of Tokio's blocking threads.
 const MIN_BYTES: usize = MAX_BYTES / 256;
 /// Maximum concurrent expansions per repository, so that one repository cannot use all the capacity.
@@ -38,7 +38,7 @@ impl ExpansionCapacity {
     /// the real size is known.
     pub(super) async fn reserve(&self, repo: RepoId) -> Reservation {
         let _repository_permit = self.repository_semaphore(repo).acquire_owned().await.ok();
-        let bytes = Arc::clone(&self.bytes).acquire_many_owned(MAX_WORKFLOWS_BYTES as u32).await.ok();
+        let bytes = Arc::clone(&self.bytes).acquire_many_owned(MAX_TOTAL_WORKFLOW_BYTES as u32).await.ok();
         Reservation { bytes, _repository_permit }
     }
 
@@ -56,7 +56,7 @@ impl ExpansionCapacity {
 impl Reservation {
     pub(super) fn reduced_to(mut self, bytes: usize) -> Self {
         self.bytes =
-            self.bytes.and_then(|mut permit| permit.split(bytes.clamp(MIN_BYTES, MAX_WORKFLOWS_BYTES)));
+            self.bytes.and_then(|mut permit| permit.split(bytes.clamp(MIN_BYTES, MAX_TOTAL_WORKFLOW_BYTES)));
         self
     }
 }

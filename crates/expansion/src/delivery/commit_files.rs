@@ -72,7 +72,7 @@ impl CommitFiles {
     fn list_changed_paths(&self, event: &Event) -> Option<Vec<String>> {
         let found = self.runtime.block_on(async {
             let head = match (event.kind, &self.head) {
-                (_, Some(head)) => self.mirrors.ensure(head).await?.commit,
+                (_, Some(head)) => self.mirrors.ensure_commit(head).await?.commit,
                 (EventKind::PullRequest, None) => event.commit.clone(),
                 _ => {
                     return self

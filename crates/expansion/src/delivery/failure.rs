@@ -145,7 +145,7 @@ pub(super) fn is_closed(event: &Event) -> bool {
 
 /// Builds a failed run that tells the user why no workflow could run.
 pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
-    let id = workflow::Mint::run_id(&mut RunFactory { release: Release::FIRST });
+    let id = workflow::RunIdsAndEncoding::run_id(&mut RunFactory { release: Release::FIRST });
     NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))
 }
 

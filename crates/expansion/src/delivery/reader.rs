@@ -93,7 +93,8 @@ impl DeliveryReader<'_> {
         let task = self.expand_task(event, files, &default_ref).await?;
         let event = task.event.clone();
         let shared = published::shared_repositories(state, mirrors, &repo.name, &event);
-        let pins = ActionPins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
+        let pins =
+            ActionPins::new(mirrors.clone(), Arc::new(sources.rules.with_cluster_settings(state)), shared);
         let commit_files = CommitFiles::new(
             mirrors.clone(),
             pins,
@@ -136,7 +137,7 @@ impl DeliveryReader<'_> {
     async fn why_outdated(&self, event: &Event) -> Result<Option<String>, Error> {
         let Event { git_ref, commit, .. } = event;
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
-            if self.mirrors.contains(self.delivery.repo, later, commit).await {
+            if self.mirrors.history_contains(self.delivery.repo, later, commit).await {
                 // The event is not outdated if a force push has moved the branch back to this commit.
                 let is_outdated = self.current_commit(git_ref).await? != *commit;
                 return Ok(is_outdated.then(|| {
@@ -154,7 +155,7 @@ impl DeliveryReader<'_> {
         if is_merged || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
             return Ok(None);
         }
-        let message = self.mirrors.message(self.delivery.repo, &event.commit).await?;
+        let message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
         Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
     }
 

@@ -27,7 +27,7 @@ pub(super) async fn resolve(
     let named = source(&event.git_ref, &event.commit);
     if let Some(merge) = &*event.merge {
         // A merged pull request builds its merge commit, so its head commit need not exist any more.
-        let commit = match mirrors.ensure(&named).await {
+        let commit = match mirrors.ensure_commit(&named).await {
             Err(Error::NoSuchCommit { .. }) if is_commit_id(&event.commit) => event.commit.clone(),
             Err(Error::NoSuchCommit { .. }) => merge.commit.clone(),
             found => found?.commit,
@@ -42,7 +42,7 @@ pub(super) async fn resolve(
     }
     let ResolvedRef { git_ref, commit } = match event.commit.is_empty() || event.kind.builds_default_branch()
     {
-        true => mirrors.ensure(&named).await?,
+        true => mirrors.ensure_commit(&named).await?,
         false => mirrors.ensure_on_ref(&named).await?,
     };
     Ok(EventCommit { git_ref, commit, is_own: true })
@@ -56,7 +56,7 @@ async fn resolve_pull_request(
     event: &Event,
     named: &Source,
 ) -> Result<EventCommit, ExpansionError> {
-    let ResolvedRef { git_ref, commit } = mirrors.ensure(named).await?;
+    let ResolvedRef { git_ref, commit } = mirrors.ensure_commit(named).await?;
     let is_own = event.has_foreign_head() || mirrors.is_on_branch_or_tag(named, &commit).await?;
     if !event.has_foreign_head() && !failure::is_closed(event) {
         if !is_own {
@@ -82,7 +82,7 @@ async fn resolve_deployment(
     named: &Source,
     since: Instant,
 ) -> Result<EventCommit, ExpansionError> {
-    let commit = mirrors.ensure(named).await?.commit;
+    let commit = mirrors.ensure_commit(named).await?.commit;
     if !mirrors.is_on_branch_or_tag(named, &commit).await? {
         return Err(not_on_branch_error(&commit));
     }

@@ -73,7 +73,7 @@ async fn pull_request_head(mirrors: &Mirrors, event: &Event, source: Source) -> 
     }
     // Comment payloads from GitHub and Gitea have no commit, so fetch the pull request's ref.
     let Some(number) = commented_pull_request(&payload) else { return Ok(String::new()) };
-    match mirrors.ensure(&Source { git_ref: format!("refs/pull/{number}/head"), ..source }).await {
+    match mirrors.ensure_commit(&Source { git_ref: format!("refs/pull/{number}/head"), ..source }).await {
         Err(Error::NoSuchCommit { .. }) => Ok(String::new()),
         found => Ok(found?.commit),
     }

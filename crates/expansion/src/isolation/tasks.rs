@@ -120,7 +120,7 @@ impl Task for FillInputs {
     type Output = Event;
 
     fn perform(self, _: &dyn Repository) -> Event {
-        workflow::with_inputs(self.event, &self.workflow)
+        workflow::fill_dispatch_inputs(self.event, &self.workflow)
     }
 }
 

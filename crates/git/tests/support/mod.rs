@@ -43,7 +43,7 @@ impl Node {
         let (git_ref, commit) = ("refs/heads/main".to_owned(), commit.to_owned());
         let source =
             Source { repo: REPO, url: url.clone(), git_ref: git_ref.clone(), commit: commit.clone() };
-        self.mirrors.ensure(&source).await.map_err(|error| error.to_string())?;
+        self.mirrors.ensure_commit(&source).await.map_err(|error| error.to_string())?;
         let mirror = self.mirrors.dir(REPO);
         let mut wanted = Checkout {
             objects_seen_at: Some(mirror.join("objects").display().to_string()),

@@ -187,7 +187,7 @@ fn download_url(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, 
 async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, Error> {
     let (id, node) = (find(job, &name)?.id, job.storage.parts().node);
     let delete = DeleteArtifact { attempt: job.attempt, fence: job.fence, node, name: name.into() };
-    match job.storage.change(delete.into()).await {
+    match job.storage.propose_and_apply(delete.into()).await {
         // `NotFound` counts as success: a retried proposal finds the artifact already deleted.
         Ok(()) | Err(IndexError::Refused(Refusal::NotFound { .. })) => {
             Ok(json!({ "ok": true, "artifact_id": id.to_string() }))

@@ -59,7 +59,7 @@ impl ClusterStorage {
 
     pub(super) fn is_safely_sealed(&self, state: &ClusterState, attempt: AttemptId) -> bool {
         let places = state.logs.get(&attempt).map(|log| state.copy_locations(&log.blob.digest));
-        places.is_some_and(|places| ReplicaPolicy::new(state, self.replicas(state)).are_enough(places))
+        places.is_some_and(|places| ReplicaPolicy::new(state, self.replicas(state)).has_enough_copies(places))
     }
 
     pub(super) async fn seal_logs(&self, pulling: &ActivePulls) -> Infallible {
@@ -140,7 +140,9 @@ impl ClusterStorage {
 
     async fn report_sealed(&self, logs: Vec<(AttemptId, Option<SealedLog>)>) -> io::Result<()> {
         let blobs: Vec<_> = logs.iter().filter_map(|(_, log)| log.map(|log| log.blob)).collect();
-        self.change(SealLogs { node: self.parts.node, logs }.into()).await.map_err(io::Error::other)?;
+        self.propose_and_apply(SealLogs { node: self.parts.node, logs }.into())
+            .await
+            .map_err(io::Error::other)?;
         // If another node sealed the same frames first, record this node's identical blob as an additional
         // copy.
         let (state, local_place) = (self.parts.replica.state(), self.local_place());
@@ -149,7 +151,7 @@ impl ClusterStorage {
             state.copies.get(digest).is_some_and(|known| !known.places.contains(&local_place))
         });
         if !copies.is_empty() {
-            self.change(AddCopies { copies }.into()).await.map_err(io::Error::other)?;
+            self.propose_and_apply(AddCopies { copies }.into()).await.map_err(io::Error::other)?;
         }
         blobs.into_iter().for_each(|blob| self.activity.fresh.add(blob));
         Ok(())

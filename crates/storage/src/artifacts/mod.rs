@@ -36,7 +36,7 @@ pub use read::{Contents, Reader, StreamSplitter};
 pub use selection::Selection;
 pub use staging::{FetchArchive, StagingDirectory};
 pub use to_zip::{read_zip_entry_header, stream_zip};
-pub use upload_record::{FILE as REMEMBERED, record_uploads, recorded_uploads};
+pub use upload_record::{FILE as UPLOAD_RECORD_FILE, record_uploads, recorded_uploads};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

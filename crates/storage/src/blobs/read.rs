@@ -50,7 +50,7 @@ impl Source for Blobs {
             let bytes = async_stream::try_stream! {
                 // Load the checksums inside the stream, because that is slow if they have to be computed
                 // first.
-                let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.sums(blob)?)).await?);
+                let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.checksums(blob)?)).await?);
                 let reads = open.sums.blocks_covering(&range).map(move |block| {
                     let (open, range) = (Arc::clone(&open), range.clone());
                     blocking(move || open.read(&block, &range))
@@ -74,7 +74,7 @@ pub fn slice_to_range(piece: &Bytes, start: u64, wanted: &Range<u64>) -> Bytes {
 
 impl Blobs {
     /// Returns a blob's block checksums. If none are stored, computes them and verifies the digest. Blocking.
-    pub fn sums(&self, blob: Blob) -> io::Result<Checksums> {
+    pub fn checksums(&self, blob: Blob) -> io::Result<Checksums> {
         let stored = || Checksums::decode(blob, &fs::read(self.sums_path(&blob.digest)).ok()?);
         if let Some(sums) = Checksums::for_single_block(blob).or_else(stored) {
             return Ok(sums);
@@ -92,7 +92,7 @@ impl Blobs {
     /// Verifies all blocks. Blocking.
     pub(super) fn check(&self, blob: Blob) -> io::Result<()> {
         let (open, all) =
-            (OpenBlob::new(File::open(self.path(&blob.digest))?, self.sums(blob)?)?, 0..blob.size);
+            (OpenBlob::new(File::open(self.path(&blob.digest))?, self.checksums(blob)?)?, 0..blob.size);
         open.sums.blocks_covering(&all).try_for_each(|block| open.read(&block, &all).map(drop))
     }
 }

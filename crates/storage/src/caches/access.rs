@@ -134,7 +134,7 @@ impl CacheAccess {
     /// Returns whether a cache with this key already exists, so that saving it would change nothing.
     #[must_use]
     pub fn is_saved(&self, state: &ClusterState, key: &str, version: [u8; 32]) -> bool {
-        state.has_cache(&self.id(key, version), self.stored_level)
+        state.has_irreplaceable_cache(&self.id(key, version), self.stored_level)
     }
 
     /// Builds the index entry for a cache that the job has saved on `node`.

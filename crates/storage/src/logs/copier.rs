@@ -155,7 +155,7 @@ impl SpoolCopier {
     /// Returns the number of step start and step end frames in the log, including those from before a
     /// restart.
     #[must_use]
-    pub fn notes(&self) -> usize {
+    pub fn step_marker_count(&self) -> usize {
         self.notes
     }
 

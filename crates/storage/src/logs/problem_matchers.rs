@@ -115,7 +115,7 @@ impl ProblemScanner {
             return Some(warning(format!("the problem matchers are removed: they have taken {MAX_TIME:?}")));
         }
         let (line, began) = (&self.lines[stream], Instant::now());
-        let found = self.matchers[stream].read(line.strip_suffix(b"\r").unwrap_or(line));
+        let found = self.matchers[stream].match_line(line.strip_suffix(b"\r").unwrap_or(line));
         self.spent += began.elapsed();
         self.skip_line(stream);
         found.map(|found| Annotation { file: self.workspace_path(&found.file).unwrap_or_default(), ..found })

@@ -17,7 +17,7 @@ pub fn empty(words: &str) -> Markup {
 
 /// Renders "and N more" if a list shows fewer than `total` entries.
 #[must_use]
-pub fn more(total: usize, shown: usize) -> Markup {
+pub fn omitted_count(total: usize, shown: usize) -> Markup {
     html! { @if total > shown { p.more { "and " (total - shown) " more" } } }
 }
 

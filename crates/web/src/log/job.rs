@@ -44,7 +44,7 @@ impl JobPage<'_> {
             _ => {
                 let reason = match &self.why {
                     Some(why) => why.job.reason.clone(),
-                    None => queries.job_viewer(queries.cluster_time())(shown.job, job).reason,
+                    None => queries.job_view_builder(queries.cluster_time())(shown.job, job).reason,
                 };
                 (job_status(queries, shown.job, job), reason)
             }

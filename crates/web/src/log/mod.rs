@@ -33,7 +33,7 @@ const LINES_BEFORE_ERROR: u64 = 4;
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
     let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
-    let queries = &visit.queries_with(has).await?;
+    let queries = &visit.queries_catching_up(has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
         let hours = visit.api.retention_hours();
         return Err(Problem::not_found("job", &format!("{id}; finished runs are kept for {hours} hours")));

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use maud::{Markup, html};
 
 use crate::fragments::{self, job_link, job_name, run_label, run_link, run_status, short_commit, short_ref};
-use crate::html::widgets::{fact, more};
+use crate::html::widgets::{fact, omitted_count};
 use crate::html::{Page, Section};
 use crate::visit::{Visit, url};
 use crate::{actions, log};
@@ -33,7 +33,7 @@ struct RunPage<'a> {
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let id = visit.api.resolve_run(&visit.signed_in.caller, key).await?;
-    let queries = &visit.queries_with(|queries| queries.run(id).is_some()).await?;
+    let queries = &visit.queries_catching_up(|queries| queries.run(id).is_some()).await?;
     let missing = || {
         Problem::not_found(
             "run",
@@ -118,8 +118,9 @@ impl RunPage<'_> {
 
     fn notices(&self) -> Markup {
         let (queries, view) = (self.queries, &self.view);
-        let reviews =
-            queries.jobs_of(self.id).filter(|(id, _)| queries.hold(*id) == Some(domain::HoldReason::Review));
+        let reviews = queries
+            .jobs_of(self.id)
+            .filter(|(id, _)| queries.hold_reason(*id) == Some(domain::HoldReason::Review));
         html! {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             @if view.needs_approval {
@@ -158,7 +159,7 @@ impl RunPage<'_> {
         let shown = join_all(shown).await;
         html! {
             @if !shown.is_empty() {
-                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (more(failed.len(), MAX_FAILURES)) }
+                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (omitted_count(failed.len(), MAX_FAILURES)) }
             }
         }
     }

@@ -16,7 +16,7 @@ use storage::blobs::Source as _;
 
 use super::RunPage;
 use crate::fragments::job_name;
-use crate::html::widgets::{card, more, table_card};
+use crate::html::widgets::{card, omitted_count, table_card};
 use crate::html::{Status, markdown};
 use crate::visit::url;
 
@@ -33,7 +33,7 @@ impl RunPage<'_> {
         all.sort_by_key(|one| (one.level != "error", one.level != "warning"));
         let list = html! {
             ul.rows { @for one in all.iter().take(MAX_ANNOTATIONS) { (self.annotation(one)) } }
-            (more(all.len(), MAX_ANNOTATIONS))
+            (omitted_count(all.len(), MAX_ANNOTATIONS))
         };
         html! { @if !all.is_empty() { (card("Annotations", list)) } }
     }

@@ -67,7 +67,8 @@ pub(crate) fn check(
 /// on GitHub every later run of the default branch restores such caches.
 fn warn_of_untrusted_cache_writes(workflow: &Workflow, diags: &mut Diagnostics) {
     let mut events = workflow.on.iter().map(|trigger| trigger.event.value.as_str());
-    let Some(event) = events.find(|name| EventKind::from_name(name).is_some_and(EventKind::is_outside))
+    let Some(event) =
+        events.find(|name| EventKind::from_name(name).is_some_and(EventKind::can_come_from_outsiders))
     else {
         return;
     };

@@ -186,14 +186,14 @@ fn parse_resources(node: &Node, diags: &mut Diagnostics, extension: &mut Extensi
     if let Some(node) = fields.take("memory") {
         let expected = "a whole number of MiB or a size such as 512Mi, 2Gi or 1.5g, from 16Mi to 4096Gi";
         let wanted = parse_amount(node, "x-troupe.resources.memory", expected, diags, |text| {
-            mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
+            parse_mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
         });
         (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
     }
     if let Some(node) = fields.take("disk") {
         let expected = "a whole number of MiB or a size such as 512Mi, 20Gi or 1.5g, from 1Mi to 1048576Gi";
         let wanted = parse_amount(node, "x-troupe.resources.disk", expected, diags, |text| {
-            mebibytes(text).filter(|mib| DISK_MIB.contains(mib))
+            parse_mebibytes(text).filter(|mib| DISK_MIB.contains(mib))
         });
         requirements.disk_mib = wanted.unwrap_or_default();
     }
@@ -261,7 +261,7 @@ fn parse_digits(text: &str) -> Option<u32> {
 
 /// Parses a size such as `512`, `512Mi` or `1.5Gi` into MiB, rounded up.
 #[must_use]
-pub fn mebibytes(text: &str) -> Option<u32> {
+pub fn parse_mebibytes(text: &str) -> Option<u32> {
     // Refuse a fraction without a unit, such as `1.5`: the unit was probably forgotten.
     if text.contains('.') && !text.ends_with(char::is_alphabetic) {
         return None;
@@ -310,7 +310,7 @@ mod tests {
             ("Gi", None),
             ("-1", None),
         ] {
-            assert_eq!(mebibytes(text), wanted, "{text:?}");
+            assert_eq!(parse_mebibytes(text), wanted, "{text:?}");
         }
         for (text, wanted) in [
             ("30", Some(30)),

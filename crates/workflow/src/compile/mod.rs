@@ -18,7 +18,7 @@ mod versions;
 
 pub(crate) use check::check;
 pub(crate) use extension::{Extension, parse_extension};
-pub use extension::{check_artifacts, mebibytes};
+pub use extension::{check_artifacts, parse_mebibytes};
 pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, compile_job, timeout_seconds};
 pub use runtime_action::{compile_runtime_action, digest_of_action};
 pub use step::default_script_title;

@@ -2,7 +2,7 @@
 
 use domain::{ActionSource, Event, UndecidedSpec, Verdict};
 
-use super::Mint;
+use super::RunIdsAndEncoding;
 use super::jobs::{RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
 use crate::contexts::{self, RunFacts};
 use crate::expression::{Object, Value};
@@ -61,11 +61,11 @@ impl Files for StoredFiles<'_> {
 
 /// Decides a deferred job. An error becomes a `Fail` verdict, so that it is shown with the run.
 #[must_use]
-pub fn decide(input: &DecisionInput<'_>, mint: &dyn Mint) -> Verdict {
+pub fn decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Verdict {
     verdict(input, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
 }
 
-fn verdict(input: &DecisionInput<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
+fn verdict(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<Verdict, String> {
     let UndecidedSpec { path, files } = input.undecided;
     let files = StoredFiles(files);
     let bytes =
@@ -81,7 +81,7 @@ fn verdict(input: &DecisionInput<'_>, mint: &dyn Mint) -> Result<Verdict, String
     known.insert("github", Value::Object(contexts::github(input.event, input.facts).into()));
     known.insert("vars", input.facts.vars());
     known.insert("needs", input.needs.clone());
-    for (name, value) in contexts::read(input.contexts).iter() {
+    for (name, value) in contexts::parse_stored(input.contexts).iter() {
         known.insert(name, value.clone());
     }
     let runs = |before: &UpstreamJobs<'_>| {

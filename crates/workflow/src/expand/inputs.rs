@@ -35,7 +35,7 @@ pub(super) fn dispatch_inputs(workflow: &Workflow, event: &Event) -> Result<Valu
 /// as a string, with its default if it was not provided. Other events are returned unchanged. So are events
 /// with invalid inputs, because [`super::expand`] reports that error.
 #[must_use]
-pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
+pub fn fill_dispatch_inputs(event: Event, workflow: &[u8]) -> Event {
     let filled = || {
         let workflow = read(workflow).0?;
         let Value::Object(inputs) = dispatch_inputs(&workflow, &event).ok()? else { return None };

@@ -16,7 +16,7 @@ use domain::{
 use self::steps::ConvertedJob;
 use super::needs::{depends_on_attempt, depends_on_needs};
 use super::permissions::{self, PERMISSIONS};
-use super::{Mint, Spec, cache_mode, evaluate_concurrency, size_of_job};
+use super::{RunIdsAndEncoding, Spec, cache_mode, evaluate_concurrency, size_of_job};
 use crate::compile::{ActionInliner, compile_job};
 use crate::contexts::CACHE_MODE;
 use crate::diagnostic::{Diagnostic, excerpt};
@@ -54,7 +54,7 @@ pub(super) struct RunBuilder<'a> {
     /// The path of the run's workflow file.
     path: &'a str,
     files: FileTracker<'a>,
-    mint: &'a dyn Mint,
+    mint: &'a dyn RunIdsAndEncoding,
     /// The labels of all nodes in the cluster.
     labels: &'a BTreeSet<String>,
     jobs: Vec<NewJob>,
@@ -75,7 +75,7 @@ impl<'a> RunBuilder<'a> {
     pub(super) fn new(
         path: &'a str,
         files: FileTracker<'a>,
-        mint: &'a dyn Mint,
+        mint: &'a dyn RunIdsAndEncoding,
         labels: &'a BTreeSet<String>,
     ) -> Self {
         Self {

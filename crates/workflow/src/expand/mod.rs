@@ -14,7 +14,7 @@ use domain::{
 };
 
 pub use decide::{DecisionInput, decide};
-pub use inputs::with_inputs;
+pub use inputs::fill_dispatch_inputs;
 pub use triggers::triggers;
 
 use crate::compile::lint_with_warnings;
@@ -46,7 +46,7 @@ pub enum Spec<'a> {
 }
 
 /// Generates run ids and encodes specifications. The caller implements this, so that this crate stays pure.
-pub trait Mint {
+pub trait RunIdsAndEncoding {
     fn run_id(&mut self) -> RunId;
     /// Returns the value that a new run's jobs see as `github.run_id`.
     fn github_run_id(&self, id: RunId) -> String {
@@ -78,7 +78,11 @@ pub struct ExpansionInput<'a> {
 ///
 /// If `only_path` is set, exactly one run is returned. That run fails if the workflow does not exist or does
 /// not accept the event. A `workflow_run` event that the workflow does not accept creates no run.
-pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
+pub fn expand(
+    files: &[(String, Vec<u8>)],
+    input: &ExpansionInput<'_>,
+    mint: &mut dyn RunIdsAndEncoding,
+) -> Vec<NewRun> {
     let only = input.only_path;
     let (cache, payload) = (FileCache::new(input.files), contexts::payload(input.event));
     if only.is_empty() {
@@ -106,7 +110,12 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mu
 
 /// Expands a valid workflow for an empty push event, and returns the error if the run would be too large.
 #[must_use]
-pub fn size_problem(path: &str, bytes: &[u8], files: &dyn Files, mint: &dyn Mint) -> Option<String> {
+pub fn why_run_is_too_large(
+    path: &str,
+    bytes: &[u8],
+    files: &dyn Files,
+    mint: &dyn RunIdsAndEncoding,
+) -> Option<String> {
     let cache = FileCache::new(files);
     let files = FileTracker::new(&cache);
     let workflow = lint_with_warnings(bytes, None, &files).0.ok()?;
@@ -149,7 +158,7 @@ fn expand_file(
     before: usize,
     input: &ExpansionInput<'_>,
     payload: &Value,
-    mint: &mut dyn Mint,
+    mint: &mut dyn RunIdsAndEncoding,
 ) -> Result<NewRun, String> {
     let files = FileTracker::new(cache);
     let (found, warnings) = lint_with_warnings(bytes, None, &files);
@@ -287,7 +296,7 @@ fn new_run(
     file: ParsedFile<'_>,
     input: &ExpansionInput<'_>,
     payload: &Value,
-    mint: &dyn Mint,
+    mint: &dyn RunIdsAndEncoding,
 ) -> Result<NewRun, String> {
     let ParsedFile { path, bytes, workflow, files } = file;
     let name = workflow_name(workflow, path);

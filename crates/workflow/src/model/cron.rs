@@ -24,7 +24,7 @@ const FIELDS: [CronField; 5] = [
 /// Validates a cron expression and rewrites it into a form that all cron libraries accept. A number with a
 /// step, such as `3/5`, becomes an explicit range, `3-59/5`. Returns None if the expression is invalid.
 #[must_use]
-pub fn cron(text: &str) -> Option<String> {
+pub fn normalize_cron(text: &str) -> Option<String> {
     let fields: Vec<_> = text.split(' ').filter(|field| !field.is_empty()).collect();
     if text.starts_with(' ') || text.ends_with(' ') || fields.len() != FIELDS.len() {
         return None;
@@ -78,7 +78,7 @@ fn digits(text: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::cron;
+    use super::normalize_cron;
 
     #[test]
     fn cron_is_five_fields_in_their_ranges() {
@@ -91,7 +91,7 @@ mod tests {
             "0  0 1 1 0",
             "5/15 * * * sun,2",
         ] {
-            assert!(cron(text).is_some(), "{text}");
+            assert!(normalize_cron(text).is_some(), "{text}");
         }
         for text in [
             "",
@@ -115,14 +115,14 @@ mod tests {
             "1-2-3 * * * *",
             " * * * * *",
         ] {
-            assert_eq!(cron(text), None, "{text}");
+            assert_eq!(normalize_cron(text), None, "{text}");
         }
         for (text, wanted) in [
             ("3/5 * * * *", "3-59/5 * * * *"),
             ("1,20/15  */2 2/3 feb/2 mon/2", "1,20-59/15 */2 2-31/3 feb-12/2 mon-6/2"),
             ("0-30/5 9-17 * * mon-fri", "0-30/5 9-17 * * mon-fri"),
         ] {
-            assert_eq!(cron(text).as_deref(), Some(wanted));
+            assert_eq!(normalize_cron(text).as_deref(), Some(wanted));
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) use concurrency::QUEUE_AND_CANCEL_CONFLICT;
 pub use concurrency::{Concurrency, Queue};
 pub use condition::Condition;
 pub use container::{Container, Service};
-pub use cron::cron;
+pub use cron::normalize_cron;
 pub use environment::Deployment;
 pub use fields::{Dynamic, Located};
 pub use inputs::{Input, InputKind, Secret};

@@ -2,7 +2,7 @@
 
 use chrono_tz::Tz;
 
-use super::cron::cron;
+use super::cron::normalize_cron;
 use super::fields::{Located, entries, get, keys, literal_list, literal_text};
 use super::inputs::{Input, Secret, inputs, secrets};
 use crate::diagnostic::{closest_match, excerpt};
@@ -83,7 +83,7 @@ fn schedules(template: &Template, diags: &mut Diagnostics) -> Vec<Schedule> {
     let mut read = Vec::new();
     for item in items {
         let Some(times) = get(item, "cron").and_then(literal_text) else { continue };
-        if cron(&times.value).is_none() {
+        if normalize_cron(&times.value).is_none() {
             let message =
                 "Invalid cron expression. Expected format: '* * * * *' (minute hour day month weekday)";
             diags.invalid(times.at, message);

@@ -10,7 +10,7 @@ const SERVICES_BUDGET: Budget = Budget::mebibytes(8);
 
 impl StepSequencer {
     /// Evaluates the expressions of one of the job's containers.
-    pub fn container(&self, container: &Container) -> Result<Container, String> {
+    pub fn evaluate_container(&self, container: &Container) -> Result<Container, String> {
         let e = self.pre_job_evaluator();
         let (user, password) = &container.credentials;
         Ok(Container {
@@ -26,10 +26,11 @@ impl StepSequencer {
     }
 
     /// Evaluates the expressions of the job's services.
-    pub fn services(&self) -> Result<Vec<Service>, String> {
+    pub fn evaluate_services(&self) -> Result<Vec<Service>, String> {
         let (mut services, mut budget) = (Vec::new(), SERVICES_BUDGET);
         for Service { name, container } in &self.input.spec.services {
-            let container = self.container(container).map_err(|why| format!("services.{name}: {why}"))?;
+            let container =
+                self.evaluate_container(container).map_err(|why| format!("services.{name}: {why}"))?;
             budget.take(size(&container)).map_err(|over| format!("services: the values take {over}"))?;
             services.push(Service { name: name.clone(), container });
         }

@@ -129,7 +129,7 @@ impl Matchers {
 
     /// Matches the next output line, given without its line ending. A returned annotation has the file name
     /// as it appears in the output.
-    pub fn read(&mut self, line: &[u8]) -> Option<Annotation> {
+    pub fn match_line(&mut self, line: &[u8]) -> Option<Annotation> {
         let line = COLOURS.as_ref().map_or(line.into(), |colours| colours.replace_all(line, b""));
         for at in 0..self.0.len() {
             let Some(parts) = self.0[at].read(&line) else { continue };
@@ -244,7 +244,7 @@ mod tests {
         let shown = |it: Annotation| {
             format!("{}:{}:{} {} {}", it.file, it.line, it.column, it.level.as_str(), it.message)
         };
-        output.lines().filter_map(|line| matchers.read(line.as_bytes())).map(shown).collect()
+        output.lines().filter_map(|line| matchers.match_line(line.as_bytes())).map(shown).collect()
     }
 
     #[test]
@@ -270,7 +270,7 @@ mod tests {
             assert_eq!(all.len(), expected, "{all:?}");
             assert_eq!((&*all[0], &*all[expected - 1]), ("a.js:2:0 error one", "b.js:5:0 error three"));
             matchers.reset();
-            assert_eq!(matchers.read(b" 6 next step"), None);
+            assert_eq!(matchers.match_line(b" 6 next step"), None);
         }
         Ok(())
     }

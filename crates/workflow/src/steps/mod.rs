@@ -30,7 +30,7 @@ pub use order::{
     ActionLookup, ActionRequest, Args, Image, Mode, NextAction, SequencerInput, StepOrder, StepWork,
 };
 pub use order_result::{BuiltInResult, EnvironmentFiles, OrderResult, PostState};
-pub use prepare::shows_values;
+pub use prepare::is_logged_evaluated;
 pub use programs::input_variable;
 pub use report::{JobResult, StepNotice};
 pub use sequencer::StepSequencer;

@@ -98,7 +98,7 @@ impl StepSequencer {
                 let argv = self.argv(&e.text("shell", shell)?)?;
                 let text = e.text("run", script)?;
                 // Never truncate an evaluated script: a secret that is cut in half would no longer be masked.
-                shown = (self.input.spec.expressions && shows_values(script)).then(|| {
+                shown = (self.input.spec.expressions && is_logged_evaluated(script)).then(|| {
                     match text.len() > MAX_LOGGED_SCRIPT_BYTES {
                         true => script.chars().take(MAX_LOGGED_SCRIPT_BYTES).collect(),
                         false => text.clone(),
@@ -188,7 +188,7 @@ pub(super) fn evaluate_built_in_inputs(
 
 /// Returns true if the log shows this script with its expressions evaluated.
 #[must_use]
-pub fn shows_values(script: &str) -> bool {
+pub fn is_logged_evaluated(script: &str) -> bool {
     script.contains("${{") && !mentions_secrets(script)
 }
 

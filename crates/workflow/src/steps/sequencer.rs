@@ -111,7 +111,7 @@ impl StepSequencer {
     }
 
     /// Returns and clears the notices collected since the last call.
-    pub fn notes(&mut self) -> Vec<StepNotice> {
+    pub fn take_notices(&mut self) -> Vec<StepNotice> {
         std::mem::take(&mut self.notes)
     }
 
@@ -123,7 +123,7 @@ impl StepSequencer {
 
     /// Returns the number of orders issued so far.
     #[must_use]
-    pub fn count(&self) -> u32 {
+    pub fn order_count(&self) -> u32 {
         self.count
     }
 
@@ -143,7 +143,7 @@ impl StepSequencer {
     }
 
     /// Records that the order with this number has started.
-    pub fn started(&mut self, number: u32) {
+    pub fn order_started(&mut self, number: u32) {
         let open =
             self.active.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
         let Some(open) = open else { return };

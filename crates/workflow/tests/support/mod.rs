@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use domain::{Event, EventKind, JobSpec, NewJob, NewRun, RunId};
 use workflow::contexts::RunFacts;
 use workflow::model::{Files, Workflow};
-use workflow::{Diagnostic, ExpansionInput, Mint, Spec};
+use workflow::{Diagnostic, ExpansionInput, RunIdsAndEncoding, Spec};
 
 /// Files of a repository by path, and the number of requests for them.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl Files for Tree {
 #[derive(Default)]
 pub struct Ids(pub u128);
 
-impl Mint for Ids {
+impl RunIdsAndEncoding for Ids {
     fn run_id(&mut self) -> RunId {
         self.0 += 1;
         RunId(self.0)
@@ -57,7 +57,7 @@ pub fn expand(
     files: &[(String, Vec<u8>)],
     event: &Event,
     only_path: &str,
-    mint: &mut dyn Mint,
+    mint: &mut dyn RunIdsAndEncoding,
 ) -> Vec<NewRun> {
     let (facts, tree, changed) = (RunFacts::default(), Tree::default(), || None);
     let occasion = ExpansionInput { event, only_path, facts: &facts, files: &tree, changed: &changed };

@@ -135,7 +135,7 @@ impl FailoverBench<'_> {
     /// Submits one job to open the connections. Returns the highest log index that any node has applied.
     async fn warm_up(&self, log: &mut SubmitLog) -> Result<LogIndex, Failure> {
         self.submit(log).await.map_err(|refused| self.submitter.to_failure(refused))?;
-        let standings = self.client.standings();
+        let standings = self.client.node_statuses();
         let furthest = standings.borrow().iter().map(|node| node.applied).max();
         Ok(furthest.unwrap_or_default())
     }
@@ -143,7 +143,7 @@ impl FailoverBench<'_> {
     /// Waits until all nodes have the same leader and have applied `index`. Returns the leader's name and the
     /// term.
     async fn wait_until_recovered(&self, index: LogIndex) -> Result<(String, u64), Failure> {
-        let mut standings = self.client.standings();
+        let mut standings = self.client.node_statuses();
         let whole = standings.wait_for(|nodes| {
             let first = nodes.first().and_then(|node| node.leader.clone());
             first.is_some() && nodes.iter().all(|node| node.leader == first && node.applied >= index)

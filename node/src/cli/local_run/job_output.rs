@@ -96,7 +96,7 @@ impl JobOutput {
 fn name_and_script(step: &StepSpec) -> (String, Vec<&str>) {
     let script = match &step.action {
         // Skip scripts that the job's log already shows with their expressions evaluated.
-        Action::Run { script, .. } if !workflow::steps::shows_values(script) => {
+        Action::Run { script, .. } if !workflow::steps::is_logged_evaluated(script) => {
             script.trim_end().lines().collect()
         }
         _ => Vec::new(),

@@ -40,7 +40,7 @@ impl World {
             return Ok(());
         }
         let node = before.nodes.get(&report.node).ok_or("a report of nobody was taken")?;
-        let over = node.is_drained_by(self.state.now);
+        let over = node.is_past_drain_deadline(self.state.now);
         self.seen.excused += u64::from(over);
         let counted = now.losses - job.losses;
         if counted == u16::from(!over) {
