@@ -101,7 +101,7 @@ async fn an_attempt_whose_node_is_away_is_waited_for_until_it_is_lost() {
 }
 
 #[tokio::test]
-async fn output_that_ends_badly_is_followed_by_the_reason() {
+async fn logs_command_prints_the_reason_after_a_failed_job() {
     let server = StandIn::start(|line, _| {
         let mut failed = run(&[("failed", 1)]);
         failed["jobs"][0]["reason"] = json!("step 1 exited with 3");

@@ -110,7 +110,7 @@ fn workflows_outside_the_known_directories_are_refused() {
 }
 
 #[test]
-fn a_job_or_a_secret_that_is_not_there_is_named() {
+fn local_run_reports_an_unknown_job_or_secret() {
     let there = Checkout::of(&[(FILE, CI)]);
     let job = done(there.run(&[FILE, "--job", "b"]));
     assert_eq!(job.code, Some(2), "{}", job.stderr);

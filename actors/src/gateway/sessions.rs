@@ -268,7 +268,7 @@ impl SessionManager {
                     return Err(format!("{} ended", who.unwrap_or("a part of the gateway")).into());
                 }
                 link = incoming.recv() => match link {
-                    Some(link) => self.open(link, true)?,
+                    Some(link) => self.start_session(link, true)?,
                     None => return Err("the cluster port has closed".into()),
                 },
                 Some(dial) = self.dials.join_next() => {
@@ -300,7 +300,7 @@ impl SessionManager {
         self.gateway.inner.sessions.update_gauge();
     }
 
-    fn open(&mut self, link: Link, is_server: bool) -> Result<(), ActorProcessingErr> {
+    fn start_session(&mut self, link: Link, is_server: bool) -> Result<(), ActorProcessingErr> {
         let number = self.labels.fetch_add(1, Ordering::Relaxed);
         // The label cannot be mistaken for a socket address, so a session from the plaintext listener never
         // matches it.
@@ -348,7 +348,7 @@ impl SessionManager {
             Ok(link) => {
                 // Wait before dialling again, in case the session does not become ready.
                 self.redial.insert(node, (Instant::now() + first, first));
-                self.open(link, false)
+                self.start_session(link, false)
             }
             Err(error) => {
                 tracing::debug!(%node, %error, "failed to reach a node");

@@ -90,7 +90,7 @@ impl Volume {
         Self { name: Some((repo, name)), path: path.to_owned(), read_only: false }
     }
 
-    /// Maps the volume that a workflow names to the one that this scope may use.
+    /// Renames the volume for `scope`: anonymous for a job, unchanged for branches, prefixed for protected refs.
     #[must_use]
     pub fn scoped_to(self, scope: VolumeScope) -> Self {
         let name = self.name.and_then(|(repo, name)| match scope {

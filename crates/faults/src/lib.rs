@@ -98,7 +98,7 @@ pub fn exhaust_memory() {
     }
 }
 
-/// With [`Bug::OverflowStack`], recurses until the process ends.
+/// If [`Bug::OverflowStack`] is enabled, recurses until the stack overflows.
 pub fn overflow_stack() {
     fn recurse(depth: u64) -> u64 {
         if black_box(true) { black_box(recurse(depth + 1)) + 1 } else { depth }

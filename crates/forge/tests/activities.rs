@@ -286,7 +286,7 @@ fn comments_on_pull_requests_use_nothing_of_them() -> Result<(), WebhookError> {
 
 /// The only events with a fork's payload and secrets. Nothing in them may lead to the fork's commits.
 #[test]
-fn a_pull_request_is_also_one_for_the_default_branch() -> Result<(), WebhookError> {
+fn pull_request_also_implies_a_pull_request_target_event() -> Result<(), WebhookError> {
     for forge in Forge::ALL {
         let Some((event, body)) = pull_request(forge) else { continue };
         let told = sent(forge, event, &body)?.deliveries();

@@ -62,7 +62,7 @@ fn github() -> Result<(), RequestError> {
 }
 
 #[test]
-fn gitea_and_forgejo() -> Result<(), RequestError> {
+fn status_requests_for_gitea_and_forgejo() -> Result<(), RequestError> {
     for forge in [Forge::Gitea, Forge::Forgejo] {
         let sent = request(&status(forge))?;
         assert_eq!(sent.url, format!("https://forge.example/api/repos/o/r/statuses/{SHA}"));

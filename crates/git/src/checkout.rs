@@ -83,7 +83,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
     made.await
         .unwrap_or_else(|join| Err(io::Error::other(join)))
         .map_err(io("make the staging directory"))?;
-    let output = wanted.stage(&tree).await?;
+    let output = wanted.build_tree(&tree).await?;
     let earlier = match &wanted.over {
         Some(commit) => Some(overlay::tracked_paths(&wanted.mirror, commit, wanted.timeout).await?),
         None => None,
@@ -108,7 +108,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
 
 impl Checkout {
     /// Builds the complete tree in the staging directory.
-    async fn stage(&self, tree: &Path) -> Result<Vec<String>, Error> {
+    async fn build_tree(&self, tree: &Path) -> Result<Vec<String>, Error> {
         let commit = Commit {
             mirror: &self.mirror,
             origin: &self.origin,

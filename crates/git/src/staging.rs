@@ -55,7 +55,7 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
     git.run(&["config", "remote.origin.url", wanted.origin]).await?;
     git.run(&["config", "remote.origin.fetch", "+refs/heads/*:refs/remotes/origin/*"]).await?;
     let branch = wanted.git_ref.strip_prefix("refs/heads/");
-    let refs = refs(wanted, branch.unwrap_or_default()).await?;
+    let refs = build_packed_refs(wanted, branch.unwrap_or_default()).await?;
     if !refs.is_empty() {
         tokio::fs::write(tree.join(".git/packed-refs"), refs).await.map_err(staging_error)?;
     }
@@ -96,7 +96,7 @@ fn staging_error(source: std::io::Error) -> Error {
 
 /// Builds the checkout's `packed-refs` content from the mirror's branches and tags. Leaves out branches whose
 /// names conflict with `branch`.
-async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
+async fn build_packed_refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
     let own = Some(wanted.git_ref).filter(|name| name.starts_with("refs/tags/"));
     let listed = match (wanted.depth, wanted.tags, own) {
         (0, _, _) => vec!["refs/heads/", "refs/tags/"],

@@ -169,7 +169,11 @@ impl<'a> FileCache<'a> {
         (name, read)
     }
 
-    fn action(&self, name: &str, bytes: &[u8]) -> Result<Rc<ParseResult<ActionFile>>, LoadError> {
+    fn get_or_parse_action(
+        &self,
+        name: &str,
+        bytes: &[u8],
+    ) -> Result<Rc<ParseResult<ActionFile>>, LoadError> {
         if let Some(known) = self.actions.borrow().get(name) {
             return Ok(Rc::clone(known));
         }
@@ -273,7 +277,7 @@ impl<'a> FileTracker<'a> {
                 Ok(bytes) => {
                     self.names.borrow_mut().insert(file.clone());
                     let read = match name.starts_with("action") {
-                        true => self.cache.action(&file, &bytes)?,
+                        true => self.cache.get_or_parse_action(&file, &bytes)?,
                         false => Rc::new((Some(ActionFile::from_dockerfile(name)), Vec::new())),
                     };
                     return Ok((file.trim_start_matches("./").to_owned(), read));

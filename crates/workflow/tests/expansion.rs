@@ -333,7 +333,7 @@ fn a_dispatch_has_all_inputs_as_texts_in_its_event() {
 }
 
 #[test]
-fn runs_know_their_numbers_and_ids_when_they_are_made() {
+fn run_number_and_id_are_known_during_expansion() {
     let text = "on: push\nrun-name: r${{ github.run_number }}-${{ github.run_id }}-${{ github.run_attempt }}\nconcurrency: ci-${{ github.run_number }}\njobs: {a: {runs-on: x, steps: [{run: x}]}}\n";
     let other = text.replace("push", "pull_request");
     let files: Vec<_> = [("a.yml", text), ("b.yml", &other), ("c.yml", "on: push\n"), ("d.yml", text)]

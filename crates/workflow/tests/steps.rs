@@ -400,7 +400,7 @@ fn texts_stay_as_written_without_expressions() {
 }
 
 #[test]
-fn annotations_are_kept_within_limits() {
+fn annotations_are_capped_per_step_and_attempt() {
     let steps = (0..9).map(|_| run("x")).collect();
     let mut told = course(spec(steps));
     while let NextAction::Order(order) = told.next() {

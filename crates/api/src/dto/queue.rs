@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{JobView, QueueLimits};
 
-/// The state of the queue.
+/// The length of the queue, its usage and limits by scope, and its next jobs.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct QueueView {
     /// Number of jobs that wait for a node.

@@ -93,7 +93,7 @@ async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactV
 
 /// Lists the first page of an attempt's files, as far as they can be read within `VIEW_TIMEOUT`. Also returns
 /// whether the list is incomplete.
-pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
+pub(super) async fn list_first_page(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
     let all = call.queries().artifacts(attempt);
     let count: u64 = all.iter().map(|artifact| artifact.contents.totals().0).sum();
     let files = list_files(call, all, "", Some(Instant::now() + VIEW_TIMEOUT));

@@ -88,7 +88,7 @@ async fn get_attempt(call: &Call<'_, GetAttempt>) -> Result<AttemptView, Problem
 }
 
 async fn view(call: &Context<'_>, id: AttemptId, attempt: &Attempt) -> AttemptView {
-    let (artifacts, artifacts_incomplete) = artifacts::first_files(call, id).await;
+    let (artifacts, artifacts_incomplete) = artifacts::list_first_page(call, id).await;
     AttemptView { artifacts, artifacts_incomplete, ..call.queries().attempt_view(id, attempt) }
 }
 

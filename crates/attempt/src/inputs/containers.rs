@@ -60,8 +60,8 @@ impl JobContainers {
         let named = |what: &str, error: Error| format!("{what}: {error}");
         let services: Vec<_> =
             services.iter().filter(|service| !service.container.image.is_empty()).collect();
-        // Split the job's reserved CPU evenly, so that its containers' CPU weights add up to no more than
-        // that.
+        // Split the job's reserved CPU evenly, so that its containers' CPU weights do not exceed the
+        // reservation.
         let count = 1 + services.len() as u32 + u32::from(has_engine);
         let (job, weight) =
             (size.limits, Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0));

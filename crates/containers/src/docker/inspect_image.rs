@@ -41,7 +41,7 @@ impl Engine {
 
     /// Reads an image's entrypoint and command from a temporary container. Used when the engine reports no
     /// metadata for the image.
-    pub(super) async fn image_command(
+    pub(super) async fn probe_entrypoint_and_cmd(
         &self,
         id: &str,
     ) -> Result<(Option<Vec<String>>, Option<Vec<String>>), Error> {

@@ -61,7 +61,7 @@ impl Engine {
         let image = self.images.inspect(&spec.image).await?;
         let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !lacks_metadata(&image)) {
             Some(config) => (config.entrypoint.clone(), config.cmd.clone()),
-            None => self.image_command(&image.id.unwrap_or_default()).await?,
+            None => self.probe_entrypoint_and_cmd(&image.id.unwrap_or_default()).await?,
         };
         let from_options = spec.extras.options.entrypoint.as_ref();
         let own = spec

@@ -240,7 +240,7 @@ pub struct Concurrency {
     pub queue_all: bool,
 }
 
-/// What the leader decides about an undecided job.
+/// The result of evaluating an undecided job: skip it, fail it or expand it into jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The job's condition is false.

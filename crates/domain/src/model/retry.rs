@@ -18,9 +18,9 @@ pub struct Retry {
     pub backoff_seconds: u32,
     /// Retry if the attempt was lost. There is no backoff, and another node is preferred.
     pub lost: bool,
-    /// Retry after a failure.
+    /// Retry if the attempt failed, once the backoff has passed.
     pub failed: bool,
-    /// Retry after a timeout.
+    /// Retry if the attempt timed out, once the backoff has passed.
     pub timed_out: bool,
 }
 

@@ -4,7 +4,7 @@
 /// The number of 64-bit words in a cache line. Sets grow in blocks of this size.
 const BLOCK: usize = 8;
 
-/// A set of node positions in `NodeIndex`.
+/// A set of nodes, each identified by its position in `NodeIndex`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeSet(Vec<u64>);
 

@@ -212,7 +212,7 @@ fn read_pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, St
             Ok(_) => {}
         }
         let bytes = fs::read(&path).map_err(|error| named(error.to_string()))?;
-        if let Some(object) = Object::read(&bytes).map_err(named)? {
+        if let Some(object) = Object::parse_pointer(&bytes).map_err(named)? {
             all.entry(object).or_default().push(entry);
         }
     }

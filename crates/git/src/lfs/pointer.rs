@@ -18,7 +18,7 @@ impl Object {
     ///
     /// # Errors
     /// Returns a message for the user if the pointer is malformed.
-    pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, String> {
+    pub(super) fn parse_pointer(bytes: &[u8]) -> Result<Option<Self>, String> {
         let Some(rest) = bytes.strip_prefix(FIRST_LINE.as_bytes()).and_then(|rest| rest.strip_prefix(b"\n"))
         else {
             return Ok(None);
@@ -52,9 +52,9 @@ mod tests {
     fn a_pointer_is_known_and_every_other_file_stands_for_itself() {
         let oid = "ab".repeat(32);
         let good = format!("{FIRST_LINE}\noid sha256:{oid}\nsize 12\n");
-        assert_eq!(Object::read(good.as_bytes()), Ok(Some(Object { oid: oid.clone(), size: 12 })));
+        assert_eq!(Object::parse_pointer(good.as_bytes()), Ok(Some(Object { oid: oid.clone(), size: 12 })));
         for other in ["", "x", "version https://git-lfs.github.com/spec/v2\n"] {
-            assert_eq!(Object::read(other.as_bytes()), Ok(None), "{other:?}");
+            assert_eq!(Object::parse_pointer(other.as_bytes()), Ok(None), "{other:?}");
         }
         for bad in [
             format!("oid sha256:{oid}\nsize -1\n"),
@@ -63,7 +63,7 @@ mod tests {
             format!("oid md5:{oid}\nsize 1\n"),
             format!("ext-0-x sha256:{oid}\noid sha256:{oid}\nsize 1\n"),
         ] {
-            assert!(Object::read(format!("{FIRST_LINE}\n{bad}").as_bytes()).is_err(), "{bad:?}");
+            assert!(Object::parse_pointer(format!("{FIRST_LINE}\n{bad}").as_bytes()).is_err(), "{bad:?}");
         }
     }
 }

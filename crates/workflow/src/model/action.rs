@@ -66,8 +66,8 @@ pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Dia
         "" | "composite" => (&schema::COMPOSITE_ACTION, 0),
         "docker" => (&schema::CONTAINER_ACTION, 0),
         // GitHub also runs `node12` and `node16` actions with Node.js 20.
-        "node12" | "node16" | "node20" => (&schema::NODE_ACTION, 20),
-        "node24" => (&schema::NODE_ACTION, 24),
+        "node12" | "node16" | "node20" => (&schema::JAVASCRIPT_ACTION, 20),
+        "node24" => (&schema::JAVASCRIPT_ACTION, 24),
         _ => {
             let using = excerpt(&using);
             diags.unsupported(

@@ -22,7 +22,7 @@ macro_rules! action {
 
 pub(crate) static COMPOSITE_ACTION: Definition = action!(&OUTPUTS, &COMPOSITE);
 pub(crate) static CONTAINER_ACTION: Definition = action!(&ANY, &CONTAINER);
-pub(crate) static NODE_ACTION: Definition = action!(&ANY, &NODE);
+pub(crate) static JAVASCRIPT_ACTION: Definition = action!(&ANY, &NODE);
 
 static INPUTS: Definition =
     Definition::new(&[ValueType::Null, ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &INPUT))]);

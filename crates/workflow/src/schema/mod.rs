@@ -16,7 +16,7 @@ mod step;
 mod whole_expressions;
 mod workflow;
 
-pub(crate) use action::{COMPOSITE_ACTION, CONTAINER_ACTION, NODE_ACTION};
+pub(crate) use action::{COMPOSITE_ACTION, CONTAINER_ACTION, JAVASCRIPT_ACTION};
 pub(crate) use events::activity_types;
 pub(crate) use read::{AMBIGUOUS_MAP_MESSAGE, read};
 pub(crate) use scalar::{first_line, message_with_hint, read_text};

@@ -354,7 +354,7 @@ pub(super) fn without_overridden(inputs: &Variables) -> Variables {
 
 impl ActionInvocation {
     /// Estimates how many bytes are kept in memory until the post-job hook runs.
-    pub(super) fn size_of_post(&self) -> usize {
+    pub(super) fn bytes_held_for_post_hook(&self) -> usize {
         if self.program.post.program.is_empty() {
             return 0;
         }

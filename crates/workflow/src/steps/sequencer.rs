@@ -278,7 +278,7 @@ impl StepSequencer {
         }
         found.outputs.append(&mut over.answer.outputs);
         let of_post = match (&open.used, &open.order.what) {
-            (Some(used), _) if open.stage != Stage::Post => used.size_of_post(),
+            (Some(used), _) if open.stage != Stage::Post => used.bytes_held_for_post_hook(),
             (_, StepWork::Native { with, env, .. }) if over.answer.post.is_some() => {
                 size_of_variables(env) + with.values().map(String::len).sum::<usize>()
             }
