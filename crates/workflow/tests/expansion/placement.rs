@@ -65,7 +65,7 @@ fn linter_reports_mistakes_with_their_place() {
         ("tolerate: gpu, spot", "5:17:", "invalid taint \"gpu, spot\""),
         ("requires: ssd", "5:7:", "Did you mean \"require\"?"),
         ("preemptible: yes", "5:20:", "expected true or false"),
-        ("resources: {disk: 20 gigs}", "5:25:", "a size such as 512Mi or 20Gi"),
+        ("resources: {disk: 20 gigs}", "5:25:", "a size such as 512Mi, 20Gi or 1.5g"),
         ("resources: {devices: {gpu: all}}", "5:34:", "a whole number from 1 to 256"),
         ("resources: {devices: {GPU: 1}}", "5:29:", "invalid kind of device"),
         ("require: ! ssd", "5:", TAG),
