@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the randomized tests with many seeds, where scripts/test.sh runs only a few: processes killed during
-# writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
+# Runs the slow tests that scripts/test.sh leaves out, and the randomized tests with many seeds: processes killed
+# during writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
 # simulation must find. Then runs jobs, services and builds on Docker 28 and Podman, tests pull requests with
 # Gitea, and fuzzes the API. Needs root and micromamba. Prints how to reproduce a failure.
 #
@@ -16,8 +16,8 @@ repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspa
 
 echo "== alerts, until they fire"
 TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
-echo "== the chaos tests that scripts/test.sh leaves out"
-repeat 'package(chaos) and test(/^(planted::|losses::output_in_|saturation::|chaos::cluster_survives_killed)/)'
+echo "== the tests that scripts/test.sh leaves out"
+scripts/test.sh --ignore-default-filter -E 'not default()'
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
 echo "== $((seeds * 10)) histories of the state machine"

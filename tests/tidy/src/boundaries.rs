@@ -87,7 +87,8 @@ pub fn homes(file: &File) -> Vec<Violation> {
             true => file.path.starts_with(place),
             false => file.path == *place,
         });
-        if !at_home {
+        // Compiling a pattern for every file and library would take most of the time.
+        if !at_home && code.contains(home.library) {
             let why = format!("{} may be named only in {}", home.library, home.places.join(" or "));
             let pattern = format!(r"\b{0}\s*::|\b(use|extern\s+crate)\s+{0}\b", home.library);
             found.extend(matches(file, &code, &pattern, &why));
