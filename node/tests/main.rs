@@ -29,6 +29,7 @@ mod docker_run;
 mod docker_trust;
 mod doors;
 mod events;
+mod grants;
 mod hooks;
 mod interfaces;
 mod manual;

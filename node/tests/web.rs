@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Alone, SECRET};
 
-struct Browser<'a> {
+pub struct Browser<'a> {
     node: &'a Alone,
     http: reqwest::Client,
     cookie: String,
@@ -42,7 +42,7 @@ impl<'a> Browser<'a> {
         Self { node, http: http.build().unwrap(), cookie: String::new() }
     }
 
-    async fn with_token(node: &'a Alone, secret: &str) -> Self {
+    pub async fn with_token(node: &'a Alone, secret: &str) -> Self {
         let mut browser = Self::new(node);
         // As it is pasted from a terminal.
         let answer = browser.post("/sign-in", &format!("token=+{secret}%0A")).await;
@@ -58,11 +58,11 @@ impl<'a> Browser<'a> {
         self.http.request(method, self.node.url(path)).header("cookie", format!("other=ü; {}", self.cookie))
     }
 
-    async fn get(&self, path: &str) -> Response {
+    pub async fn get(&self, path: &str) -> Response {
         self.request(Method::GET, path).send().await.unwrap()
     }
 
-    async fn post(&self, path: &str, body: &str) -> Response {
+    pub async fn post(&self, path: &str, body: &str) -> Response {
         self.request(Method::POST, path).body(body.to_owned()).send().await.unwrap()
     }
 
@@ -74,7 +74,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The hidden fields of the form on a page.
-    async fn fields(&self, path: &str) -> String {
+    pub async fn fields(&self, path: &str) -> String {
         let page = self.page(path).await;
         format!("csrf={}&key={}", field(&page, "csrf"), field(&page, "key"))
     }

@@ -88,7 +88,7 @@ impl CommandOrigin {
             };
             let asker = state.requester(member, bearer.as_ref().map(Bearer::hash));
             let authorize = |command: &Command| {
-                let needs_token = matches!(command.authority(), Authority::Person(_));
+                let needs_token = matches!(command.authority(), Authority::Person(..));
                 if self == Self::Here && !(needs_token && bearer.is_some()) {
                     return Ok(None);
                 }

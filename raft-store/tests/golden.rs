@@ -179,6 +179,7 @@ fn commands() -> Result<Vec<Command>> {
             hash: [1; 32],
             right: Right::Submit,
             expires_at: Some(Timestamp(7)),
+            grant: None.into(),
         }),
         Command::from(domain::RevokeToken { id: TokenId(1) }),
         Command::from(domain::AcceptDelivery {

@@ -62,6 +62,7 @@ fn entry(index: u64) -> EntryOf<TypeConfig> {
             hash: [index as u8; 32],
             right: domain::Right::Read,
             expires_at: None,
+            grant: None.into(),
         }),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));

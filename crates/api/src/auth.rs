@@ -1,4 +1,4 @@
-//! Checks bearer tokens: they are looked up by the hash of their secret and compared in constant time.
+//! Checks bearer tokens, which are looked up by the hash of their secret.
 
 use std::time::Duration;
 
@@ -6,7 +6,6 @@ use domain::{ClusterState, Right, Timestamp, TokenId};
 use expansion::clock::now;
 use raft_store::{Bearer, Store};
 use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
 
 use super::problem::{Code, Problem};
 use super::request::Request;
@@ -16,6 +15,8 @@ use super::request::Request;
 pub struct Caller {
     pub token: TokenId,
     pub right: Right,
+    /// True if the right applies only to the repositories of a grant.
+    pub is_limited: bool,
     /// The token's secret. When this node forwards a change, the leader checks it again.
     pub bearer: Bearer,
 }
@@ -25,6 +26,15 @@ impl Caller {
     #[must_use]
     pub fn sender(&self) -> String {
         format!("token:{}", self.token)
+    }
+
+    /// Fails with 403 if the token is limited to some repositories.
+    pub fn require_whole_cluster(&self) -> Result<(), Problem> {
+        if !self.is_limited {
+            return Ok(());
+        }
+        let why = "the token is limited to some repositories, but this needs one for the whole cluster";
+        Err(Problem::new(Code::Forbidden, why))
     }
 }
 
@@ -59,15 +69,8 @@ pub(crate) fn check_secret(
     now: Timestamp,
 ) -> Result<Caller, Problem> {
     let bearer = Bearer::new(secret.trim());
-    let digest = hash(secret.trim());
-    let mut found = None;
-    // Compare every token, so that the time taken does not reveal a near match.
-    for (id, token) in state.tokens.iter() {
-        if bool::from(token.hash.ct_eq(&digest)) {
-            found = Some((*id, token));
-        }
-    }
-    let (token, record) = found.ok_or_else(|| unauthorized(what, "unknown token"))?;
+    let (token, record) =
+        state.find_token(&hash(secret.trim())).ok_or_else(|| unauthorized(what, "unknown token"))?;
     if record.expires_at.is_some_and(|end| end <= now) {
         return Err(unauthorized(what, "the token has expired"));
     }
@@ -77,7 +80,7 @@ pub(crate) fn check_secret(
         let detail = format!("the token has the right {has}, but this request needs {takes}");
         return Err(Problem::new(Code::Forbidden, detail));
     }
-    Ok(Caller { token, right: record.right, bearer })
+    Ok(Caller { token, right: record.right, is_limited: record.grant.is_some(), bearer })
 }
 
 /// Resolves when the token is revoked or expires.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{AttemptId, Command, JobId, NodeId, Reply, RepoId, RunId};
+use domain::{AttemptId, Command, JobId, NodeId, Reply, RepoId, RunId, Subject};
 
 use crate::auth::Caller;
 use crate::problem::{Problem, expect_done};
@@ -20,6 +20,13 @@ impl Context<'_> {
     /// Returns a snapshot of the current state, as the caller may see it.
     pub(crate) fn queries(&self) -> Queries {
         self.api.queries(Some(self.caller))
+    }
+
+    /// Returns whether the caller may see a subject. Catches up with the leader before it answers no, because
+    /// the subject may be new.
+    pub(crate) async fn can_see(&self, subject: Subject) -> Result<bool, Problem> {
+        let is_visible = |queries: &Queries| queries.can_see(subject);
+        Ok(is_visible(&self.api.queries_catching_up(self.caller, is_visible).await?))
     }
 
     /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::propose_and_apply`].

@@ -36,6 +36,9 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
         }
         Access::Token(right, handler) => {
             let caller = api.authorize(&request, right, &operation.id())?;
+            if !operation.accepts_limited_tokens {
+                caller.require_whole_cluster()?;
+            }
             if !operation.is_about_health {
                 api.check_tokens_are_current()?;
             }

@@ -80,10 +80,9 @@ impl Api {
     /// Resolves a run id or a `github.run_id`. The latter refers to the latest rerun, so this node catches up
     /// with the leader first.
     pub async fn resolve_run(&self, caller: &Caller, key: RunKey) -> Result<RunId, Problem> {
-        if matches!(key, RunKey::Number(_)) {
-            self.store.linearizable().await?;
-        }
-        self.queries(Some(caller)).find_run(key).ok_or_else(|| Problem::not_found("run", &key))
+        let is_known = |queries: &Queries| matches!(key, RunKey::Id(_)) && queries.find_run(key).is_some();
+        let queries = self.queries_catching_up(caller, is_known).await?;
+        queries.find_run(key).ok_or_else(|| Problem::not_found("run", &key))
     }
 
     /// Checks that the request's token has the needed right. `what` names the operation in the log, so it must not

@@ -1,6 +1,6 @@
 //! Who may propose a command: a node on its own behalf, only the leader, or a person with an API token.
 
-use crate::{DeliveryId, NodeId, Right};
+use crate::{DeliveryId, NodeId, Right, Subject};
 
 /// Who may propose a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +15,6 @@ pub enum Authority {
     JoinToken([u8; 32]),
     /// Only the leader. Never accepted from another node.
     Leader,
-    /// A person whose token has at least this right.
-    Person(Right),
+    /// A person whose token has at least this right for the subject.
+    Person(Right, Subject),
 }

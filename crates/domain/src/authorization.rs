@@ -2,7 +2,7 @@
 
 use crate::{
     Authority, ClusterState, Command, DeliveryId, DeliveryState, Entry, NodeId, Refusal, Release, Right,
-    TokenId,
+    Subject, TokenId,
 };
 
 /// From this release on, a node that forwards a person's command also sends that person's token.
@@ -37,12 +37,17 @@ pub enum Denial {
     UnknownToken,
     #[error("the token has the right {}, and this needs {}", .has.as_str(), .needed.as_str())]
     Beyond { has: Right, needed: Right },
+    #[error("the token is limited to some repositories, and this is outside them")]
+    OutsideGrant,
+    #[error(
+        "the token is limited to some repositories; ad hoc jobs need a token that was created with --ad-hoc"
+    )]
+    NoAdHocJobs,
 }
 
 impl ClusterState {
     /// Identifies the sender of a command. `member` is None for a sender outside the cluster. `secret` is the
-    /// SHA-256 of the token secret that came with the command. Scans all tokens, so reuse the result for a
-    /// batch of commands.
+    /// SHA-256 of the token secret that came with the command.
     #[must_use]
     pub fn requester(&self, member: Option<NodeId>, secret: Option<[u8; 32]>) -> Requester {
         let token = secret.and_then(|hash| self.find_token(&hash)).map(|(token, _)| token);
@@ -63,12 +68,12 @@ impl ClusterState {
             return Err(Denial::Removed(member));
         }
         let authority = command.authority();
-        if let Authority::Person(needed) = authority {
+        if let Authority::Person(needed, subject) = authority {
             if asker.secret.is_none() {
                 return Err(Denial::NoToken(needed));
             }
             let token = asker.token.ok_or(Denial::UnknownToken)?;
-            return self.token_allows(token, needed).map(|()| Some(token));
+            return self.token_allows(token, needed, subject).map(|()| Some(token));
         }
         let member = asker.member.ok_or(Denial::NoMember)?;
         match authority {
@@ -85,18 +90,19 @@ impl ClusterState {
     /// Checks the entry's API token again at apply time. The token may have been revoked since the entry was
     /// proposed.
     pub(crate) fn recheck_token(&self, entry: &Entry) -> Result<(), Refusal> {
-        let (Some(token), Authority::Person(needed)) = (*entry.by, entry.command.authority()) else {
+        let (Some(token), Authority::Person(needed, subject)) = (*entry.by, entry.command.authority()) else {
             return Ok(());
         };
-        self.token_allows(token, needed).map_err(|denial| Refusal::WrongState {
+        self.token_allows(token, needed, subject).map_err(|denial| Refusal::WrongState {
             what: format!("token {token}"),
             state: denial.to_string(),
             wanted: "this any more".to_owned(),
         })
     }
 
-    /// Checks that the token exists, has not expired by the replicated time, and has the needed right.
-    pub fn token_allows(&self, token: TokenId, needed: Right) -> Result<(), Denial> {
+    /// Checks that the token exists, has not expired by the replicated time, and has the needed right for
+    /// the subject.
+    pub fn token_allows(&self, token: TokenId, needed: Right, subject: Subject) -> Result<(), Denial> {
         let record = self.tokens.get(&token).ok_or(Denial::UnknownToken)?;
         if record.expires_at.is_some_and(|end| end <= self.now) {
             return Err(Denial::UnknownToken);
@@ -104,7 +110,12 @@ impl ClusterState {
         if record.right < needed {
             return Err(Denial::Beyond { has: record.right, needed });
         }
-        Ok(())
+        match &*record.grant {
+            Some(grant) if !self.covers(grant, subject) => {
+                Err(if subject == Subject::AdHocJobs { Denial::NoAdHocJobs } else { Denial::OutsideGrant })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns false if no node is expanding the delivery. Such a command is left to the fence check in
@@ -131,7 +142,14 @@ mod tests {
     const JOIN: [u8; 32] = [3; 32];
 
     fn token(id: u128, hash: [u8; 32], right: Right, expires_at: Option<Timestamp>) -> Command {
-        Command::from(crate::CreateToken { id: TokenId(id), name: "t".to_owned(), hash, right, expires_at })
+        Command::from(crate::CreateToken {
+            id: TokenId(id),
+            name: "t".to_owned(),
+            hash,
+            right,
+            expires_at,
+            grant: None.into(),
+        })
     }
 
     fn state() -> ClusterState {
@@ -229,7 +247,7 @@ mod tests {
         let made = |hash: u8| token(hash.into(), [hash; 32], Right::Read, None);
         let by_admin = |command| Entry { by: Some(TokenId(1)).into(), ..Entry::new(Timestamp(1), command) };
         assert_eq!(state.apply(10, &by_admin(made(10))).0, Reply::Done);
-        state.tokens.remove(&TokenId(1));
+        state.remove_token(TokenId(1));
         let (reply, _) = state.apply(11, &by_admin(made(11)));
         assert!(matches!(reply, Reply::Refused(Refusal::WrongState { .. })), "{reply:?}");
         assert!(!state.tokens.contains(&TokenId(11)));
@@ -238,9 +256,12 @@ mod tests {
     #[test]
     fn a_token_allows_nothing_once_it_is_revoked_or_expired() {
         let mut state = state();
-        assert_eq!(state.token_allows(TokenId(2), Right::Submit), Ok(()));
+        assert_eq!(state.token_allows(TokenId(2), Right::Submit, Subject::Cluster), Ok(()));
         state.now = Timestamp(9);
-        assert_eq!(state.token_allows(TokenId(2), Right::Submit), Err(Denial::UnknownToken));
-        assert_eq!(state.token_allows(TokenId(3), Right::Read), Err(Denial::UnknownToken));
+        assert_eq!(
+            state.token_allows(TokenId(2), Right::Submit, Subject::Cluster),
+            Err(Denial::UnknownToken)
+        );
+        assert_eq!(state.token_allows(TokenId(3), Right::Read, Subject::Cluster), Err(Denial::UnknownToken));
     }
 }

@@ -10,6 +10,7 @@ mod change;
 mod command;
 mod effect;
 mod format;
+mod grant;
 mod ids;
 pub mod invariants;
 mod leases;
@@ -27,6 +28,7 @@ pub mod settings;
 mod sharing;
 mod state;
 mod table;
+mod token_index;
 mod trust;
 
 pub use apply::*;
@@ -36,6 +38,7 @@ pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChan
 pub use command::{Command, Entry};
 pub use effect::Effect;
 pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, with_format_version, write_in_lowest_format};
+pub use grant::{Grant, Subject};
 pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
     RepoName, RunId, RunKey, Timestamp, TokenId,
@@ -59,6 +62,7 @@ pub use replicas::ReplicaPolicy;
 pub use reply::{Refusal, Reply};
 pub use state::{ClusterState, Devices, Outputs, QueueKey};
 pub use table::Table;
+pub use token_index::TokenIndex;
 pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope, full_refs};
 
 /// The log index at which a command is applied.

@@ -75,12 +75,6 @@ impl ClusterState {
         Some((id, self.repos.get(&id)?))
     }
 
-    /// Finds a token by the hash of its secret, even if the token has expired.
-    #[must_use]
-    pub fn find_token(&self, hash: &[u8; 32]) -> Option<(TokenId, &Token)> {
-        self.tokens.iter().find(|(_, token)| token.hash == *hash).map(|(id, token)| (*id, token))
-    }
-
     /// Looks up the token that a sender string of the form `token:ID` names.
     #[must_use]
     pub fn token_of_sender(&self, sender: &str) -> Option<&Token> {

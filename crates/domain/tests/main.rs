@@ -5,6 +5,7 @@ mod cancel;
 mod deliveries;
 mod doors;
 mod drain;
+mod grants;
 mod graph;
 mod holds;
 mod keys;

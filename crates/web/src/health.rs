@@ -14,12 +14,15 @@ fn status(severity: Severity) -> Status {
     }
 }
 
-pub(super) fn banner(Report { facts, verdict, .. }: &Report) -> Banner {
+/// Findings may name any repository, so a viewer who does not see the whole cluster gets only the summary.
+pub(super) fn banner(Report { facts, verdict, .. }: &Report, sees_cluster: bool) -> Banner {
     let worst = verdict.problems().next().map(|(_, finding)| finding);
     Banner {
         status: worst.map_or(Status::Succeeded, |finding| status(finding.severity)),
         summary: verdict.summary(facts.has_leader),
-        problem: worst.map(|finding| (finding.problem.clone(), finding.advice.clone())),
+        problem: worst
+            .filter(|_| sees_cluster)
+            .map(|finding| (finding.problem.clone(), finding.advice.clone())),
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Problem;
 use api::query::Queries;
-use domain::{RunId, Timestamp, UnavailableNodes};
+use domain::{RunId, Subject, Timestamp, UnavailableNodes};
 use maud::html;
 use tokio::time::timeout;
 
@@ -47,26 +47,31 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let busy: u64 = live.iter().map(|(id, _)| u64::from(queries.node_usage(**id).1)).sum();
     let total: u64 = live.iter().map(|(_, node)| u64::from(node.capacity.slots)).sum();
     let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| queries.member_name(id));
+    let sees_cluster = queries.can_see(Subject::Cluster);
     let body = html! {
         div.heading { h1 { "Overview" } }
         dl.card.facts.large {
             (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
             (fact("Jobs queued", html! { a.name href="/queue" { (queries.queue_length()) } }))
             (fact("Slots busy", format!("{busy} of {total}")))
-            (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
-            (fact("Leader", leader.map_or("none", |name| name.as_str())))
+            @if sees_cluster {
+                (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
+                (fact("Leader", leader.map_or("none", |name| name.as_str())))
+            }
         }
-        (card("Nodes", html! {
-            ul.nodes {
-                @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
-                    li {
-                        div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
-                        (slots(queries.node_usage(id).1, node.capacity.slots))
+        @if sees_cluster {
+            (card("Nodes", html! {
+                ul.nodes {
+                    @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
+                        li {
+                            div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
+                            (slots(queries.node_usage(id).1, node.capacity.slots))
+                        }
                     }
                 }
-            }
-            (omitted_count(queries.nodes().count(), MAX_NODES))
-        }))
+                (omitted_count(queries.nodes().count(), MAX_NODES))
+            }))
+        }
         div.columns {
             (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (omitted_count(open_runs, MAX_ROWS)) }))
             (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))

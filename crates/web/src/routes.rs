@@ -28,7 +28,8 @@ macro_rules! page {
     };
 }
 
-/// `*` matches one segment, and `**` any number of them. The first match wins.
+/// The pages that show repositories and their runs only through `Queries` or the API. `*` matches one segment,
+/// and `**` any number of them. The first match wins.
 const ROUTES: &[(&str, Handler)] = &[
     ("assets/*", Public(Method::GET, |_, request, name| Box::pin(async { reply::asset(request, name) }))),
     ("sign-in", Public(Method::GET, |api, request, _| Box::pin(sign_in::page(api, request)))),
@@ -53,6 +54,10 @@ const ROUTES: &[(&str, Handler)] = &[
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),
+];
+
+/// The pages about the cluster itself, which refuse a token that is limited to some repositories.
+const CLUSTER_ROUTES: &[(&str, Handler)] = &[
     ("nodes", page!(|visit, _| nodes::list(visit))),
     ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
     ("nodes/**", page!(|visit, _| actions::confirmation(visit)?)),
@@ -63,14 +68,18 @@ const ROUTES: &[(&str, Handler)] = &[
 /// Returns whether the request's first path segment belongs to the web pages. The API handles all other
 /// requests.
 pub fn serves(request: &Request) -> bool {
+    has_root(ROUTES, request) || has_root(CLUSTER_ROUTES, request)
+}
+
+fn has_root(routes: &[(&str, Handler)], request: &Request) -> bool {
     let root = request.segments.first().map(String::as_str);
-    ROUTES.iter().any(|(pattern, _)| pattern.split('/').next() == root)
+    routes.iter().any(|(pattern, _)| pattern.split('/').next() == root)
 }
 
 /// Returns the handler for a request, and the part of its path that a wildcard matched.
 fn find_route(method: &Method, segments: &[String]) -> Option<(&'static Handler, String)> {
     let (root, rest) = segments.split_first()?;
-    let (_, handler) = ROUTES.iter().find(|(pattern, handler)| {
+    let (_, handler) = ROUTES.iter().chain(CLUSTER_ROUTES).find(|(pattern, handler)| {
         let (first, wildcard) = pattern.split_once('/').unwrap_or((pattern, ""));
         let takes_method = match handler {
             Public(own, _) => own == method,
@@ -105,6 +114,9 @@ pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
 }
 
 async fn answer_signed_in(visit: &mut Visit, route: Option<(&Handler, String)>) -> Answer {
+    if has_root(CLUSTER_ROUTES, &visit.request) {
+        visit.signed_in.caller.require_whole_cluster()?;
+    }
     if visit.request.segments != ["cluster"] {
         visit.api.check_tokens_are_current()?;
     }

@@ -10,7 +10,7 @@ use api::query::Queries;
 use api::request::Request;
 use api::{Answer, Api, Code, Operation, Problem, auth};
 use bytes::Bytes;
-use domain::Right;
+use domain::{Right, Subject};
 use http_body_util::BodyExt;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -116,8 +116,9 @@ impl Visit {
     pub(super) fn viewer(&self) -> Viewer {
         let queries = self.queries();
         let name = queries.viewer_name().unwrap_or_default().to_owned();
-        let (peers, health) = (self.peers(&queries), super::health::banner(&self.health));
-        Viewer { name, csrf: self.csrf(), peers, health }
+        let sees_cluster = queries.can_see(Subject::Cluster);
+        let (peers, health) = (self.peers(&queries), super::health::banner(&self.health, sees_cluster));
+        Viewer { name, csrf: self.csrf(), peers, health, sees_cluster }
     }
 
     /// Returns the origins of the nodes that the browser can fail over to. Returns none behind a proxy: the

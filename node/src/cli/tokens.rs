@@ -5,7 +5,7 @@ use common::duration;
 use domain::TokenId;
 
 use super::pagination::ListFormat;
-use super::{Client, Failure, output, times};
+use super::{Client, Failure, output, table, times};
 use api::dto::{NewToken, TokenRight, TokenView};
 use api::operations::tokens::{CreateToken, ListTokens, RevokeToken};
 
@@ -22,6 +22,13 @@ pub enum Command {
         /// `join` 1h, and at most 7d].
         #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u64>)]
         expires_in: Option<u64>,
+        /// Limit the token to this repository, or to all that match a prefix such as 'acme/*'; can be repeated
+        /// [default: the whole cluster].
+        #[arg(long = "repo", value_name = "REPO")]
+        repos: Vec<String>,
+        /// Limit the token to ad hoc jobs, in addition to the repositories of --repo.
+        #[arg(long)]
+        ad_hoc: bool,
     },
     /// List all tokens, without their secrets.
     List,
@@ -34,13 +41,17 @@ pub enum Command {
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Create { name, right, expires_in } => {
-            let body = NewToken { name, right, expires_in_seconds: expires_in };
+        Command::Create { name, right, expires_in, repos, ad_hoc } => {
+            let repos = (!repos.is_empty()).then_some(repos);
+            let body = NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc };
             let answer = client.call_with(&CreateToken {}, &body).await?;
             if json {
                 output::print_json(&answer)?;
             } else {
                 let created = answer.parse()?;
+                for warning in &created.warnings {
+                    output::notice(&format!("warning: {warning}"));
+                }
                 output::notice(&format!("token {}; its secret is shown only now:", created.id));
                 if right == TokenRight::Join {
                     output::notice(
@@ -53,7 +64,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::List => {
             let list = client.call(&ListTokens {}).await?;
-            let columns = ["id", "name", "right", "age", "expires"];
+            let columns = ["id", "name", "right", "age", "expires", "limited to"];
             ListFormat { noun: "tokens", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Revoke { id } => {
@@ -75,5 +86,8 @@ fn row(token: TokenView) -> Vec<String> {
         Some(node) => format!("join (used by {node})"),
         None => token.right.as_str().to_owned(),
     };
-    vec![token.id, token.name, right, times::age(Some(token.created_at)), expires]
+    let mut limits = token.repos.unwrap_or_default();
+    limits.extend(token.ad_hoc.then(|| "(ad hoc)".to_owned()));
+    let limits = table::or_dash(Some(&limits.join(",")));
+    vec![token.id, token.name, right, times::age(Some(token.created_at)), expires, limits]
 }

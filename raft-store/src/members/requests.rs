@@ -60,7 +60,7 @@ impl Members {
             None => Err(Denial::NoToken(Right::Admin)),
             Some(bearer) => {
                 let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
-                state.token_allows(token, Right::Admin)
+                state.token_allows(token, Right::Admin, domain::Subject::Cluster)
             }
         }
     }

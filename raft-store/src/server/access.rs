@@ -57,6 +57,7 @@ fn new_token(name: &str, secret: &str, right: Right) -> Command {
         hash: hash(secret),
         right,
         expires_at: None,
+        grant: None.into(),
     })
 }
 

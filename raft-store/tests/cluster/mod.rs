@@ -23,6 +23,7 @@ fn token(n: u128) -> Command {
         hash: [n as u8; 32],
         right: Right::Read,
         expires_at: None,
+        grant: None.into(),
     })
 }
 

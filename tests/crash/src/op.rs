@@ -73,6 +73,7 @@ pub fn entry(term: u64, index: u64, salt: u64) -> EntryOf<TypeConfig> {
             hash: [mixed as u8; 32],
             right: Right::Read,
             expires_at: None,
+            grant: None.into(),
         }),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));

@@ -10,6 +10,7 @@
 ///     /// Optional description.
 ///     PutNote: PUT "/v1/runs/{run}/note" { run: String },
 ///     access: Submit,                             // Anyone, Signature, Read, Submit or Admin
+///     limited_tokens: true,                       // optional: see `Declaration::accepts_limited_tokens`
 ///     tag: "runs",
 ///     about_health: true,                         // optional
 ///     query: { force: bool = flag("...") },       // optional
@@ -32,6 +33,7 @@ macro_rules! operation {
         $(#[doc = $doc:literal])+
         $name:ident: $method:ident $path:literal $({ $($segment:ident: $segment_type:ty),+ })?,
         access: $access:ident,
+        $(limited_tokens: $limited_tokens:literal,)?
         tag: $tag:literal,
         $(about_health: $about_health:literal,)?
         $(query: { $($query:ident: $query_type:ty = $parameter:expr),+ $(,)? },)?
@@ -62,6 +64,7 @@ macro_rules! operation {
                     type_name: stringify!($name),
                     doc: &[$($doc),+],
                     access: operation!(@access $access $name $handler),
+                    accepts_limited_tokens: operation!(@first $($limited_tokens,)? false,),
                     tag: $tag,
                     is_about_health: operation!(@first $($about_health,)? false,),
                     query: &[$($($parameter.named(stringify!($query))),+)?],

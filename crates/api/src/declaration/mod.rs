@@ -91,6 +91,9 @@ pub struct Declaration {
     /// The lines of the doc comment: the summary, an empty line and the description.
     pub(crate) doc: &'static [&'static str],
     pub(crate) access: Access,
+    /// True if the handler reads only through `Queries` and proposes only commands with a subject, so that it
+    /// can serve a token that is limited to some repositories. Other operations refuse such tokens.
+    pub(crate) accepts_limited_tokens: bool,
     pub(crate) tag: &'static str,
     /// True if a node still serves the operation after a long time without a leader.
     pub(crate) is_about_health: bool,
@@ -148,7 +151,7 @@ impl Declaration {
                 codes.push(Code::Unavailable);
             }
             // Every token has at least the right `read`.
-            if right > Right::Read {
+            if right > Right::Read || !self.accepts_limited_tokens {
                 codes.push(Code::Forbidden);
             }
         }

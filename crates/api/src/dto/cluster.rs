@@ -250,6 +250,13 @@ pub struct NewToken {
     #[serde(default)]
     #[schemars(range(min = 1))]
     pub expires_in_seconds: Option<u64>,
+    /// Limit the token to these repositories: names such as `acme/web`, or prefixes such as `acme/*`. If this
+    /// and `ad_hoc` are omitted, the token has its right for the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repos: Option<Vec<String>>,
+    /// True to limit the token to ad hoc jobs, in addition to `repos`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ad_hoc: bool,
 }
 
 /// A new token. This answer is the only one that contains its secret.
@@ -262,6 +269,9 @@ pub struct CreatedToken {
     /// Secret of the token, to be sent as `Authorization: Bearer TOKEN`, or used with
     /// `troupe node --join TOKEN`.
     pub token: String,
+    /// The entries of `repos` that match no repository now, and may be misspelled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Answer to revoking a token.
@@ -297,6 +307,13 @@ pub struct TokenView {
     /// ID of the node that joined with this token; only for a join token that was used.
     #[schemars(extend("pattern" = NODE_ID))]
     pub used_by: Option<String>,
+    /// Names and prefixes of the repositories to which the token is limited; null if it has its right for the
+    /// whole cluster.
+    #[serde(default)]
+    pub repos: Option<Vec<String>>,
+    /// True if the token is limited, and its right also applies to ad hoc jobs.
+    #[serde(default)]
+    pub ad_hoc: bool,
 }
 
 impl TokenView {
@@ -309,6 +326,8 @@ impl TokenView {
             created_at: token.created_at.0,
             expires_at: token.expires_at.map(|at| at.0),
             used_by: None,
+            repos: token.grant.as_ref().map(|grant| grant.repos.clone()),
+            ad_hoc: token.grant.as_ref().is_some_and(|grant| grant.ad_hoc),
         }
     }
 
@@ -321,6 +340,8 @@ impl TokenView {
             created_at: token.created_at.0,
             expires_at: Some(token.expires_at.0),
             used_by: token.used.as_ref().map(|used| used.node.to_string()),
+            repos: None,
+            ad_hoc: false,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Meter, Scope, ScopeUsage, Timestamp, UnavailableNodes, WaitExplainer};
+use domain::{ClusterState, Meter, RunId, Scope, ScopeUsage, Timestamp, UnavailableNodes, WaitExplainer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -71,45 +71,45 @@ impl QueueView {
     pub fn from_state(
         state: &ClusterState,
         now: Timestamp,
-        absences: UnavailableNodes,
-        limit: usize,
+        queued: usize,
+        scopes: &[ScopeUsage],
+        next: Vec<TurnView>,
     ) -> Self {
         Self {
-            queued: state.queue.len(),
+            queued,
             aging_seconds: state.policy().aging_seconds,
             preemptions_per_hour: state.policy().preemptions_per_hour,
             recent_preemptions: state.recent_events(&Meter::Preemptions, now),
-            scopes: state
-                .scope_usages(now)
-                .iter()
-                .map(|standing| ScopeView::from_state(state, standing))
-                .collect(),
-            next: TurnView::next_due(state, now, absences, limit),
+            scopes: scopes.iter().map(|usage| ScopeView::from_state(state, usage)).collect(),
+            next,
         }
     }
 }
 
 impl TurnView {
-    /// Returns the first `limit` queued jobs by due time. Cost: O(`limit` × nodes + queued jobs that were
-    /// tried before).
+    /// Returns the first `limit` visible queued jobs by due time. Hidden jobs count for the positions. Cost:
+    /// O(`limit` × nodes + queued jobs that are hidden or were tried before).
     #[must_use]
     pub fn next_due(
         state: &ClusterState,
         now: Timestamp,
         absences: UnavailableNodes,
+        is_visible: impl Fn(RunId) -> bool,
         limit: usize,
     ) -> Vec<Self> {
         let (waits, mut positions) = (WaitExplainer::with_absences(state, now, absences), BTreeMap::new());
-        let turns = state.turns().take(limit).filter_map(|turn| {
+        let turns = state.turns().filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
+            let position = *positions.entry(share.clone()).and_modify(|last| *last += 1).or_insert(1);
+            let job = state.jobs.get(&turn.job).filter(|_| is_visible(turn.job.run))?;
             Some(Self {
-                job: JobView::from_state(state, &waits, turn.job, state.jobs.get(&turn.job)?),
+                job: JobView::from_state(state, &waits, turn.job, job),
                 share: state.describe_scope(&share),
-                position: *positions.entry(share).and_modify(|last| *last += 1).or_insert(1),
+                position,
                 due_at: turn.due.0,
             })
         });
-        turns.collect()
+        turns.take(limit).collect()
     }
 }
 

@@ -46,6 +46,7 @@ operation! {
     /// List the artifacts of a run
     ListRunArtifacts: GET "/v1/runs/{run}/artifacts" { run: String },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     answer: Page<RunArtifactView> {
         200 => "Those of each job's last attempt, and of each name the last upload; `next` is null.",
@@ -64,6 +65,7 @@ operation! {
     /// List the files that an attempt kept
     ListArtifacts: GET "/v1/attempts/{job}/{number}/artifacts" { job: String, number: u16 },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     query: {
         name: String = Parameter { description: "List only the files of the artifact with this name.", ..NAME },
@@ -149,6 +151,7 @@ operation! {
     /// Download an artifact as one zip
     ReadArtifactZip: GET "/v1/attempts/{job}/{number}/artifacts.zip" { job: String, number: u16 },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     query: { name: String = NAME },
     answer: Raw as [Media::Zip] {
@@ -178,6 +181,7 @@ operation! {
     /// Download a file that an attempt kept, from whichever node has it
     ReadArtifact: GET "/v1/attempts/{job}/{number}/artifacts/{path}" { job: String, number: u16, path: String },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     query: { name: String = NAME },
     headers: [

@@ -40,6 +40,7 @@ operation! {
     /// List the caches of a repository's jobs
     ListCaches: GET "/v1/repos/{repo}/caches" { repo: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     query: {
         limit: usize = LIMIT,
@@ -69,6 +70,7 @@ operation! {
     /// Remove caches of a repository's jobs
     RemoveCaches: DELETE "/v1/repos/{repo}/caches" { repo: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { key: String = CACHE_KEY, scope: String = CACHE_SCOPE },
     answer: CachesRemoved { 200 => "The caches were removed." },

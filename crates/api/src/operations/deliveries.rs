@@ -1,6 +1,6 @@
 //! Lists, shows and cancels deliveries.
 
-use domain::{DeliveryId, RepoName};
+use domain::{DeliveryId, RepoName, Subject};
 
 use crate::call::Call;
 use crate::declaration::operation;
@@ -17,6 +17,7 @@ operation! {
     /// List deliveries, newest first
     ListDeliveries: GET "/v1/deliveries",
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     query: {
         repo: String = text("Only deliveries of this repository.", REPO_NAME, "team/app"),
@@ -53,6 +54,7 @@ operation! {
     /// Get the state of a delivery and the runs it led to
     GetDelivery: GET "/v1/deliveries/{delivery}" { delivery: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     answer: DeliveryView { 200 => "The delivery." },
     errors: [NotFound],
@@ -74,6 +76,7 @@ operation! {
     /// cancel the runs instead.
     CancelDelivery: POST "/v1/deliveries/{delivery}/cancel" { delivery: String },
     access: Submit,
+    limited_tokens: true,
     tag: "repositories",
     answer: DeliveryCancelled { 200 => "The delivery starts no runs." },
     errors: [NotFound, Conflict],
@@ -82,6 +85,9 @@ operation! {
 
 async fn cancel_delivery(call: &Call<'_, CancelDelivery>) -> Result<DeliveryCancelled, Problem> {
     let delivery: DeliveryId = call.request.path_param("delivery")?;
+    if !call.can_see(Subject::Delivery(delivery)).await? {
+        return Err(Problem::not_found("delivery", &delivery));
+    }
     call.commit(domain::CancelDelivery { delivery, sender: call.caller.sender() }.into()).await?;
     Ok(DeliveryCancelled { cancelled: delivery.to_string() })
 }

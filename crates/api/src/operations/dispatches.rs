@@ -18,6 +18,7 @@ operation! {
     /// Run a workflow by hand
     Dispatch: POST "/v1/repos/{repo}/dispatch" { repo: String },
     access: Submit,
+    limited_tokens: true,
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],
     body: dto::Dispatch,
@@ -75,6 +76,7 @@ operation! {
     /// type. They read the type as `github.event.action` and the data as `github.event.client_payload`.
     TellRepository: POST "/v1/repos/{repo}/events" { repo: String },
     access: Submit,
+    limited_tokens: true,
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],
     body: RepositoryEvent,

@@ -13,6 +13,7 @@ operation! {
     /// List a repository's environments by name
     ListEnvironments: GET "/v1/repos/{repo}/environments" { repo: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     answer: Page<EnvironmentView> { 200 => "All environments; `next` is null." },
     errors: [NotFound],
@@ -30,6 +31,7 @@ operation! {
     /// Register or change an environment of a repository
     PutEnvironment: PUT "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     body: dto::PutEnvironment,
     answer: PutEnvironmentReply {
@@ -66,6 +68,7 @@ operation! {
     /// Remove an environment and its secrets, and release the jobs that wait for it
     RemoveEnvironment: DELETE "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     answer: EnvironmentRemoved { 200 => "The environment was removed." },
     errors: [NotFound],

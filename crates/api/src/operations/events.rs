@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, TokenId};
+use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, Subject, TokenId};
 use expansion::clock::now;
 use futures::{Stream, StreamExt};
 use raft_store::{Changes, Store};
@@ -40,6 +40,7 @@ operation! {
     /// the current position. The stream ends when the token expires or is revoked, and when the node stops.
     WatchEvents: GET "/v1/events",
     access: Read,
+    limited_tokens: true,
     tag: "events",
     query: {
         types: String = text(
@@ -186,10 +187,20 @@ impl EventFilter {
             }
             ChangeSubject::Node { node, .. } => (None, None, Some(node)),
         };
-        self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
+        queries.can_see(owner(subject))
+            && self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
             && (self.run.is_none() || self.run == run)
             && (self.node.is_none() || self.node == node)
             && (self.repo.is_none() || self.repo == repo.or_else(|| queries.run_repo(run?)))
+    }
+}
+
+fn owner(change: ChangeSubject) -> Subject {
+    match change {
+        // The run itself may have been removed.
+        ChangeSubject::Run { repo, .. } => Subject::owner(repo),
+        ChangeSubject::Job { job, .. } => Subject::Run(job.run),
+        ChangeSubject::Node { .. } => Subject::Cluster,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Lists and shows jobs and their attempts, and approves or rejects jobs that wait for a review.
 
-use domain::{Attempt, AttemptId, Command, JobId};
+use domain::{Attempt, AttemptId, Command, JobId, Subject};
 use expansion::clock::now;
 use futures::future::join_all;
 
@@ -18,6 +18,7 @@ operation! {
     /// List jobs, newest first
     ListJobs: GET "/v1/jobs",
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     query: {
         limit: usize = LIMIT,
@@ -31,13 +32,14 @@ operation! {
 async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
     let page = PageRequest::<JobId>::from_request(call.request)?;
     let filter = call.request.choice("state", &JOB_STATES)?;
-    Ok(call.queries().job_page(page, filter, now()))
+    call.queries().scan(move |queries| queries.job_page(page, filter, now())).await
 }
 
 operation! {
     /// Get a job
     GetJob: GET "/v1/jobs/{job}" { job: String },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     answer: JobView { 200 => "The job." },
     errors: [NotFound],
@@ -55,6 +57,7 @@ operation! {
     /// List the attempts of a job, first to last
     ListAttempts: GET "/v1/jobs/{job}/attempts" { job: String },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     answer: Page<AttemptView> { 200 => "All attempts; `next` is null." },
     errors: [NotFound],
@@ -75,6 +78,7 @@ operation! {
     /// Get an attempt with its steps, outcome and artifacts
     GetAttempt: GET "/v1/attempts/{job}/{number}" { job: String, number: u16 },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     answer: AttemptView { 200 => "The attempt." },
     errors: [NotFound],
@@ -96,6 +100,7 @@ operation! {
     /// Approve a job that waits for a review of its environment
     ApproveJob: POST "/v1/jobs/{job}/approve" { job: String },
     access: Submit,
+    limited_tokens: true,
     tag: "jobs",
     answer: ReviewReply { 202 => "The approval was committed by a quorum." },
     errors: [NotFound, Conflict],
@@ -110,6 +115,7 @@ operation! {
     /// Reject a job that waits for a review of its environment; it ends as failed
     RejectJob: POST "/v1/jobs/{job}/reject" { job: String },
     access: Submit,
+    limited_tokens: true,
     tag: "jobs",
     answer: ReviewReply { 202 => "The rejection was committed by a quorum." },
     errors: [NotFound, Conflict],
@@ -122,6 +128,9 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> 
 
 async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
     let job = call.path_job()?;
+    if !call.can_see(Subject::Run(job.run)).await? {
+        return Err(Problem::not_found("job", &job));
+    }
     call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
     Ok(ReviewReply { job: job.to_string(), approved: approve })
 }

@@ -76,6 +76,7 @@ operation! {
     /// or the node stopped: reconnect with the last id.
     ReadLog: GET "/v1/attempts/{job}/{number}/log" { job: String, number: u16 },
     access: Read,
+    limited_tokens: true,
     tag: "jobs",
     query: {
         from: u64 = Parameter::new("Offset in bytes to start from.", OFFSET),

@@ -57,19 +57,14 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
 /// Warns about names that match nothing and may be misspelled. They are not errors, because the repository or
 /// node may be added later.
 fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
-    let repos: BTreeSet<_> = queries.repo_names().map(|(name, _)| name.as_str()).collect();
     let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
     let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_properties(*id).pool).collect();
-    let matches = |pattern: &str| match pattern.strip_suffix('*') {
-        Some(start) => repos.range(start..).next().is_some_and(|name| name.starts_with(start)),
-        None => repos.contains(pattern),
-    };
     let mut warnings = Vec::new();
-    for name in policy.repos.keys().filter(|name| !matches(name.as_str())) {
+    for name in policy.repos.keys().filter(|name| queries.find_repo(name).is_none()) {
         warnings.push(format!("repos: no repository is named \"{name}\""));
     }
     for (name, group) in &policy.groups {
-        for pattern in group.repos.iter().filter(|pattern| !matches(pattern)) {
+        for pattern in group.repos.iter().filter(|pattern| !queries.has_repo_matching(pattern)) {
             warnings.push(format!("groups.{name}.repos: no repository matches {pattern:?}"));
         }
     }

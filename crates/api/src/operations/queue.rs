@@ -1,6 +1,6 @@
 //! Shows the queue, and explains why jobs wait or would wait. Changes nothing.
 
-use domain::{JobId, NewJob, Release, RepoId, RepoName};
+use domain::{Denial, JobId, NewJob, Release, RepoId, RepoName, Subject};
 use expansion::clock::now;
 use raft_store::ProposeError;
 
@@ -12,13 +12,14 @@ use crate::declaration::parameters::{LIMIT, Parameter, text};
 use crate::dto::names::REPO_NAME;
 use crate::dto::{PlanView, QueueView, Submit, WhyView};
 use crate::page::PageRequest;
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::query::Queries;
 
 operation! {
     /// Get the shares, the limits and the next jobs of the queue
     GetQueue: GET "/v1/queue",
     access: Read,
+    limited_tokens: true,
     tag: "queue",
     query: { limit: usize = Parameter { description: "Maximum number of jobs.", ..LIMIT } },
     answer: QueueView { 200 => "The queue." },
@@ -35,6 +36,7 @@ operation! {
     /// Explain what a job waits for
     ExplainJob: GET "/v1/jobs/{job}/why" { job: String },
     access: Read,
+    limited_tokens: true,
     tag: "queue",
     answer: WhyView { 200 => "The explanation, for a job in any state." },
     errors: [NotFound, Unavailable],
@@ -55,6 +57,7 @@ operation! {
     /// Explain what would happen to a job, without submitting it
     PlanJob: POST "/v1/queue/plan",
     access: Read,
+    limited_tokens: true,
     tag: "queue",
     query: {
         repo: String = text(
@@ -65,7 +68,7 @@ operation! {
     },
     body: Submit,
     answer: PlanView { 200 => "The plan, also if the job would wait or be refused." },
-    errors: [NotFound],
+    errors: [Forbidden, NotFound],
     handler: plan_job,
 }
 
@@ -74,6 +77,9 @@ async fn plan_job(call: &mut Call<'_, PlanJob>) -> Result<PlanView, Problem> {
     let queries = call.queries();
 
     let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.resolve_repo(&name)).transpose()?;
+    if !queries.can_see(Subject::owner(repo)) {
+        return Err(Problem::new(Code::Forbidden, Denial::NoAdHocJobs.to_string()));
+    }
     let refusal = check_accepted(call, &queries, repo, &job).err().map(|problem| problem.detail);
     let absences = call.api.unavailable_nodes().await;
     queries.scan(move |queries| queries.plan_view(repo, &job, now(), absences, refusal)).await

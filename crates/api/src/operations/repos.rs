@@ -22,6 +22,7 @@ operation! {
     /// List repositories by name, without secrets and credentials
     ListRepos: GET "/v1/repos",
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     query: { limit: usize = LIMIT, cursor: String = REPO_CURSOR },
     answer: Page<RepoView> { 200 => "One page of repositories." },
@@ -42,6 +43,7 @@ operation! {
     /// Get a repository, without its secrets and credentials
     GetRepo: GET "/v1/repos/{repo}" { repo: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     answer: RepoView { 200 => "The repository." },
     errors: [NotFound],
@@ -59,6 +61,7 @@ operation! {
     /// registered, this path refers to that repository instead, unless `NAME` is written with `%2F`.
     ListWorkflows: GET "/v1/repos/{repo}/workflows" { repo: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     answer: Page<WorkflowView> { 200 => "All workflows, with their schedules and inputs." },
     errors: [NotFound],

@@ -23,6 +23,7 @@ operation! {
     /// List runs, newest first, without their jobs
     ListRuns: GET "/v1/runs",
     access: Read,
+    limited_tokens: true,
     tag: "runs",
     query: {
         limit: usize = LIMIT,
@@ -79,7 +80,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
             if id < ids.start() || found.len() > limit {
                 break;
             }
-            if filter.passes(run) {
+            if let Some(run) = run.filter(|run| filter.passes(run)) {
                 found.push((*id, queries.brief_run_view(*id, run)));
             }
             // Yield instead of scanning on a blocking thread, so that the scan stops if the client

@@ -29,6 +29,7 @@ operation! {
     /// Get a run with its jobs
     GetRun: GET "/v1/runs/{run}" { run: String },
     access: Read,
+    limited_tokens: true,
     tag: "runs",
     answer: RunView { 200 => "The run." },
     errors: [NotFound, Unavailable],
@@ -51,6 +52,7 @@ operation! {
     /// Submit an ad hoc job as a run of its own
     SubmitRun: POST "/v1/runs",
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     headers: [IDEMPOTENCY_KEY],
     body: Submit,
@@ -182,6 +184,7 @@ operation! {
     /// run ends when the last of these jobs has ended.
     CancelRun: POST "/v1/runs/{run}/cancel" { run: String },
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     query: { force: bool = flag("True to end all jobs, including those with `if: always()`.") },
     answer: CancelReply { 202 => "The request was committed by a quorum." },
@@ -204,6 +207,7 @@ operation! {
     /// does not count towards time limits. A paused run can be cancelled like any other.
     PauseRun: POST "/v1/runs/{run}/pause" { run: String },
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     answer: PauseReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
@@ -220,6 +224,7 @@ operation! {
     /// Resume a paused run
     ResumeRun: POST "/v1/runs/{run}/resume" { run: String },
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     answer: ResumeReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
@@ -239,6 +244,7 @@ operation! {
     /// `approve_forks` set to false.
     ApproveRun: POST "/v1/runs/{run}/approve" { run: String },
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     answer: ApproveReply { 202 => "The approval was committed by a quorum." },
     errors: [NotFound, Conflict],
@@ -258,6 +264,7 @@ operation! {
     /// run reuses the outcomes, outputs and artifacts of the other jobs.
     RerunRun: POST "/v1/runs/{run}/rerun" { run: String },
     access: Submit,
+    limited_tokens: true,
     tag: "runs",
     query: {
         jobs: String = one_of("Which jobs to run again. Default: `all`.", &RERUN_JOBS),
@@ -308,6 +315,7 @@ operation! {
     /// node stops. After reconnecting, the first event has the complete current state.
     WatchRun: GET "/v1/runs/{run}/events" { run: String },
     access: Read,
+    limited_tokens: true,
     tag: "runs",
     answer: Raw as [Media::Text("text/event-stream")] { 200 => "The events." },
     errors: [NotFound, Unavailable],

@@ -25,6 +25,7 @@ operation! {
     /// List the names of a repository's secrets
     ListSecrets: GET "/v1/repos/{repo}/secrets" { repo: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     answer: SecretNames { 200 => "The names. Values are never shown." },
@@ -42,6 +43,7 @@ operation! {
     /// Store an encrypted secret for a repository's jobs
     PutSecret: PUT "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     body: dto::PutSecret,
@@ -92,6 +94,7 @@ operation! {
     /// Remove a secret
     RemoveSecret: DELETE "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     answer: SecretRemoved { 200 => "The secret was removed." },

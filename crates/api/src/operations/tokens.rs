@@ -1,6 +1,8 @@
 //! Creates, lists and revokes API tokens. A secret is shown once, when its token is created.
 
-use domain::{Command, TokenId};
+use std::sync::Arc;
+
+use domain::{Command, Grant, TokenId};
 use expansion::clock::now;
 use raft_store::{JoinTicket, Role};
 
@@ -32,7 +34,8 @@ operation! {
     /// Create a token
     ///
     /// A token with the right `join` gives no access to the API. It lets one node join the cluster: `troupe
-    /// node --join TOKEN`.
+    /// node --join TOKEN`. A token with `repos` or `ad_hoc` sees nothing else: other repositories and their
+    /// runs look as if they did not exist, and operations on the cluster itself answer 403.
     CreateToken: POST "/v1/tokens",
     access: Admin,
     tag: "tokens",
@@ -50,7 +53,19 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
     if input.name.contains(char::is_control) {
         return Err(Problem::invalid("name", "control characters are not allowed"));
     }
-    let Some(right) = input.right.api_right() else { return create_join(call, input).await };
+    let is_limited = input.repos.is_some() || input.ad_hoc;
+    let Some(right) = input.right.api_right() else {
+        if is_limited {
+            return Err(Problem::invalid(
+                "repos",
+                "a join token cannot be limited to repositories or ad hoc jobs",
+            ));
+        }
+        return create_join(call, input).await;
+    };
+    let (repos, queries) = (input.repos.unwrap_or_default(), call.queries());
+    let unmatched = repos.iter().filter(|pattern| !queries.has_repo_matching(pattern));
+    let warnings = unmatched.map(|pattern| format!("no repository matches {pattern:?}")).collect();
     let secret = format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()));
     let id = TokenId::from_parts(now(), rand::random());
     let command = Command::from(domain::CreateToken {
@@ -59,9 +74,10 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
         hash: auth::hash(&secret),
         right,
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
+        grant: is_limited.then(|| Arc::new(Grant { repos, ad_hoc: input.ad_hoc })).into(),
     });
     call.commit(command).await?;
-    Ok(CreatedToken { id: id.to_string(), token: secret })
+    Ok(CreatedToken { id: id.to_string(), token: secret, warnings })
 }
 
 /// Creates a token that lets one node join the cluster.
@@ -76,7 +92,7 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let (name, hash) = (input.name, ticket.hash());
     call.commit(Command::from(domain::CreateJoinToken { id, name, hash, expires_at })).await?;
-    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string() })
+    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string(), warnings: Vec::new() })
 }
 
 operation! {

@@ -22,6 +22,7 @@ operation! {
     /// List a repository's variables by name
     ListVariables: GET "/v1/repos/{repo}/variables" { repo: String },
     access: Read,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     answer: Page<VariableView> { 200 => "All variables; `next` is null." },
@@ -40,6 +41,7 @@ operation! {
     /// Store a variable for a repository's workflows
     PutVariable: PUT "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     body: dto::PutVariable,
@@ -70,6 +72,7 @@ operation! {
     /// Remove a variable
     RemoveVariable: DELETE "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
     access: Admin,
+    limited_tokens: true,
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     answer: VariableRemoved { 200 => "The variable was removed." },

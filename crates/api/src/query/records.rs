@@ -5,7 +5,8 @@ use std::ops::Bound;
 use domain::{
     Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind,
     HoldReason, Job, JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId,
-    RepoName, RerunScope, Resources, Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
+    RepoName, RerunScope, Resources, Run, RunId, RunKey, StepSpec, Subject, Timestamp, Token, TokenId,
+    Triggers,
 };
 use storage::artifacts::catalog::{self, ListedArtifact};
 
@@ -87,21 +88,26 @@ impl Queries {
     }
 
     pub fn jobs_on_node(&self, id: NodeId) -> impl Iterator<Item = (JobId, &Job)> {
-        self.state.held_jobs(id)
+        self.state.held_jobs(id).filter(|(job, _)| self.can_see_run(job.run))
     }
 }
 
 impl Queries {
     pub fn repo(&self, id: RepoId) -> Option<&Repo> {
-        self.state.repos.get(&id)
+        self.state.repos.get(&id).filter(|_| self.can_see(Subject::Repo(id)))
     }
 
     pub fn repo_names(&self) -> impl Iterator<Item = (&RepoName, &RepoId)> {
-        self.state.repo_names.iter()
+        self.state.repo_names.iter().filter(|(_, id)| self.can_see(Subject::Repo(**id)))
+    }
+
+    /// Returns whether a name, or a prefix followed by `*`, matches a repository.
+    pub(crate) fn has_repo_matching(&self, pattern: &str) -> bool {
+        self.repo_names().any(|(name, _)| domain::names::matches(pattern, name.as_str()))
     }
 
     pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
-        self.state.find_repo(name)
+        self.state.find_repo(name).filter(|(id, _)| self.can_see(Subject::Repo(*id)))
     }
 
     pub fn resolve_repo(&self, name: &RepoName) -> Result<RepoId, Problem> {
@@ -150,10 +156,11 @@ impl Queries {
     }
 
     pub fn delivery(&self, id: DeliveryId) -> Option<&Delivery> {
-        self.state.deliveries.get(&id)
+        self.state.deliveries.get(&id).filter(|delivery| self.can_see(Subject::Repo(delivery.repo)))
     }
 
-    /// Returns the delivery ids up to `end`, newest first.
+    /// Returns the delivery ids up to `end`, newest first. Includes hidden deliveries, so that a caller that looks
+    /// each one up can count its work.
     pub(crate) fn delivery_ids(
         &self,
         end: Bound<DeliveryId>,
@@ -172,26 +179,35 @@ impl Queries {
     }
 
     pub fn pending_delivery_count(&self) -> usize {
-        self.state.pending_deliveries.len()
+        if self.grant.is_none() {
+            self.state.pending_deliveries.len()
+        } else {
+            self.pending_deliveries().count()
+        }
     }
 }
 
 impl Queries {
     pub fn run(&self, id: RunId) -> Option<&Run> {
-        self.state.runs.get(&id)
+        self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
     }
 
     /// Returns all runs, oldest first.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
-        self.state.runs.iter()
+        self.state.runs.iter().filter(|(_, run)| self.can_see(Subject::owner(run.repo)))
     }
 
-    pub(crate) fn runs_until(&self, end: Bound<RunId>) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
-        self.state.runs.range((Bound::Unbounded, end))
+    /// Returns the runs up to `end`, oldest first. A hidden run is `None`, so that a caller can count its work.
+    pub(crate) fn runs_until(
+        &self,
+        end: Bound<RunId>,
+    ) -> impl DoubleEndedIterator<Item = (&RunId, Option<&Run>)> {
+        let runs = self.state.runs.range((Bound::Unbounded, end));
+        runs.map(|(id, run)| (id, self.can_see(Subject::owner(run.repo)).then_some(run)))
     }
 
     pub(crate) fn find_run(&self, key: RunKey) -> Option<RunId> {
-        self.state.find_run(key)
+        self.state.find_run(key).filter(|id| self.can_see_run(*id))
     }
 
     pub(crate) fn run_repo(&self, id: RunId) -> Option<RepoId> {
@@ -203,7 +219,7 @@ impl Queries {
     }
 
     pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
-        self.state.jobs_of(run)
+        self.can_see_run(run).then(|| self.state.jobs_of(run)).into_iter().flatten()
     }
 
     /// Returns the jobs that may still run after the run is cancelled.
@@ -218,12 +234,12 @@ impl Queries {
 
 impl Queries {
     pub fn job(&self, id: JobId) -> Option<&Job> {
-        self.state.jobs.get(&id)
+        self.state.jobs.get(&id).filter(|_| self.can_see_run(id.run))
     }
 
     /// Returns all jobs, oldest first.
     pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &Job)> {
-        self.state.jobs.iter()
+        self.state.jobs.iter().filter(|(id, _)| self.can_see_run(id.run))
     }
 
     /// Parses a job id, `RUN.INDEX`. `RUN` may also be the run's `github.run_id`.
@@ -246,11 +262,15 @@ impl Queries {
     }
 
     pub(crate) fn is_queued(&self, id: JobId) -> bool {
-        self.state.turn_of(id).is_some()
+        self.can_see_run(id.run) && self.state.turn_of(id).is_some()
     }
 
     pub fn queue_length(&self) -> usize {
-        self.state.queue.len()
+        if self.grant.is_none() {
+            self.state.queue.len()
+        } else {
+            self.state.queue.iter().filter(|(key, ())| self.can_see_run(key.job.run)).count()
+        }
     }
 
     pub(crate) fn check_open_limits(&self, repo: Option<RepoId>, new_jobs: usize) -> Result<(), Problem> {
@@ -267,15 +287,15 @@ impl Queries {
     }
 
     pub fn attempt(&self, id: AttemptId) -> Option<&Attempt> {
-        self.state.attempts.get(&id)
+        self.state.attempts.get(&id).filter(|_| self.can_see_run(id.job.run))
     }
 
     pub fn attempts(&self) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
-        self.state.attempts.iter()
+        self.state.attempts.iter().filter(|(id, _)| self.can_see_run(id.job.run))
     }
 
     pub fn attempts_of(&self, job: JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
-        self.state.attempts_of(job)
+        self.can_see_run(job.run).then(|| self.state.attempts_of(job)).into_iter().flatten()
     }
 
     pub fn has_sealed_log(&self, id: AttemptId) -> bool {

@@ -1,10 +1,11 @@
 //! Queries that return the JSON types of the API.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use domain::{
     Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Job, JobId, NewJob, Node, NodeId, RepoId,
-    RepoName, Run, RunId, Timestamp, UnavailableNodes, WaitExplainer,
+    RepoName, Run, RunId, Scope, Subject, Timestamp, UnavailableNodes, WaitExplainer,
 };
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
@@ -143,8 +144,9 @@ impl Queries {
     ) -> Page<JobView> {
         let view = self.job_view_builder(now);
         let newest_first = self.state.jobs.range((Bound::Unbounded, page.end())).rev();
-        let matching =
-            newest_first.filter(|(_, job)| job_state.is_none_or(|name| job.state.as_str() == name));
+        let matching = newest_first.filter(|(id, job)| {
+            job_state.is_none_or(|name| job.state.as_str() == name) && self.can_see_run(id.run)
+        });
         Page::take(page.limit, matching.map(|(id, job)| (*id, view(*id, job))))
     }
 
@@ -162,14 +164,31 @@ impl Queries {
     }
 
     pub fn queue_view(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> QueueView {
-        QueueView::from_state(&self.state, now, absences, limit)
+        let mut scopes = self.state.scope_usages(now);
+        if self.grant.is_some() {
+            let shares: BTreeSet<_> =
+                self.repo_names().map(|(_, id)| self.state.share_of(Some(*id))).collect();
+            scopes.retain(|usage| match usage.scope {
+                Scope::Cluster | Scope::Label(_) => true,
+                Scope::Group(_) => shares.contains(&usage.scope),
+                Scope::Repo(repo) => self.can_see(Subject::owner(repo)),
+            });
+        }
+        QueueView::from_state(
+            &self.state,
+            now,
+            self.queue_length(),
+            &scopes,
+            self.next_turns(now, absences, limit),
+        )
     }
 
     pub fn next_turns(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> Vec<TurnView> {
-        TurnView::next_due(&self.state, now, absences, limit)
+        TurnView::next_due(&self.state, now, absences, |run| self.can_see_run(run), limit)
     }
 
     pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: UnavailableNodes) -> Option<WhyView> {
+        self.job(id)?;
         WhyView::from_state(&self.state, &WaitExplainer::with_absences(&self.state, now, absences), id)
     }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
-use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared_str};
+use crate::{Authority, Reply, Right, RunChange, RunId, Subject, limits, shared_str};
 
 /// Approves a run so that it can start. Does nothing if the run needs no approval. Refused if the run is
 /// finished.
@@ -15,7 +15,7 @@ pub struct ApproveRun {
 
 impl ApplyCommand for ApproveRun {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.run))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

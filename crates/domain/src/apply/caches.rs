@@ -7,7 +7,7 @@ use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     Authority, CacheEntry, CacheId, ClusterState, CopyLocation, NodeId, Release, Reply, RepoId, Right,
-    TrustLevel, limits, shared_str,
+    Subject, TrustLevel, limits, shared_str,
 };
 
 /// Records a cache that a job saved. An existing cache with the same key is kept, unless it has no live copy
@@ -96,7 +96,7 @@ pub struct RemoveCaches {
 
 impl ApplyCommand for RemoveCaches {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
-use crate::{Authority, DeliveryId, DeliveryState, Reply, Right};
+use crate::{Authority, DeliveryId, DeliveryState, Reply, Right, Subject};
 
 /// Finishes a delivery without creating runs. Later results from the node that is expanding it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub struct CancelDelivery {
 
 impl ApplyCommand for CancelDelivery {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Delivery(self.delivery))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
     Authority, ClusterState, Effect, Entry, JobChange, JobForm, JobId, JobState, Outcome, Reply, Right,
-    RunChange, RunId,
+    RunChange, RunId, Subject,
 };
 
 /// Cancels a run. Jobs that have not started finish as cancelled, and running jobs are told to stop. Jobs
@@ -19,7 +19,7 @@ pub struct CancelRun {
 
 impl ApplyCommand for CancelRun {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.run))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

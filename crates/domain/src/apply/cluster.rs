@@ -32,8 +32,9 @@ impl ApplyCommand for InitCluster {
         context.state.cluster = Some(cluster);
         let name = "bootstrap".to_owned();
         let created_at = context.state.now;
-        let bootstrap = Token { name, hash, right: Right::Admin, created_at, expires_at: None };
-        context.state.tokens.insert(token, bootstrap);
+        let bootstrap =
+            Token { name, hash, right: Right::Admin, created_at, expires_at: None, grant: None.into() };
+        context.state.insert_token(token, bootstrap);
         Ok(Reply::Done)
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
-    Reply, RepoId, Right, SinceFormat, TokenId, limits, shared_str,
+    Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
 };
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
@@ -37,7 +37,7 @@ impl ApplyCommand for AcceptDelivery {
     fn authority(&self) -> Authority {
         match self.event.kind {
             EventKind::WorkflowDispatch | EventKind::RepositoryDispatch | EventKind::AdHoc => {
-                Authority::Person(Right::Submit)
+                Authority::Person(Right::Submit, Subject::Repo(self.repo))
             }
             EventKind::Schedule | EventKind::WorkflowRun => Authority::Leader,
             // The node that received a webhook has already verified its signature.

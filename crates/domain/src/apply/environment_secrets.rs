@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::environments::environment_key;
 use super::secrets::check_name;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, limits, shared_str};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, Subject, limits, shared_str};
 
 /// Adds a secret to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl ApplyCommand for PutEnvironmentSecret {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -56,7 +56,7 @@ impl ApplyCommand for PutEnvironmentSecret {
 
 impl ApplyCommand for RemoveEnvironmentSecret {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::environments::environment_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, variables};
-use crate::{Authority, ClusterState, Reply, RepoId, Right, shared_str};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, Subject, shared_str};
 
 /// Adds a variable to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ impl ApplyCommand for PutEnvironmentVariable {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -45,7 +45,7 @@ impl ApplyCommand for PutEnvironmentVariable {
 
 impl ApplyCommand for RemoveEnvironmentVariable {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

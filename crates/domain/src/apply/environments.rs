@@ -8,7 +8,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
     Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
-    limits, shared_str,
+    Subject, limits, shared_str,
 };
 
 /// Registers an environment, or changes the one with this name.
@@ -40,7 +40,7 @@ impl ApplyCommand for PutEnvironment {
     }
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -92,7 +92,7 @@ pub struct RemoveEnvironment {
 
 impl ApplyCommand for RemoveEnvironment {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -8,7 +8,8 @@ use crate::limits::{
     KEY_WINDOW_MILLIS, MAX_ADDRESS_BYTES, MAX_JOIN_TOKEN_MILLIS, MAX_JOIN_TOKENS, MAX_TOKEN_NAME_BYTES,
 };
 use crate::{
-    Admission, Authority, JoinToken, JoinUse, NodeId, NodeName, Refusal, Reply, Right, Timestamp, TokenId,
+    Admission, Authority, JoinToken, JoinUse, NodeId, NodeName, Refusal, Reply, Right, Subject, Timestamp,
+    TokenId,
 };
 
 /// Creates a token that lets one node join, once.
@@ -25,7 +26,7 @@ pub struct CreateJoinToken {
 
 impl ApplyCommand for CreateJoinToken {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right};
+use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right, Subject};
 
 /// Logs, artifacts and caches that have no copy left.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub struct ForgetLostOutput;
 
 impl ApplyCommand for ForgetLostOutput {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

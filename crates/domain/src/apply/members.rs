@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
-use crate::{Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right};
+use crate::{
+    Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right, Subject,
+};
 
 /// Removes a node for good. Its id is never used again, and its name becomes free. Succeeds if the node
 /// was already removed. Refused while the node has jobs and is not lost.
@@ -16,7 +18,7 @@ pub struct RemoveMember {
 
 impl ApplyCommand for RemoveMember {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -6,7 +6,7 @@ use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
     Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Node, NodeChange, NodeId, NodeName,
-    Refusal, Release, Reply, Right, ShutdownDrain, Timestamp, shared_str,
+    Refusal, Release, Reply, Right, ShutdownDrain, Subject, Timestamp, shared_str,
 };
 
 /// Registers a node. Proposed at every start, and again after the node was lost.
@@ -93,7 +93,11 @@ pub struct SetDrain {
 impl ApplyCommand for SetDrain {
     fn authority(&self) -> Authority {
         // A node that is about to stop may drain itself until its next start.
-        if self.boot.is_some() { Authority::Node(self.node) } else { Authority::Person(Right::Admin) }
+        if self.boot.is_some() {
+            Authority::Node(self.node)
+        } else {
+            Authority::Person(Right::Admin, Subject::Cluster)
+        }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -8,7 +8,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_SEALED_BYTES};
 use crate::{
     Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Reply, Right, RuleRecord,
-    Sealed, branches,
+    Sealed, Subject, branches,
 };
 
 /// Adds or replaces a notification rule. A replaced rule's pending notifications go to the new target.
@@ -22,7 +22,7 @@ impl ApplyCommand for PutRule {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -94,7 +94,7 @@ pub struct RemoveRule {
 
 impl ApplyCommand for RemoveRule {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::rerun_plan::{RerunAction, RerunScope};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Table};
+use crate::{
+    AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Subject, Table,
+};
 
 /// Runs the chosen jobs again, and all jobs that depend on them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +28,7 @@ impl ApplyCommand for RerunJobs {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.of))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

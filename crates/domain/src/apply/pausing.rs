@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
     AttemptId, Authority, Effect, JobChange, JobId, JobState, Pause, Refusal, Reply, Right, RunChange, RunId,
-    Timestamp,
+    Subject, Timestamp,
 };
 
 /// Pauses a run: its jobs are not placed, and its running containers are paused. Succeeds if the run is
@@ -19,7 +19,7 @@ pub struct PauseRun {
 
 impl ApplyCommand for PauseRun {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.run))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -44,7 +44,7 @@ pub struct ResumeRun {
 
 impl ApplyCommand for ResumeRun {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.run))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

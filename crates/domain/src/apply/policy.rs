@@ -5,7 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid};
-use crate::{Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Table};
+use crate::{
+    Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Subject, Table,
+};
 
 /// Replaces the queue's policy. Lowering a limit does not stop running jobs, but delays further jobs until
 /// usage is below the limit.
@@ -22,7 +24,7 @@ impl ApplyCommand for PutPolicy {
     }
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, environments, invalid, not_found, wrong_state};
 use crate::{
     Authority, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
-    RepoName, Right, Sealed, SinceFormat, TrustSettings, limits,
+    RepoName, Right, Sealed, SinceFormat, Subject, TrustSettings, limits,
 };
 
 /// Registers a repository, or changes the one with this name.
@@ -90,7 +90,7 @@ impl ApplyCommand for PutRepo {
     }
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -122,7 +122,7 @@ pub struct RemoveRepo {
 
 impl ApplyCommand for RemoveRepo {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -9,7 +9,7 @@ use super::runs::{RerunSource, RunOrigin};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
     Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Release,
-    Reply, Right, Run, RunId, SinceFormat, SpecBytes, limits,
+    Reply, Right, Run, RunId, SinceFormat, SpecBytes, Subject, limits,
 };
 
 /// Runs the same jobs again as a new run.
@@ -28,7 +28,7 @@ impl ApplyCommand for Rerun {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.of))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
     Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Reply,
-    RepoId, Review, Right, Run, RunId, TokenId, shared_str,
+    RepoId, Review, Right, Run, RunId, Subject, TokenId, shared_str,
 };
 
 /// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
@@ -19,7 +19,7 @@ pub struct ReviewJob {
 
 impl ApplyCommand for ReviewJob {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::Run(self.job.run))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

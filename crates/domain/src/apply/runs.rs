@@ -9,7 +9,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, truncate_reason};
 use crate::{
     Authority, ChangeSubject, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition,
     JobId, JobState, KeyTarget, NewJob, NewRun, Refusal, Release, Reply, RepoId, Right, Run, RunChange,
-    RunId, RunKind, Sizing, SpecBytes, TokenId, limits, shared_list, shared_str,
+    RunId, RunKind, Sizing, SpecBytes, Subject, TokenId, limits, shared_list, shared_str,
 };
 
 /// Submits an ad hoc run.
@@ -38,7 +38,7 @@ impl ApplyCommand for SubmitRun {
     }
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit)
+        Authority::Person(Right::Submit, Subject::AdHocJobs)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

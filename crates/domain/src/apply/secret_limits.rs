@@ -8,7 +8,7 @@ use super::environments::environment_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, PutEnvironmentSecret, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Authority, ClusterState, PutSecret, Refusal, Reply, RepoId, Right, Sealed, SecretLimits, limits,
+    Authority, ClusterState, PutSecret, Refusal, Reply, RepoId, Right, Sealed, SecretLimits, Subject, limits,
     shared_str,
 };
 
@@ -48,7 +48,7 @@ impl ApplyCommand for PutLimitedSecret {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::secret_limits::limits_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, Refusal, Reply, RepoId, Right, Sealed, limits, shared_str};
+use crate::{Authority, Refusal, Reply, RepoId, Right, Sealed, Subject, limits, shared_str};
 
 /// Adds a secret to a repository, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ impl ApplyCommand for PutSecret {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -51,7 +51,7 @@ pub struct RemoveSecret {
 
 impl ApplyCommand for RemoveSecret {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

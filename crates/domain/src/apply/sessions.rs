@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
-use crate::{Authority, Digest, Reply, Right, Session, Timestamp, TokenId};
+use crate::{Authority, Digest, Reply, Right, Session, Subject, Timestamp, TokenId};
 
 /// Creates a browser session or a sign-in link for the requesting token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct OpenSession {
 
 impl ApplyCommand for OpenSession {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Read)
+        Authority::Person(Right::Read, Subject::OwnSessions)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -54,7 +54,7 @@ pub struct CloseSession {
 
 impl ApplyCommand for CloseSession {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Read)
+        Authority::Person(Right::Read, Subject::OwnSessions)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

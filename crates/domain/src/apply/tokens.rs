@@ -1,10 +1,14 @@
 //! Creates API tokens, and revokes API tokens and unused join tokens.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
-use crate::{Authority, Refusal, Reply, Right, Timestamp, Token, TokenId};
+use crate::{
+    Authority, Grant, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token, TokenId,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
@@ -16,16 +20,25 @@ pub struct CreateToken {
     pub right: Right,
     /// None if the token never expires.
     pub expires_at: Option<Timestamp>,
+    /// None if the right applies to the whole cluster.
+    pub grant: SinceFormat<3, Option<Arc<Grant>>>,
 }
 
 impl ApplyCommand for CreateToken {
+    fn since(&self) -> Release {
+        if self.grant.is_some() { Release::THIRD } else { Release::FIRST }
+    }
+
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { id, ref name, hash, right, expires_at } = *self;
-        let token = Token { name: name.clone(), hash, right, created_at: context.state.now, expires_at };
+        let Self { id, name, hash, right, expires_at, grant } = self.clone();
+        if let Some(grant) = &*grant {
+            grant.check().map_err(|why| invalid("repos", why))?;
+        }
+        let token = Token { name, hash, right, created_at: context.state.now, expires_at, grant };
         if token.name.is_empty() || token.name.len() > MAX_TOKEN_NAME_BYTES {
             return Err(invalid("name", format!("1 to {MAX_TOKEN_NAME_BYTES} bytes are allowed")));
         }
@@ -40,7 +53,7 @@ impl ApplyCommand for CreateToken {
                 format!("there are {count}, which is the limit; revoke some first"),
             ));
         }
-        context.state.tokens.insert(id, token);
+        context.state.insert_token(id, token);
         Ok(Reply::Done)
     }
 }
@@ -52,7 +65,7 @@ pub struct RevokeToken {
 
 impl ApplyCommand for RevokeToken {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Cluster)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -66,12 +79,14 @@ impl ApplyCommand for RevokeToken {
             context.state.join_tokens.remove(&id);
             return Ok(Reply::Done);
         }
-        let lasting = |token: &Token| token.right == Right::Admin && token.expires_at.is_none();
+        let lasting = |token: &Token| {
+            token.right == Right::Admin && token.expires_at.is_none() && token.grant.is_none()
+        };
         let token = context.state.tokens.get(&id).ok_or_else(|| not_found("token", id))?;
         if lasting(token) && context.state.tokens.iter().filter(|(_, token)| lasting(token)).count() == 1 {
             return Err(wrong_state(format!("token {id}"), "the last admin token", "revoking it"));
         }
-        context.state.tokens.remove(&id);
+        context.state.remove_token(id);
         Ok(Reply::Done)
     }
 }
@@ -87,7 +102,7 @@ impl ApplyContext<'_> {
         let old: Vec<_> =
             self.state.tokens.iter().filter(|(_, token)| is_old(token)).map(|(id, _)| *id).collect();
         for id in old {
-            self.state.tokens.remove(&id);
+            self.state.remove_token(id);
         }
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::secrets::check_name;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, limits, shared_str};
+use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, Subject, limits, shared_str};
 
 /// Adds a variable to a repository, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ impl ApplyCommand for PutVariable {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -44,7 +44,7 @@ pub struct RemoveVariable {
 
 impl ApplyCommand for RemoveVariable {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin)
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -6,11 +6,11 @@ use super::{Check, is_held, violation};
 use crate::queue::{Amount, NodeProfile};
 use crate::{ClusterState, JobState};
 
-/// C-3: the incrementally updated counters equal a fresh recount.
+/// C-3: the incrementally updated counters and the index of tokens equal a fresh recount.
 pub(super) fn tally_matches_recount(state: &ClusterState) -> Check {
     let mut loaded = state.clone();
     loaded.recount();
-    if state.tally.agrees_with(&loaded.tally) {
+    if state.tally.agrees_with(&loaded.tally) && state.token_index == loaded.token_index {
         return Ok(());
     }
     violation("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, Timestamp, TokenId};
+use crate::{Fence, Grant, SinceFormat, Timestamp, TokenId};
 
 /// What an API token may do. Each right includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -40,6 +40,8 @@ pub struct Token {
     pub created_at: Timestamp,
     /// None if the token never expires.
     pub expires_at: Option<Timestamp>,
+    /// None if the right applies to the whole cluster.
+    pub grant: SinceFormat<3, Option<Arc<Grant>>>,
 }
 
 /// A browser session that was opened with an API token, or a one-time sign-in link.

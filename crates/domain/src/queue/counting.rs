@@ -15,6 +15,7 @@ impl ClusterState {
             *open.entry(run.repo).or_default() += u32::from(run.open_jobs);
         }
         self.rebuild_tally(open);
+        self.rebuild_token_index();
     }
 
     /// Rebuilds the counters after a change to the policy, or to which policy entries match a repository.

@@ -246,7 +246,14 @@ pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<b
 /// Creates an API token that may submit runs.
 pub fn create_token(id: u128, name: &str) -> Command {
     let (name, hash) = (name.to_owned(), [id as u8; 32]);
-    Command::from(domain::CreateToken { id: TokenId(id), name, hash, right: Right::Submit, expires_at: None })
+    Command::from(domain::CreateToken {
+        id: TokenId(id),
+        name,
+        hash,
+        right: Right::Submit,
+        expires_at: None,
+        grant: None.into(),
+    })
 }
 
 /// Accepts a delivery with this key and body.

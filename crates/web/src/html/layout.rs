@@ -34,6 +34,8 @@ pub struct Viewer {
     /// Origins of other nodes that the browser may switch to if this node stops answering.
     pub peers: Vec<String>,
     pub health: Banner,
+    /// False if the user's token is limited to some repositories.
+    pub sees_cluster: bool,
 }
 
 /// The health of the cluster, at the top of every page.
@@ -41,18 +43,21 @@ pub struct Viewer {
 pub struct Banner {
     pub status: Status,
     pub summary: String,
-    /// The most severe problem and what to do about it. None if the cluster is well.
+    /// The most severe problem and what to do about it. None if the cluster is well, or if the user may not
+    /// see it.
     pub problem: Option<(String, String)>,
 }
 
 impl Banner {
-    fn render(&self) -> Markup {
+    fn render(&self, sees_cluster: bool) -> Markup {
         html! {
             @if let Some((problem, advice)) = &self.problem {
                 p #health.notice.(self.status.class()) {
                     span { strong { (self.summary) ": " } (problem) "." br; "To do: " (advice) "." }
                     a href="/cluster#findings" { "All findings" }
                 }
+            } @else if !sees_cluster {
+                p #health.well.(self.status.class()) { span.muted { (self.summary) } }
             } @else {
                 p #health.well.(self.status.class()) { a href="/cluster#findings" { (self.summary) } }
             }
@@ -107,7 +112,7 @@ impl Page {
                         p #connection role="status" {}
                     }
                     main #main data-live[self.is_live] {
-                        @if let Some(viewer) = viewer { (viewer.health.render()) }
+                        @if let Some(viewer) = viewer { (viewer.health.render(viewer.sees_cluster)) }
                         (self.body)
                     }
                 }
@@ -120,7 +125,9 @@ impl Page {
         html! {
             nav aria-label="Main" {
                 @for (section, path, name) in NAVIGATION {
-                    a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
+                    @if viewer.sees_cluster || !matches!(section, Section::Nodes | Section::Cluster) {
+                        a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
+                    }
                 }
             }
             form.account method="post" action="/sign-out" {

@@ -1,0 +1,71 @@
+//! What the leader lets a token do that is limited to some repositories.
+
+use std::sync::Arc;
+
+use domain::{Command, CreateToken, Denial, Grant, NewJob, Release, Right, RunId, Subject, TokenId};
+
+use crate::support::{Cluster, job, put_environment, run};
+
+fn create(number: u8, repos: Option<&[&str]>) -> CreateToken {
+    let grant =
+        repos.map(|repos| Grant { repos: repos.iter().map(ToString::to_string).collect(), ad_hoc: false });
+    CreateToken {
+        id: TokenId(number.into()),
+        name: "team".to_owned(),
+        hash: [number; 32],
+        right: Right::Admin,
+        expires_at: None,
+        grant: grant.map(Arc::new).into(),
+    }
+}
+
+#[test]
+fn limited_token_changes_only_its_own_repositories() {
+    let mut cluster = Cluster::of_third_release();
+    cluster.push(vec![run(1, vec![NewJob::named("a")])]);
+    cluster.done(create(21, Some(&["*"])));
+    cluster.done(create(22, Some(&["other/*"])));
+    let state = &cluster.state;
+    let check =
+        |number: u8, command: &Command| state.authorise(&state.requester(None, Some([number; 32])), command);
+    let (sender, key) = (String::new(), String::new());
+    for command in [
+        domain::CancelRun { run: RunId(1), force: false }.into(),
+        domain::Rerun { id: RunId(2), of: RunId(1), sender: sender.clone(), key }.into(),
+        domain::ReviewJob { job: job(1, 0), approve: true, sender }.into(),
+        put_environment("live", false, None),
+    ] {
+        assert_eq!(check(21, &command), Ok(Some(TokenId(21))), "{command:?}");
+        assert_eq!(check(22, &command), Err(Denial::OutsideGrant), "{command:?}");
+    }
+    let repo = *state.repos.first().expect("a repository").0;
+    for command in [
+        create(23, None).into(),
+        domain::RemoveRepo { id: repo }.into(),
+        domain::CancelRun { run: RunId(9), force: false }.into(),
+    ] {
+        assert_eq!(check(21, &command), Err(Denial::OutsideGrant), "{command:?}");
+    }
+    assert_eq!(state.token_allows(TokenId(21), Right::Submit, Subject::AdHocJobs), Err(Denial::NoAdHocJobs));
+}
+
+#[test]
+fn limited_token_waits_for_nodes_that_know_grants() {
+    assert_eq!(Command::from(create(21, Some(&["*"]))).since(), Release::THIRD);
+    assert_eq!(Command::from(create(21, None)).since(), Release::FIRST);
+}
+
+#[test]
+fn limited_token_does_not_replace_the_last_admin_token() {
+    let mut cluster = Cluster::of_third_release();
+    cluster.done(create(21, None));
+    cluster.done(create(22, Some(&["*"])));
+    let others: Vec<_> =
+        cluster.state.tokens.iter().map(|(id, _)| *id).filter(|id| !(21..=22).contains(&id.0)).collect();
+    for id in others {
+        cluster.done(domain::RevokeToken { id });
+    }
+    assert!(cluster.refused(domain::RevokeToken { id: TokenId(21) }).contains("the last admin token"));
+    cluster.done(domain::RevokeToken { id: TokenId(22) });
+    assert!(cluster.state.find_token(&[22; 32]).is_none() && cluster.state.find_token(&[21; 32]).is_some());
+}

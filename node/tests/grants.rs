@@ -1,0 +1,369 @@
+//! Tokens that are limited to some repositories, against every operation of the API and every page.
+
+use std::collections::BTreeSet;
+
+use fixtures::GitServer;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::cli_support::troupe_with;
+use crate::openapi_support::{Description, Operation};
+use crate::support::{Alone, SECRET, sign};
+use crate::web::Browser;
+
+/// Every name of a team contains its word.
+const OURS: &str = "otter";
+const THEIRS: &str = "zebra";
+const RIGHTS: [&str; 3] = ["read", "submit", "admin"];
+
+const WORKFLOW: &str = "name: TEAM-flow
+on: [push, workflow_dispatch]
+jobs:
+  TEAM-build:
+    runs-on: linux
+    steps:
+      - run: echo TEAM-output | tee out.txt
+      - uses: actions/upload-artifact@v4
+        with: {name: out, path: out.txt}
+  TEAM-queued:
+    runs-on: nowhere
+    steps: [run: 'true']
+  TEAM-held:
+    runs-on: linux
+    environment: TEAM-live
+    steps: [run: 'true']
+";
+
+/// How an operation treats a limited token.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Rule {
+    /// It takes no token.
+    Open,
+    /// It refuses the token.
+    Refused,
+    /// Its path names something of a repository. That of another team looks like a missing one.
+    Named,
+    /// It lists only what the token may see.
+    Filtered,
+    /// It is about the token itself.
+    Own,
+}
+
+fn rule(id: &str) -> Rule {
+    let rules = [
+        (Rule::Open, "health ready describe receiveWebhook"),
+        (
+            Rule::Refused,
+            "getCluster getHealth listMembers removeMember transferLeader takeBackup listNodes getNode drainNode \
+             listActors getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken \
+             revokeToken putRepo removeRepo getQueuePolicy putQueuePolicy listNotificationRules \
+             putNotificationRule removeNotificationRule testNotificationRule submitRun planJob",
+        ),
+        (
+            Rule::Named,
+            "getRepo listWorkflows dispatch tellRepository getDelivery cancelDelivery listSecrets putSecret \
+             removeSecret listVariables putVariable removeVariable listEnvironments putEnvironment \
+             removeEnvironment listCaches removeCaches getRun watchRun cancelRun pauseRun resumeRun approveRun \
+             rerunRun getJob approveJob rejectJob listAttempts getAttempt explainJob readLog listRunArtifacts \
+             listArtifacts readArtifactZip readArtifact",
+        ),
+        (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents"),
+        (Rule::Own, "createSignInLink"),
+    ];
+    let found = rules.into_iter().find(|(_, ids)| ids.split_whitespace().any(|known| known == id));
+    found.unwrap_or_else(|| panic!("{id} has no rule for limited tokens; add one")).0
+}
+
+/// The ids that paths name.
+struct Ids {
+    repo: String,
+    delivery: String,
+    run: String,
+}
+
+impl Ids {
+    fn missing() -> Self {
+        let [repo, delivery, run] =
+            ["absent/app", "01J9ZC3V8K0000000000000001", "01J9ZC3V8K0000000000000002"].map(str::to_owned);
+        Self { repo, delivery, run }
+    }
+
+    fn fill(&self, path: &str) -> String {
+        let job = format!("{}.0", self.run);
+        let values = [
+            ("{repo}", &*self.repo),
+            ("{delivery}", &self.delivery),
+            ("{run}", &self.run),
+            ("{job}", &job),
+            ("{number}", "1"),
+            ("{path}", "out.txt?name=out"),
+            ("artifacts.zip", "artifacts.zip?name=out"),
+            ("{secret}", "NEW"),
+            ("{variable}", "NEW"),
+            ("{environment}", "new"),
+            ("{node}", "alone"),
+            ("{member}", "alone"),
+            ("{name}", "rule"),
+            ("{token}", &self.run),
+        ];
+        values.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value))
+    }
+
+    /// Removes what an answer only repeats from its request.
+    fn blank(&self, text: &str) -> String {
+        [&self.repo, &self.delivery, &self.run]
+            .iter()
+            .fold(text.to_owned(), |text, id| text.replace(*id, "ID"))
+    }
+}
+
+struct World {
+    node: Alone,
+    ours: Ids,
+    theirs: Ids,
+    _servers: [GitServer; 2],
+}
+
+impl World {
+    async fn start() -> Self {
+        let node = Alone::with(|config| config.node.slots = 2).await;
+        let groups =
+            [OURS, THEIRS].map(|team| (format!("{team}-group"), json!({ "repos": [format!("{team}/*")] })));
+        let policy = json!({ "groups": serde_json::Map::from_iter(groups) });
+        assert_eq!(node.put("/v1/queue/policy", policy).await.0, StatusCode::OK);
+        let ad_hoc = json!({ "name": format!("{THEIRS}-ad-hoc"), "script": "true", "labels": ["nowhere"] });
+        assert_eq!(node.post("/v1/runs", ad_hoc).await.0, StatusCode::CREATED);
+        let (theirs, their_server) = add_team(&node, THEIRS).await;
+        let (ours, our_server) = add_team(&node, OURS).await;
+        Self { node, ours, theirs, _servers: [our_server, their_server] }
+    }
+
+    async fn token(&self, right: &str) -> String {
+        let body = json!({ "name": "team", "right": right, "repos": [format!("{OURS}/*")] });
+        self.node.post("/v1/tokens", body).await.1["token"].as_str().unwrap().to_owned()
+    }
+
+    /// Returns the status, and the body or the problem's detail. Reads a stream until it names our team.
+    async fn call(&self, token: &str, method: Method, path: &str, body: &Value) -> (u16, String) {
+        let request = self.node.http.request(method, self.node.url(path)).bearer_auth(token);
+        let mut response = if body.is_null() { request } else { request.json(body) }.send().await.unwrap();
+        let (status, mut text) = (response.status().as_u16(), String::new());
+        let is_stream = response.headers()["content-type"] == "text/event-stream";
+        while !(is_stream && text.contains(OURS))
+            && let Some(chunk) = response.chunk().await.unwrap()
+        {
+            text += &String::from_utf8_lossy(&chunk);
+        }
+        if status >= 400 {
+            text = serde_json::from_str::<Value>(&text).unwrap()["detail"].to_string();
+        }
+        (status, text)
+    }
+
+    /// Returns what the other team has, as an administrator sees it.
+    async fn their_state(&self) -> Vec<Value> {
+        let mut all = Vec::new();
+        for path in [
+            "runs?repo={repo}",
+            "runs/{run}",
+            "repos/{repo}/secrets",
+            "repos/{repo}/variables",
+            "repos/{repo}/environments",
+        ] {
+            all.push(self.node.get(&self.theirs.fill(&format!("/v1/{path}"))).await.1);
+        }
+        all
+    }
+
+    async fn check_operation(&self, operation: &Operation, right: &str, token: &str) {
+        let id = operation.about["operationId"].as_str().unwrap();
+        let body = match id {
+            "dispatch" => json!({ "workflow": "ci.yml", "git_ref": "main" }),
+            "tellRepository" => json!({ "event_type": "deploy" }),
+            "putSecret" | "putVariable" => json!({ "value": "v" }),
+            "putEnvironment" => json!({}),
+            "submitRun" | "planJob" => json!({ "script": "true" }),
+            _ => Value::Null,
+        };
+        let rule = rule(id);
+        assert_eq!(rule == Rule::Open, operation.right().is_none(), "{id}");
+        let Some(needed) = operation.right() else { return };
+        let path = if id == "watchEvents" { "/v1/events?after=0-0" } else { &operation.path };
+        let call = async |ids: &Ids| self.call(token, operation.method(), &ids.fill(path), &body).await;
+        let (status, text) = call(&self.ours).await;
+        let what = format!("{id} with {right}: {status} {text}");
+        assert!(!text.contains(THEIRS), "{what}");
+        let rank = |name| RIGHTS.iter().position(|right| *right == name);
+        if rule == Rule::Refused || rank(right) < rank(needed) {
+            assert_eq!(status, 403, "{what}");
+        } else {
+            // The run may be in the wrong state for a change.
+            assert!(status < 300 || status == 409 && operation.method == "post", "{what}");
+            assert!(
+                rule != Rule::Filtered
+                    || text.contains(if id == "listDeliveries" { &self.ours.delivery } else { OURS }),
+                "{what}"
+            );
+            assert!(!text.contains(&self.theirs.run) && !text.contains(&self.theirs.delivery), "{what}");
+        }
+        if rule == Rule::Named {
+            let (hidden, missing) = (call(&self.theirs).await, call(&Ids::missing()).await);
+            assert_eq!(hidden.0, if status == 403 { 403 } else { 404 }, "{id} with {right}: {hidden:?}");
+            assert_eq!(
+                (hidden.0, self.theirs.blank(&hidden.1)),
+                (missing.0, Ids::missing().blank(&missing.1)),
+                "{id}"
+            );
+        }
+    }
+}
+
+/// Registers a repository with settings, and pushes a run that has a finished, a queued and a held job.
+async fn add_team(node: &Alone, team: &str) -> (Ids, GitServer) {
+    let (git, repo) = (GitServer::start(&WORKFLOW.replace("TEAM", team)).unwrap(), format!("{team}/app"));
+    let upper = team.to_uppercase();
+    for (path, body) in [
+        (String::new(), json!({ "clone_url": git.url(), "webhook_secret": SECRET })),
+        (format!("/secrets/{upper}"), json!({ "value": "hidden-value" })),
+        (format!("/variables/{upper}"), json!({ "value": team })),
+        (format!("/environments/{team}-live"), json!({ "approval": true })),
+    ] {
+        assert_eq!(node.put(&format!("/v1/repos/{repo}{path}"), body).await.0, StatusCode::CREATED, "{path}");
+    }
+    let push = json!({ "ref": "refs/heads/main", "after": git.head().unwrap(), "sender": { "login": team } })
+        .to_string();
+    let receipt: Value =
+        node.hook(&repo, &push, team, "push", Some(&sign(SECRET, &push))).await.json().await.unwrap();
+    let run = node.runs_of(&receipt["delivery"]).await.remove(0);
+    node.run_until(|last| last["id"] == run && last["jobs"][0]["outcome"] == "succeeded").await;
+    (Ids { repo, delivery: receipt["delivery"].as_str().unwrap().to_owned(), run }, git)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_operation_shows_or_changes_another_teams_repository() {
+    let world = World::start().await;
+    let before = world.their_state().await;
+    let operations = Description::of(&world.node).await.operations();
+    let mut tokens = Vec::new();
+    for right in RIGHTS {
+        tokens.push((right, world.token(right).await));
+    }
+    // Reads come first, while our run is still open. A PUT creates what a DELETE removes.
+    for method in ["get", "put", "post", "delete"] {
+        for (right, token) in &tokens {
+            for operation in operations.iter().filter(|operation| operation.method == method) {
+                world.check_operation(operation, right, token).await;
+            }
+        }
+    }
+    for (path, body) in [
+        ("/v1/runs?repo={repo}", Value::Null),
+        ("/v1/runs?id={run}", Value::Null),
+        ("/v1/deliveries?repo={repo}", Value::Null),
+        ("/v1/events?repo={repo}", Value::Null),
+        ("/v1/events?run={run}", Value::Null),
+        ("/v1/queue/plan?repo={repo}", json!({ "script": "true" })),
+    ] {
+        let answer = async |ids: &Ids| {
+            let method = if body.is_null() { Method::GET } else { Method::POST };
+            let (status, text) = world.call(&tokens[2].1, method, &ids.fill(path), &body).await;
+            (status, ids.blank(&text))
+        };
+        assert_eq!(answer(&world.theirs).await, answer(&Ids::missing()).await, "{path}");
+    }
+    assert_eq!(world.their_state().await, before);
+    world.node.stop().await;
+}
+
+fn links(page: &str) -> impl Iterator<Item = String> {
+    let targets = page.split("href=\"/").skip(1).filter_map(|rest| rest.split(['"', '#']).next());
+    targets.map(|target| format!("/{}", target.replace("&amp;", "&")))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_page_shows_or_changes_another_teams_repository() {
+    let world = World::start().await;
+    let before = world.their_state().await;
+    for right in RIGHTS {
+        let browser = Browser::with_token(&world.node, &world.token(right).await).await;
+        let mut unread =
+            vec!["/".to_owned(), "/cctray.xml".to_owned(), world.ours.fill("/deliveries/{delivery}")];
+        let mut known = BTreeSet::from_iter(unread.clone());
+        while let Some(path) = unread.pop() {
+            let answer = browser.get(&path).await;
+            let (status, page) = (answer.status().as_u16(), answer.text().await.unwrap());
+            assert!(status < 400, "a link leads to {path}, which answers {status} with {right}");
+            assert!(
+                !page.to_lowercase().contains(THEIRS) && !page.contains(&world.theirs.run),
+                "{path}: {page}"
+            );
+            unread.extend(links(&page).filter(|link| known.insert(link.clone())));
+        }
+        for path in ["/queue", "/repos/{repo}", "/runs/{run}", "/jobs/{job}"] {
+            assert!(known.contains(&world.ours.fill(path)), "no link leads to {path}");
+        }
+        let fields = browser.fields("/").await;
+        for path in [
+            "/runs/{run}",
+            "/runs/{run}/cancel",
+            "/jobs/{job}",
+            "/jobs/{job}/approve",
+            "/attempts/{job}/1/log",
+            "/repos/{repo}",
+            "/dispatch/{repo}",
+            "/deliveries/{delivery}",
+            "/badges/{repo}.svg",
+        ] {
+            let (hidden, missing) = (world.theirs.fill(path), Ids::missing().fill(path));
+            assert_eq!(browser.get(&hidden).await.status(), browser.get(&missing).await.status(), "{path}");
+            assert!(browser.get(&hidden).await.status().is_client_error(), "{path}");
+            assert!(browser.post(&hidden, &fields).await.status().is_client_error(), "{path}");
+        }
+        for path in ["/nodes", "/nodes/alone", "/nodes/alone/drain", "/cluster"] {
+            assert_eq!(browser.get(path).await.status(), 403, "{path}");
+        }
+        assert_eq!(browser.post("/nodes/alone/drain", &fields).await.status(), 403);
+    }
+    assert_eq!(world.their_state().await, before);
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_line_creates_and_lists_limited_tokens() {
+    let node = Alone::start().await;
+    node.add_repo("otter/app").await;
+    let admin = std::fs::read_to_string(node.data_dir().join(raft_store::TOKEN_FILE)).unwrap();
+    let troupe = async |token: &str, words: &str| {
+        troupe_with(&[&node.url("")], token.trim(), &Vec::from_iter(words.split(' ')), b"").await
+    };
+    let created =
+        troupe(&admin, "token create team --right submit --repo otter/* --repo oter/app --ad-hoc").await;
+    assert!(created.stderr.contains("warning: no repository matches \"oter/app\"\n"), "{}", created.stderr);
+    assert_eq!(created.stderr.matches("warning").count(), 1);
+    assert!(troupe(&admin, "token list").await.text().contains("otter/*,oter/app,(ad hoc)"));
+    let token = created.text();
+    let submit =
+        node.http.post(node.url("/v1/runs")).bearer_auth(token.trim()).json(&json!({ "script": "true" }));
+    assert_eq!(submit.send().await.unwrap().status(), 201);
+    assert!(troupe(&token, "runs").await.text().contains("ad hoc"));
+    let refused = troupe(&token, "nodes").await;
+    assert!(
+        refused.code == 4 && refused.stderr.contains("limited to some repositories"),
+        "{}",
+        refused.stderr
+    );
+    for (words, why) in
+        [("--repo a,b", "expected one name in each entry"), ("--right join --repo a", "a join token cannot")]
+    {
+        let failed = troupe(&admin, &format!("token create t {words}")).await;
+        assert!(failed.code != 0 && failed.stderr.contains(why), "{}", failed.stderr);
+    }
+    let (status, problem) =
+        node.post("/v1/tokens", json!({ "name": "t", "right": "admin", "repos": [] })).await;
+    assert_eq!(
+        (status.as_u16(), &problem["field"]),
+        (400, &json!("repos")),
+        "an empty list must not mean all"
+    );
+    node.stop().await;
+}
