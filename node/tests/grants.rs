@@ -45,8 +45,10 @@ enum Rule {
     Named,
     /// It lists only what the token may see.
     Filtered,
-    /// It is about the token itself.
-    Own,
+    /// It is about ad hoc jobs, and refuses a token whose grant lacks them.
+    AdHoc,
+    /// It says nothing about repositories.
+    Shared,
 }
 
 fn rule(id: &str) -> Rule {
@@ -54,10 +56,10 @@ fn rule(id: &str) -> Rule {
         (Rule::Open, "health ready describe receiveWebhook"),
         (
             Rule::Refused,
-            "getCluster getHealth listMembers removeMember transferLeader takeBackup listNodes getNode drainNode \
-             listActors getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken \
-             revokeToken putRepo removeRepo getQueuePolicy putQueuePolicy listNotificationRules \
-             putNotificationRule removeNotificationRule testNotificationRule submitRun planJob",
+            "getCluster getHealth listMembers removeMember transferLeader takeBackup drainNode listActors \
+             getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
+             putRepo removeRepo getQueuePolicy putQueuePolicy listNotificationRules putNotificationRule \
+             removeNotificationRule testNotificationRule",
         ),
         (
             Rule::Named,
@@ -68,7 +70,8 @@ fn rule(id: &str) -> Rule {
              listArtifacts readArtifactZip readArtifact",
         ),
         (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents"),
-        (Rule::Own, "createSignInLink"),
+        (Rule::AdHoc, "submitRun planJob"),
+        (Rule::Shared, "createSignInLink listNodes getNode"),
     ];
     let found = rules.into_iter().find(|(_, ids)| ids.split_whitespace().any(|known| known == id));
     found.unwrap_or_else(|| panic!("{id} has no rule for limited tokens; add one")).0
@@ -192,13 +195,14 @@ impl World {
         let call = async |ids: &Ids| self.call(token, operation.method(), &ids.fill(path), &body).await;
         let (status, text) = call(&self.ours).await;
         let what = format!("{id} with {right}: {status} {text}");
-        assert!(!text.contains(THEIRS), "{what}");
+        assert!(!text.to_lowercase().contains(THEIRS), "{what}");
         let rank = |name| RIGHTS.iter().position(|right| *right == name);
-        if rule == Rule::Refused || rank(right) < rank(needed) {
+        if matches!(rule, Rule::Refused | Rule::AdHoc) || rank(right) < rank(needed) {
             assert_eq!(status, 403, "{what}");
         } else {
             // The run may be in the wrong state for a change.
-            assert!(status < 300 || status == 409 && operation.method == "post", "{what}");
+            let is_too_late = status == 409 && operation.method == "post" && !text.contains("token");
+            assert!(status < 300 || is_too_late, "{what}");
             assert!(
                 rule != Rule::Filtered
                     || text.contains(if id == "listDeliveries" { &self.ours.delivery } else { OURS }),
@@ -256,6 +260,8 @@ async fn no_operation_shows_or_changes_another_teams_repository() {
             }
         }
     }
+    let (_, variables) = world.node.get(&world.ours.fill("/v1/repos/{repo}/variables")).await;
+    assert_eq!(variables["items"].as_array().unwrap().len(), 1, "the new variable was not removed");
     for (path, body) in [
         ("/v1/runs?repo={repo}", Value::Null),
         ("/v1/runs?id={run}", Value::Null),
@@ -272,6 +278,43 @@ async fn no_operation_shows_or_changes_another_teams_repository() {
         assert_eq!(answer(&world.theirs).await, answer(&Ids::missing()).await, "{path}");
     }
     assert_eq!(world.their_state().await, before);
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_works_with_its_own_runs_and_ad_hoc_jobs_need_their_own_grant() {
+    let world = World::start().await;
+    let token = world.token("submit").await;
+    let approve = format!("job approve {}.2", world.ours.run);
+    for words in [
+        "runs",
+        "jobs",
+        "queue",
+        "run show otter/app#1",
+        "why otter/app#1",
+        "logs otter/app#1/otter-build",
+        &approve,
+    ] {
+        let done = troupe_with(&[&world.node.url("")], &token, &Vec::from_iter(words.split(' ')), b"").await;
+        assert!(done.code == 0 && !done.text().contains(THEIRS), "{words}: {}{}", done.text(), done.stderr);
+    }
+    world.node.run_until(|run| run["jobs"][2]["outcome"] == "succeeded").await;
+
+    let get = async |token: &str, path: &str| world.call(token, Method::GET, path, &Value::Null).await;
+    for (ids, status) in [(&world.ours, 200), (&world.theirs, 404)] {
+        let number = ids.run.parse::<domain::RunId>().unwrap().numeric().unwrap();
+        assert_eq!(get(&token, &format!("/v1/runs/{number}")).await.0, status);
+    }
+    let body = json!({ "name": "scripts", "right": "read", "ad_hoc": true });
+    let (_, ad_hoc) = world.node.post("/v1/tokens", body).await;
+    let (_, runs) = get(ad_hoc["token"].as_str().unwrap(), "/v1/runs").await;
+    let runs: Value = serde_json::from_str(&runs).unwrap();
+    let [run] = &runs["items"].as_array().unwrap()[..] else { panic!("{runs}") };
+    assert_eq!(run["name"], "zebra-ad-hoc");
+    assert_eq!(get(&token, &format!("/v1/runs/{}", run["id"].as_str().unwrap())).await.0, 404);
+
+    world.node.delete(&world.ours.fill("/v1/repos/{repo}")).await;
+    assert_eq!(get(&token, &world.ours.fill("/v1/runs/{run}")).await.0, 404);
     world.node.stop().await;
 }
 
@@ -299,7 +342,7 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             );
             unread.extend(links(&page).filter(|link| known.insert(link.clone())));
         }
-        for path in ["/queue", "/repos/{repo}", "/runs/{run}", "/jobs/{job}"] {
+        for path in ["/queue", "/nodes/alone", "/repos/{repo}", "/runs/{run}", "/jobs/{job}"] {
             assert!(known.contains(&world.ours.fill(path)), "no link leads to {path}");
         }
         let fields = browser.fields("/").await;
@@ -310,16 +353,17 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             "/jobs/{job}/approve",
             "/attempts/{job}/1/log",
             "/repos/{repo}",
-            "/dispatch/{repo}",
+            "/dispatch/{repo}?workflow=.github/workflows/ci.yml",
             "/deliveries/{delivery}",
             "/badges/{repo}.svg",
         ] {
             let (hidden, missing) = (world.theirs.fill(path), Ids::missing().fill(path));
             assert_eq!(browser.get(&hidden).await.status(), browser.get(&missing).await.status(), "{path}");
-            assert!(browser.get(&hidden).await.status().is_client_error(), "{path}");
-            assert!(browser.post(&hidden, &fields).await.status().is_client_error(), "{path}");
+            assert_eq!(browser.get(&hidden).await.status(), 404, "{path}");
+            let status = browser.post(&hidden, &fields).await.status();
+            assert!(status == 404 || status == 403 && right == "read", "{path}: {status}");
         }
-        for path in ["/nodes", "/nodes/alone", "/nodes/alone/drain", "/cluster"] {
+        for path in ["/nodes/alone/drain", "/cluster"] {
             assert_eq!(browser.get(path).await.status(), 403, "{path}");
         }
         assert_eq!(browser.post("/nodes/alone/drain", &fields).await.status(), 403);
@@ -346,7 +390,7 @@ async fn command_line_creates_and_lists_limited_tokens() {
         node.http.post(node.url("/v1/runs")).bearer_auth(token.trim()).json(&json!({ "script": "true" }));
     assert_eq!(submit.send().await.unwrap().status(), 201);
     assert!(troupe(&token, "runs").await.text().contains("ad hoc"));
-    let refused = troupe(&token, "nodes").await;
+    let refused = troupe(&token, "health").await;
     assert!(
         refused.code == 4 && refused.stderr.contains("limited to some repositories"),
         "{}",

@@ -546,6 +546,24 @@ fn commands_are_encoded_as_ever() -> Result {
 }
 
 #[test]
+fn limited_token_is_unreadable_for_earlier_releases() -> Result {
+    let grant = domain::Grant { repos: vec!["a/*".to_owned()], ad_hoc: true };
+    let (name, grant) = ("t".to_owned(), Some(std::sync::Arc::new(grant)).into());
+    let command = domain::CreateToken {
+        id: TokenId(1),
+        name,
+        hash: [1; 32],
+        right: Right::Read,
+        expires_at: None,
+        grant,
+    };
+    let entry = Entry::new(Timestamp(11), command.into());
+    let bytes = codec::encode(&entry)?;
+    assert_eq!((bytes[0], codec::decode::<Entry>(&bytes, codec::MAX_BYTES)?), (3, entry));
+    Ok(())
+}
+
+#[test]
 fn replies_are_encoded_as_ever() -> Result {
     let mut now = BTreeMap::new();
     for reply in replies() {

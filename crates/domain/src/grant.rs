@@ -16,7 +16,7 @@ pub struct Grant {
 /// What a person reads or changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
-    /// Nodes, tokens, the queue's policy, and which repositories are registered. No grant covers these.
+    /// Members, health, tokens, the queue's policy, and which repositories are registered. No grant covers these.
     Cluster,
     Repo(RepoId),
     AdHocJobs,

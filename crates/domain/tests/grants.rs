@@ -50,6 +50,18 @@ fn limited_token_changes_only_its_own_repositories() {
 }
 
 #[test]
+fn loaded_state_finds_its_tokens() {
+    let mut cluster = Cluster::of_third_release();
+    cluster.done(create(21, Some(&["a/*"])));
+    let mut loaded = domain::ClusterState { tokens: cluster.state.tokens.clone(), ..Default::default() };
+    loaded.recount();
+    assert_eq!(
+        loaded.find_token(&[21; 32]).map(|(id, token)| (id, token.grant.is_some())),
+        Some((TokenId(21), true))
+    );
+}
+
+#[test]
 fn limited_token_waits_for_nodes_that_know_grants() {
     assert_eq!(Command::from(create(21, Some(&["*"]))).since(), Release::THIRD);
     assert_eq!(Command::from(create(21, None)).since(), Release::FIRST);

@@ -69,7 +69,8 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
 /// Renders the drain button in the heading of a node's page, for administrators only.
 pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
     let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
-    html! { @if visit.has_right(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+    let may_drain = visit.has_right(Right::Admin) && !visit.signed_in.caller.is_limited;
+    html! { @if may_drain { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
 }
 
 impl Action {

@@ -3,7 +3,7 @@
 use api::query::Queries;
 use common::duration;
 use common::text::shorten;
-use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Subject, Timestamp};
+use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
 use maud::{Markup, html};
 
 use crate::html::{Status, widgets};
@@ -73,14 +73,9 @@ pub(super) fn job_link(id: JobId, job: &Job) -> Markup {
 
 pub(super) fn node_link(queries: &Queries, id: NodeId) -> Markup {
     html! {
-        @if let Some(node) = queries.node(id) { (node_name_link(queries, node.name.as_str())) }
+        @if let Some(node) = queries.node(id) { a href={ "/nodes/" (node.name) } { (node.name) } }
         @else { "a removed node" }
     }
-}
-
-/// Renders only the name for a user who may not open the node's page.
-pub(super) fn node_name_link(queries: &Queries, name: &str) -> Markup {
-    html! { @if queries.can_see(Subject::Cluster) { a href={ "/nodes/" (name) } { (name) } } @else { (name) } }
 }
 
 pub(super) fn short_ref(git_ref: &str) -> &str {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Problem;
 use api::query::Queries;
-use domain::{RunId, Subject, Timestamp, UnavailableNodes};
+use domain::{RunId, Timestamp, UnavailableNodes};
 use maud::html;
 use tokio::time::timeout;
 
@@ -29,7 +29,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
     let (queries, now) = (visit.queries(), visit.now);
-    let (activity, open_runs, [open, finished], turns) = queries
+    let (activity, open_runs, [open, finished], turns, queued) = queries
         .scan(move |queries| {
             let newest = |open| runs(queries, open).take(MAX_ROWS).collect::<Vec<_>>();
             let turns = queries.next_turns(Timestamp(now), absences, MAX_ROWS);
@@ -38,6 +38,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
                 runs(queries, true).count(),
                 [true, false].map(newest),
                 turns,
+                queries.queue_length(),
             )
         })
         .await?;
@@ -47,37 +48,32 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let busy: u64 = live.iter().map(|(id, _)| u64::from(queries.node_usage(**id).1)).sum();
     let total: u64 = live.iter().map(|(_, node)| u64::from(node.capacity.slots)).sum();
     let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| queries.member_name(id));
-    let sees_cluster = queries.can_see(Subject::Cluster);
     let body = html! {
         div.heading { h1 { "Overview" } }
         dl.card.facts.large {
             (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
-            (fact("Jobs queued", html! { a.name href="/queue" { (queries.queue_length()) } }))
+            (fact("Jobs queued", html! { a.name href="/queue" { (queued) } }))
             (fact("Slots busy", format!("{busy} of {total}")))
-            @if sees_cluster {
-                (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
-                (fact("Leader", leader.map_or("none", |name| name.as_str())))
-            }
+            (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
+            (fact("Leader", leader.map_or("none", |name| name.as_str())))
         }
-        @if sees_cluster {
-            (card("Nodes", html! {
-                ul.nodes {
-                    @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
-                        li {
-                            div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
-                            (slots(queries.node_usage(id).1, node.capacity.slots))
-                        }
+        (card("Nodes", html! {
+            ul.nodes {
+                @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
+                    li {
+                        div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
+                        (slots(queries.node_usage(id).1, node.capacity.slots))
                     }
                 }
-                (omitted_count(queries.nodes().count(), MAX_NODES))
-            }))
-        }
+            }
+            (omitted_count(queries.nodes().count(), MAX_NODES))
+        }))
         div.columns {
             (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (omitted_count(open_runs, MAX_ROWS)) }))
             (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))
         }
         div.columns { @for period in &activity { (period.draw()) } }
-        (queue::queued(visit, &queries, &turns))
+        (queue::queued(visit, &queries, &turns, queued))
     };
     Ok(Page::new(Section::Overview, "Overview", body).live())
 }

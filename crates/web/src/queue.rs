@@ -31,7 +31,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             (fact("Aging", queue.aging())) (fact("Preemptions", queue.preemptions()))
         }
         (scopes(&queue))
-        (queued(visit, &queries, &queue.next))
+        (queued(visit, &queries, &queue.next, queue.queued))
         (card("Held jobs", html! { (list(held, "No job is held.")) (omitted_count(count, MAX_ROWS)) }))
         (deliveries(visit, &queries))
     };
@@ -49,10 +49,10 @@ fn scopes(queue: &QueueView) -> Markup {
 }
 
 /// Renders the card that lists the next queued jobs.
-pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView]) -> Markup {
+pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView], total: usize) -> Markup {
     let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
     let list = list(rows, "No job is waiting for a node.");
-    card("Queued jobs", html! { (list) (omitted_count(queries.queue_length(), turns.len())) })
+    card("Queued jobs", html! { (list) (omitted_count(total, turns.len())) })
 }
 
 fn list(rows: Markup, if_empty: &str) -> Markup {

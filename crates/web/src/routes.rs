@@ -54,12 +54,12 @@ const ROUTES: &[(&str, Handler)] = &[
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),
+    ("nodes", page!(|visit, _| nodes::list(visit))),
+    ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
 ];
 
 /// The pages about the cluster itself, which refuse a token that is limited to some repositories.
 const CLUSTER_ROUTES: &[(&str, Handler)] = &[
-    ("nodes", page!(|visit, _| nodes::list(visit))),
-    ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
     ("nodes/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("nodes/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("cluster", page!(|visit, _| cluster::page(visit).await?)),
@@ -68,18 +68,20 @@ const CLUSTER_ROUTES: &[(&str, Handler)] = &[
 /// Returns whether the request's first path segment belongs to the web pages. The API handles all other
 /// requests.
 pub fn serves(request: &Request) -> bool {
-    has_root(ROUTES, request) || has_root(CLUSTER_ROUTES, request)
-}
-
-fn has_root(routes: &[(&str, Handler)], request: &Request) -> bool {
     let root = request.segments.first().map(String::as_str);
-    routes.iter().any(|(pattern, _)| pattern.split('/').next() == root)
+    ROUTES.iter().chain(CLUSTER_ROUTES).any(|(pattern, _)| pattern.split('/').next() == root)
 }
 
-/// Returns the handler for a request, and the part of its path that a wildcard matched.
-fn find_route(method: &Method, segments: &[String]) -> Option<(&'static Handler, String)> {
+struct Route {
+    handler: &'static Handler,
+    /// The part of the path that the wildcard matched.
+    rest: String,
+    accepts_limited_tokens: bool,
+}
+
+fn find_route(method: &Method, segments: &[String]) -> Option<Route> {
     let (root, rest) = segments.split_first()?;
-    let (_, handler) = ROUTES.iter().chain(CLUSTER_ROUTES).find(|(pattern, handler)| {
+    let is_match = |(pattern, handler): &&(&str, Handler)| {
         let (first, wildcard) = pattern.split_once('/').unwrap_or((pattern, ""));
         let takes_method = match handler {
             Public(own, _) => own == method,
@@ -87,15 +89,17 @@ fn find_route(method: &Method, segments: &[String]) -> Option<(&'static Handler,
             Post(_) => method == Method::POST,
         };
         takes_method && first == root && matches!((wildcard, rest.len()), ("", 0) | ("*", 1) | ("**", _))
-    })?;
-    Some((handler, rest.join("/")))
+    };
+    let open = ROUTES.iter().find(is_match);
+    let (_, handler) = open.or_else(|| CLUSTER_ROUTES.iter().find(is_match))?;
+    Some(Route { handler, rest: rest.join("/"), accepts_limited_tokens: open.is_some() })
 }
 
 pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
     // Handle HEAD like GET. hyper omits the response body.
     let method = if request.method == Method::HEAD { Method::GET } else { request.method.clone() };
     let answer = match find_route(&method, &request.segments) {
-        Some((Public(_, handler), rest)) => handler(&api, &mut request, &rest).await,
+        Some(Route { handler: Public(_, handler), rest, .. }) => handler(&api, &mut request, &rest).await,
         route => match sign_in::session(&api, &request).await {
             Err(problem) => Err(problem),
             Ok(None) => Ok(sign_in::redirect_to_sign_in(&request)),
@@ -113,8 +117,8 @@ pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
     response
 }
 
-async fn answer_signed_in(visit: &mut Visit, route: Option<(&Handler, String)>) -> Answer {
-    if has_root(CLUSTER_ROUTES, &visit.request) {
+async fn answer_signed_in(visit: &mut Visit, route: Option<Route>) -> Answer {
+    if route.as_ref().is_some_and(|route| !route.accepts_limited_tokens) {
         visit.signed_in.caller.require_whole_cluster()?;
     }
     if visit.request.segments != ["cluster"] {
@@ -122,8 +126,8 @@ async fn answer_signed_in(visit: &mut Visit, route: Option<(&Handler, String)>) 
     }
     let form = if visit.request.method == Method::POST { Some(visit.form().await?) } else { None };
     match (route, form) {
-        (Some((Get(handler), rest)), _) => handler(visit, &rest).await,
-        (Some((Post(handler), rest)), Some(form)) => handler(visit, &form, &rest).await,
+        (Some(Route { handler: Get(handler), rest, .. }), _) => handler(visit, &rest).await,
+        (Some(Route { handler: Post(handler), rest, .. }), Some(form)) => handler(visit, &form, &rest).await,
         _ => Err(no_page()),
     }
 }

@@ -1,11 +1,9 @@
 //! Explains on a queued job's page why the job is waiting.
 
 use api::dto::{ExplanationView, WhyView};
-use api::query::Queries;
 use common::text::count;
 use maud::{Markup, html};
 
-use crate::fragments::node_name_link;
 use crate::html::widgets::{card, empty, fact};
 use crate::visit::Visit;
 
@@ -23,14 +21,14 @@ pub(super) fn cards(visit: &Visit, why: &WhyView) -> Markup {
         }
         p.more { (ExplanationView::DUE_TIME_NOTE) }
     };
-    html! { div #why .columns { (card("Place in the queue", place)) (card("Nodes", nodes(&visit.queries(), queue))) } }
+    html! { div #why .columns { (card("Place in the queue", place)) (card("Nodes", nodes(queue))) } }
 }
 
 fn capitalized(name: &str) -> String {
     name.chars().take(1).flat_map(char::to_uppercase).chain(name.chars().skip(1)).collect()
 }
 
-fn nodes(queries: &Queries, queue: &ExplanationView) -> Markup {
+fn nodes(queue: &ExplanationView) -> Markup {
     if queue.verdicts().next().is_none() {
         return empty("No node has registered yet.");
     }
@@ -41,7 +39,7 @@ fn nodes(queries: &Queries, queue: &ExplanationView) -> Markup {
                     div.grow {
                         @for (index, name) in nodes.names.iter().enumerate() {
                             @if index > 0 { ", " }
-                            (node_name_link(queries, name))
+                            a.name href={ "/nodes/" (name) } { (name) }
                         }
                         @if nodes.count > nodes.names.len() { ", …" }
                         div.muted { (verdict) }

@@ -71,6 +71,9 @@ fn for_problem(problem: &Problem) -> Option<String> {
             let (_, command) = LIST_COMMANDS.iter().find(|(listed, _)| *listed == kind)?;
             return Some(format!("to list them: troupe {command}"));
         }
+        Code::Forbidden if problem.detail.contains("limited to some repositories") => {
+            "an administrator can create another token: troupe token create NAME [--repo REPO] [--ad-hoc]"
+        }
         Code::Unauthorized | Code::Forbidden => {
             "an administrator can create a token: troupe token create NAME --right RIGHT"
         }

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, Subject, TokenId};
+use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, RunKey, Subject, TokenId};
 use expansion::clock::now;
 use futures::{Stream, StreamExt};
 use raft_store::{Changes, Store};
@@ -171,6 +171,8 @@ impl EventFilter {
         Ok(Self {
             types: call.request.param::<String>("types")?.map(|text| parse_types(&text)).transpose()?,
             run: match call.request.param("run")? {
+                // Not resolved, because a resuming client may name a run that was removed.
+                Some(RunKey::Id(id)) => Some(id),
                 Some(key) => Some(call.api.resolve_run(call.caller, key).await?),
                 None => None,
             },
@@ -187,7 +189,7 @@ impl EventFilter {
             }
             ChangeSubject::Node { node, .. } => (None, None, Some(node)),
         };
-        queries.can_see(owner(subject))
+        is_visible(queries, subject)
             && self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
             && (self.run.is_none() || self.run == run)
             && (self.node.is_none() || self.node == node)
@@ -195,12 +197,12 @@ impl EventFilter {
     }
 }
 
-fn owner(change: ChangeSubject) -> Subject {
+fn is_visible(queries: &Queries, change: ChangeSubject) -> bool {
     match change {
         // The run itself may have been removed.
-        ChangeSubject::Run { repo, .. } => Subject::owner(repo),
-        ChangeSubject::Job { job, .. } => Subject::Run(job.run),
-        ChangeSubject::Node { .. } => Subject::Cluster,
+        ChangeSubject::Run { repo, .. } => queries.can_see(Subject::owner(repo)),
+        ChangeSubject::Job { job, .. } => queries.can_see(Subject::Run(job.run)),
+        ChangeSubject::Node { .. } => true,
     }
 }
 

@@ -19,6 +19,7 @@ operation! {
     /// List the nodes
     ListNodes: GET "/v1/nodes",
     access: Read,
+    limited_tokens: true,
     tag: "cluster",
     about_health: true,
     answer: Page<NodeView> { 200 => "All nodes; `next` is null." },
@@ -36,6 +37,7 @@ operation! {
     /// Get a node
     GetNode: GET "/v1/nodes/{node}" { node: String },
     access: Read,
+    limited_tokens: true,
     tag: "cluster",
     about_health: true,
     answer: NodeView { 200 => "The node." },

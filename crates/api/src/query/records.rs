@@ -265,6 +265,7 @@ impl Queries {
         self.can_see_run(id.run) && self.state.turn_of(id).is_some()
     }
 
+    /// Cost: O(queued jobs) for a limited token.
     pub fn queue_length(&self) -> usize {
         if self.grant.is_none() {
             self.state.queue.len()

@@ -10,7 +10,10 @@ use crate::{ClusterState, JobState};
 pub(super) fn tally_matches_recount(state: &ClusterState) -> Check {
     let mut loaded = state.clone();
     loaded.recount();
-    if state.tally.agrees_with(&loaded.tally) && state.token_index == loaded.token_index {
+    if state.token_index != loaded.token_index {
+        return violation("C-3", "the index of tokens differs from their table".to_owned());
+    }
+    if state.tally.agrees_with(&loaded.tally) {
         return Ok(());
     }
     violation("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))

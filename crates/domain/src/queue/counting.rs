@@ -7,8 +7,8 @@ use super::{Sign, Tenant, size_of_job};
 use crate::{ClusterState, Job, RepoId, Scope, Tally};
 
 impl ClusterState {
-    /// Recomputes [`ClusterState::tally`] from the tables. Must be called after loading a state. Cost:
-    /// O(runs).
+    /// Recomputes [`ClusterState::tally`] and the index of tokens from the tables. Must be called after
+    /// loading a state. Cost: O(runs + tokens).
     pub fn recount(&mut self) {
         let mut open = BTreeMap::<_, u32>::new();
         for (_, run) in self.runs.iter().filter(|(_, run)| run.open_jobs > 0) {

@@ -125,7 +125,7 @@ impl Page {
         html! {
             nav aria-label="Main" {
                 @for (section, path, name) in NAVIGATION {
-                    @if viewer.sees_cluster || !matches!(section, Section::Nodes | Section::Cluster) {
+                    @if viewer.sees_cluster || section != Section::Cluster {
                         a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
                     }
                 }
