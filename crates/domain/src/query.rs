@@ -2,7 +2,7 @@
 
 use crate::{
     Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
-    Resources, RunId, Token, TokenId,
+    Resources, RunId, Token,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

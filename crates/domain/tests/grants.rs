@@ -72,8 +72,13 @@ fn limited_token_does_not_replace_the_last_admin_token() {
     let mut cluster = Cluster::of_third_release();
     cluster.done(create(21, None));
     cluster.done(create(22, Some(&["*"])));
-    let others: Vec<_> =
-        cluster.state.tokens.iter().map(|(id, _)| *id).filter(|id| !(21..=22).contains(&id.0)).collect();
+    let others: Vec<_> = cluster
+        .state
+        .tokens
+        .iter()
+        .map(|(id, _)| *id)
+        .filter(|id| ![TokenId(21), TokenId(22)].contains(id))
+        .collect();
     for id in others {
         cluster.done(domain::RevokeToken { id });
     }
