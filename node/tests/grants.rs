@@ -285,6 +285,8 @@ async fn no_operation_shows_or_changes_another_teams_repository() {
 async fn team_works_with_its_own_runs_and_ad_hoc_jobs_need_their_own_grant() {
     let world = World::start().await;
     let token = world.token("submit").await;
+    let queue = troupe_with(&[&world.node.url("")], &token, &["queue"], b"").await.text();
+    assert!(queue.contains(" 33% "), "the hidden shares do not count: {queue}");
     let approve = format!("job approve {}.2", world.ours.run);
     for words in [
         "runs",

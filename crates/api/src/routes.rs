@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use domain::Right;
 use warp::http::{HeaderValue, Method, header};
 use warp::reply::Response;
 
@@ -35,10 +36,11 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             handler(api, &mut request).await
         }
         Access::Token(right, handler) => {
-            let caller = api.authorize(&request, right, &operation.id())?;
+            // Check the grant before the right, because a higher right would not help.
             if !operation.accepts_limited_tokens {
-                caller.require_whole_cluster()?;
+                api.authorize(&request, Right::Read, &operation.id())?.require_whole_cluster()?;
             }
+            let caller = api.authorize(&request, right, &operation.id())?;
             if !operation.is_about_health {
                 api.check_tokens_are_current()?;
             }

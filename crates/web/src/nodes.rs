@@ -142,5 +142,6 @@ fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) ->
             }
         }
     };
-    table_card(title, &["Job", "Run", "Attempt", "Started", "Duration"], "None.", rows)
+    let if_empty = if visit.signed_in.caller.is_limited { "None of your repositories." } else { "None." };
+    table_card(title, &["Job", "Run", "Attempt", "Started", "Duration"], if_empty, rows)
 }

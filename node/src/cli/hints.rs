@@ -72,10 +72,10 @@ fn for_problem(problem: &Problem) -> Option<String> {
             return Some(format!("to list them: troupe {command}"));
         }
         Code::Forbidden if problem.detail.contains("limited to some repositories") => {
-            "an administrator can create another token: troupe token create NAME [--repo REPO] [--ad-hoc]"
+            "ask an administrator of the cluster"
         }
         Code::Unauthorized | Code::Forbidden => {
-            "an administrator can create a token: troupe token create NAME --right RIGHT"
+            "an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]"
         }
         Code::Invalid
             if !["unknown parameter", "body: unknown field"].iter().any(|it| problem.detail.contains(it)) =>

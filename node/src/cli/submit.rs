@@ -51,8 +51,8 @@ pub struct JobArgs {
     /// CPU in thousandths of a core, 100 to 256000.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     cpu_millis: u32,
-    /// Memory in MiB, at least 16.
-    #[arg(long, value_name = "N", default_value_t = 512)]
+    /// Memory: MiB, or a value such as 512Mi or 2Gi; at least 16 MiB.
+    #[arg(long, value_name = "SIZE", default_value_t = 512, value_parser = parse_size)]
     memory_mib: u32,
     /// Priority, -100 to 100; a higher priority moves the job forward in the queue.
     #[arg(long, value_name = "N", default_value_t = 0, allow_hyphen_values = true,
@@ -74,7 +74,7 @@ pub struct JobArgs {
     #[arg(long, value_name = "TAINT", value_delimiter = ',')]
     tolerate: Vec<String>,
     /// Disk space to reserve on the node: MiB, or a value such as 500Mi or 20Gi.
-    #[arg(long, value_name = "SIZE", value_parser = parse_disk)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     disk: Option<u32>,
     /// Device that the job needs, such as gpu or gpu=2; can be repeated for other kinds.
     #[arg(long, value_name = "KIND[=COUNT]", value_delimiter = ',', value_parser = parse_device)]
@@ -118,7 +118,7 @@ impl JobArgs {
     }
 }
 
-fn parse_disk(text: &str) -> Result<u32, &'static str> {
+fn parse_size(text: &str) -> Result<u32, &'static str> {
     workflow::parse_mebibytes(text).ok_or("expected a whole number of MiB, or a value such as 500Mi or 20Gi")
 }
 

@@ -34,7 +34,7 @@ pub enum Command {
     List,
     /// Revoke a token.
     Revoke {
-        /// Id of the token.
+        /// Id of the token, from `troupe token list`.
         id: TokenId,
     },
 }
@@ -53,6 +53,12 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                     output::notice(&format!("warning: {warning}"));
                 }
                 output::notice(&format!("token {}; its secret is shown only now:", created.id));
+                if let Some(seconds) = expires_in {
+                    output::notice(&format!(
+                        "it expires in {}",
+                        duration::format(seconds.saturating_mul(1000))
+                    ));
+                }
                 if right == TokenRight::Join {
                     output::notice(
                         "on the new machine, run `troupe node --config node.toml --join TOKEN` with its own \

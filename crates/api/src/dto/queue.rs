@@ -22,6 +22,12 @@ pub struct QueueView {
     /// Usage and limits of the cluster, and of each group, repository and label that has open jobs or is
     /// named in the policy.
     pub scopes: Vec<ScopeView>,
+    /// Total weight of the shares with open jobs that `scopes` leaves out, because the token may not see them.
+    #[serde(default)]
+    pub hidden_weight: u64,
+    /// Total usage of the shares that `scopes` leaves out.
+    #[serde(default)]
+    pub hidden_usage: u64,
     /// The queued jobs with the earliest due times. Within a share, jobs start in this order. Among shares,
     /// the share with the lowest usage relative to its weight goes next.
     pub next: Vec<TurnView>,
@@ -72,10 +78,15 @@ impl QueueView {
         state: &ClusterState,
         now: Timestamp,
         queued: usize,
-        scopes: &[ScopeUsage],
+        is_visible: impl Fn(&Scope) -> bool,
         next: Vec<TurnView>,
     ) -> Self {
+        let (scopes, hidden): (Vec<_>, Vec<_>) =
+            state.scope_usages(now).into_iter().partition(|usage| is_visible(&usage.scope));
+        let hidden: Vec<_> = hidden.iter().map(|usage| ScopeView::from_state(state, usage)).collect();
         Self {
+            hidden_weight: hidden.iter().filter_map(ScopeView::claimed_weight).sum(),
+            hidden_usage: hidden.iter().filter_map(ScopeView::share_usage).sum(),
             queued,
             aging_seconds: state.policy().aging_seconds,
             preemptions_per_hour: state.policy().preemptions_per_hour,
@@ -114,6 +125,16 @@ impl TurnView {
 }
 
 impl ScopeView {
+    /// Returns the weight of a share that has open jobs. Only such shares compete for nodes.
+    pub(super) fn claimed_weight(&self) -> Option<u64> {
+        self.weight.filter(|_| self.open > Some(0)).map(u64::from)
+    }
+
+    /// Returns `None` for a scope that is not a share, because a share already counts its jobs.
+    pub(super) fn share_usage(&self) -> Option<u64> {
+        self.weight.map(|_| self.usage)
+    }
+
     pub(super) fn from_state(state: &ClusterState, standing: &ScopeUsage) -> Self {
         let (kind, name) = match &standing.scope {
             Scope::Cluster => ("cluster", None),

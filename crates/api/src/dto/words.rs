@@ -32,20 +32,19 @@ impl QueueView {
     /// Returns one table row per scope, matching [`Self::SCOPE_COLUMNS`]. The fair share percentages count
     /// only the scopes that have open jobs.
     pub fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
-        let claim = |scope: &ScopeView| scope.weight.filter(|_| scope.open > Some(0)).map(u64::from);
-        let usage = |scope: &ScopeView| scope.weight.map(|_| scope.usage);
         let percent = |part: Option<u64>, whole: u64| {
             let rounded = part.and_then(|part| (part * 100 + whole / 2).checked_div(whole));
             rounded.map_or("-".to_owned(), |percent| format!("{percent}%"))
         };
-        let claimed: u64 = self.scopes.iter().filter_map(claim).sum();
-        let used: u64 = self.scopes.iter().filter_map(usage).sum();
+        let claimed =
+            self.hidden_weight + self.scopes.iter().filter_map(ScopeView::claimed_weight).sum::<u64>();
+        let used = self.hidden_usage + self.scopes.iter().filter_map(ScopeView::share_usage).sum::<u64>();
         self.scopes.iter().map(move |scope| {
             vec![
                 scope.title.clone(),
                 format_usage(scope.weight, None),
-                percent(claim(scope), claimed),
-                percent(usage(scope), used),
+                percent(scope.claimed_weight(), claimed),
+                percent(scope.share_usage(), used),
                 format_usage(Some(scope.active), scope.limits.jobs_at_once),
                 format_usage(scope.recent_starts, scope.limits.starts_per_minute),
                 format_usage(scope.open, scope.limits.open_jobs),

@@ -124,7 +124,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
     let (received, reported) = verify_and_parse(api, headers, body, secret, seconds)
         .await?
         .inspect_err(|why| {
-            tracing::debug!(repository = %name, known = known.is_some(), %why, "rejected a webhook");
+            tracing::info!(repository = %name, is_registered = known.is_some(), %why, "rejected a webhook");
             count_webhook("unknown", "rejected");
         })
         .map_err(rejection_problem)?;
@@ -133,6 +133,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
     if !is_for_repo(&received.repository, &record) {
         count_webhook(forge, "wrong_repository");
         let about = &received.repository.name;
+        tracing::info!(repository = %name, "rejected a webhook whose payload is for another repository");
         let how = format!(
             "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
         );
@@ -242,7 +243,7 @@ async fn accept(
     let command = Command::from(domain::AcceptDelivery {
         id,
         repo,
-        key: delivery.key,
+        key: delivery.key.clone(),
         digest: digest.finalize().into(),
         event: delivery.event.for_release(api.queries(None).release()),
         only_path: String::new(),
@@ -251,6 +252,7 @@ async fn accept(
     match committed.reply {
         Reply::Delivery { id, duplicate } => {
             count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });
+            tracing::info!(delivery = %id, key = ?delivery.key, duplicate, "accepted a delivery");
             Ok((id.to_string(), duplicate))
         }
         other => {

@@ -1,5 +1,6 @@
 //! Queries that return the JSON types of the API.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
@@ -164,21 +165,19 @@ impl Queries {
     }
 
     pub fn queue_view(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> QueueView {
-        let mut scopes = self.state.scope_usages(now);
-        if self.grant.is_some() {
-            let shares: BTreeSet<_> =
-                self.repo_names().map(|(_, id)| self.state.share_of(Some(*id))).collect();
-            scopes.retain(|usage| match usage.scope {
-                Scope::Cluster | Scope::Label(_) => true,
-                Scope::Group(_) => shares.contains(&usage.scope),
-                Scope::Repo(repo) => self.can_see(Subject::owner(repo)),
-            });
-        }
+        let shares = LazyCell::new(|| {
+            BTreeSet::from_iter(self.repo_names().map(|(_, id)| self.state.share_of(Some(*id))))
+        });
+        let is_visible = |scope: &Scope| match scope {
+            Scope::Cluster | Scope::Label(_) => true,
+            Scope::Group(_) => self.can_see(Subject::Cluster) || shares.contains(scope),
+            Scope::Repo(repo) => self.can_see(Subject::owner(*repo)),
+        };
         QueueView::from_state(
             &self.state,
             now,
             self.queue_length(),
-            &scopes,
+            is_visible,
             self.next_turns(now, absences, limit),
         )
     }

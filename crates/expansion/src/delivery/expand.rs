@@ -52,10 +52,9 @@ async fn propose_runs(
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
         };
-        let runs = if let Command::ExpandDelivery(domain::ExpandDelivery { runs, .. }) = &command {
-            runs.len()
-        } else {
-            0
+        let run_ids: Vec<_> = match &command {
+            Command::ExpandDelivery(expanded) => expanded.runs.iter().map(|run| run.id.to_string()).collect(),
+            _ => Vec::new(),
         };
         let build_fallback = single_run_fallback(&command);
         match replica.propose(command).await {
@@ -71,7 +70,8 @@ async fn propose_runs(
                 tracing::warn!(delivery = %id, %refusal, "the expansion of a delivery was refused")
             }
             Ok(_) => {
-                tracing::info!(delivery = %id, repo = name, runs, "expanded a delivery");
+                let (runs, run_ids) = (run_ids.len(), run_ids.join(","));
+                tracing::info!(delivery = %id, repo = name, runs, run_ids, "expanded a delivery");
             }
             // The command is too large, so retrying cannot help. Propose a single failed run instead.
             Err(error @ ProposeError::TooLarge { .. }) => {
