@@ -365,6 +365,15 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             let status = browser.post(&hidden, &fields).await.status();
             assert!(status == 404 || status == 403 && right == "read", "{path}: {status}");
         }
+        for ids in [&world.theirs, &Ids::missing()] {
+            let (path, status) = (
+                ids.fill("/settings/{repo}?form=remove-secret&name=ZEBRA"),
+                if right == "admin" { 404 } else { 403 },
+            );
+            assert_eq!(browser.get(&path).await.status(), status);
+            assert_eq!(browser.post(&path, &fields).await.status(), status);
+        }
+        assert_eq!(known.contains(&world.ours.fill("/settings/{repo}")), right == "admin");
         for path in ["/nodes/alone/drain", "/cluster"] {
             assert_eq!(browser.get(path).await.status(), 403, "{path}");
         }

@@ -48,3 +48,4 @@ mod trust;
 mod trust_support;
 mod web;
 mod web_log;
+mod web_settings;

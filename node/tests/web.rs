@@ -66,7 +66,7 @@ impl<'a> Browser<'a> {
         self.request(Method::POST, path).body(body.to_owned()).send().await.unwrap()
     }
 
-    async fn page(&self, path: &str) -> String {
+    pub async fn page(&self, path: &str) -> String {
         let answer = self.get(path).await;
         let (status, text) = (answer.status(), answer.text().await.unwrap());
         assert_eq!(status, 200, "{path}: {text}");
@@ -80,7 +80,7 @@ impl<'a> Browser<'a> {
     }
 
     /// Opens a form and sends it. Returns where that leads.
-    async fn submit(&self, path: &str, more: &str) -> String {
+    pub async fn submit(&self, path: &str, more: &str) -> String {
         header(&self.post(path, &format!("{}&{more}", self.fields(path).await)).await, "location")
     }
 }

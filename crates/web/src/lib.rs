@@ -18,6 +18,7 @@ mod repos;
 mod routes;
 mod run;
 mod runs;
+mod settings;
 mod sign_in;
 mod visit;
 mod why;

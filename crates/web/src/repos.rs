@@ -63,12 +63,18 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
     let secrets = ListSecrets { repo: repo(), environment: None };
     let secrets = if visit.has_right(Right::Admin) { Some(visit.get(secrets).await?) } else { None };
     let body = html! {
-        div.heading { h1 { (name) } div.actions { a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" } } }
+        div.heading {
+            h1 { (name) }
+            div.actions {
+                a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" }
+                @if visit.has_right(Right::Admin) { a.button href={ "/settings/" (name) } { "Settings" } }
+            }
+        }
         (card("Workflows", workflows(visit, name.as_str(), &all.items)))
         (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
         div.columns { (environments) (variables) }
         (caches)
-        (card("Settings", settings(&view, secrets)))
+        (card("Registration", registration(&view, secrets)))
     };
     Ok(Page::new(Section::Repos, name.as_str(), body).live())
 }
@@ -143,7 +149,7 @@ fn caches(visit: &Visit, all: &List<CacheView>) -> Markup {
     table_card("Caches", &["Key", "Branch", "Size", "Last used"], "None.", rows)
 }
 
-fn settings(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
+fn registration(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
     let list =
         |all: &[String]| html! { @if all.is_empty() { "None" } (tags(all.iter().map(String::as_str))) };
     html! {
@@ -165,6 +171,6 @@ fn settings(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
             (fact("Labels", list(&repo.labels)))
             @if let Some(secrets) = secrets { (fact("Secrets", list(&secrets.names))) }
         }
-        p.more { "Change settings with " code { "troupe repo add" } "." }
+        p.more { "An administrator of the cluster changes these with " code { "troupe repo add" } "." }
     }
 }

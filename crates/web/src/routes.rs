@@ -10,7 +10,9 @@ use warp::reply::Response;
 
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
-use crate::{actions, cluster, dispatch, feeds, log, nodes, overview, queue, repos, run, runs, sign_in};
+use crate::{
+    actions, cluster, dispatch, feeds, log, nodes, overview, queue, repos, run, runs, settings, sign_in,
+};
 use Handler::{Get, Post, Public};
 
 /// A page's handler function. Its last parameter is the part of the path that the route's wildcard matched.
@@ -50,6 +52,8 @@ const ROUTES: &[(&str, Handler)] = &[
     ("attempts/**", Get(|visit, _| Box::pin(visit.download()))),
     ("repos", page!(|visit, _| repos::list(visit).await?)),
     ("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?)),
+    ("settings/**", Get(|visit, repo| Box::pin(settings::show(visit, repo)))),
+    ("settings/**", Post(|visit, form, repo| Box::pin(settings::submit(visit, repo, form)))),
     ("dispatch/**", page!(|visit, name| dispatch::form(visit, &parse("repository", name)?)?)),
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),

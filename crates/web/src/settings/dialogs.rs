@@ -1,0 +1,135 @@
+//! The forms that add, change and remove one setting.
+
+use api::Problem;
+use api::dto::EnvironmentView;
+use common::duration;
+use maud::{Markup, html};
+
+use super::{Dialog, Settings};
+use crate::html::{Page, Section};
+use crate::visit::{Form, Visit};
+
+const REFS_HINT: &str =
+    "Branches or full refs, separated by commas, such as main, refs/tags/v*. Empty for all.";
+
+/// Renders form fields with their stored values, or with what was typed if the form was refused.
+struct Fields<'a>(Option<&'a Form>);
+
+impl Fields<'_> {
+    fn value<'a>(&'a self, name: &str, stored: &'a str) -> &'a str {
+        self.0.map_or(stored, |form| form.get(name))
+    }
+
+    fn text(&self, name: &str, label: &str, hint: &str, stored: &str) -> Markup {
+        html! { label.field { (caption(label, hint)) input name=(name) value=(self.value(name, stored)) autocomplete="off"; } }
+    }
+
+    fn checkbox(&self, name: &str, label: &str, stored: bool) -> Markup {
+        let is_checked = self.0.map_or(stored, |form| !form.get(name).is_empty());
+        html! { label.check { input type="checkbox" name=(name) checked[is_checked]; (label) } }
+    }
+
+    /// Renders nothing for a setting that exists, because it cannot be renamed.
+    fn name(&self, is_new: bool, hint: &str) -> Markup {
+        html! { @if is_new { (self.text("name", "Name", hint, "")) } }
+    }
+}
+
+fn caption(label: &str, hint: &str) -> Markup {
+    html! { span { (label) br; span.muted { (hint) } } }
+}
+
+fn value_field(hint: &str, value: &str) -> Markup {
+    // A browser drops the first line break in a text area, so add one.
+    html! { label.field { (caption("Value", hint)) textarea name="value" rows="4" autocomplete="off" spellcheck="false" { "\n" (value) } } }
+}
+
+/// Returns the text of the field `wait` for an environment's stored setting.
+pub(super) fn wait_text(environment: Option<&EnvironmentView>) -> String {
+    let seconds = environment.map(|known| u64::from(known.wait_seconds)).filter(|seconds| *seconds > 0);
+    seconds.map(|seconds| duration::format(seconds * 1000)).unwrap_or_default()
+}
+
+/// `refused` has the posted form and why it was refused.
+pub(super) fn page(
+    visit: &Visit,
+    settings: &Settings,
+    dialog: Dialog,
+    refused: Option<(&Form, &Problem)>,
+) -> Result<Page, Problem> {
+    let (name, fields) = (visit.query("name"), Fields(refused.map(|(form, _)| form)));
+    let title = |noun| if name.is_empty() { format!("Add {noun}") } else { format!("Change {name}") };
+    let removal = |consequence: &str| (format!("Remove {name}?"), html! { p { (consequence) } });
+    let (title, body) = match dialog {
+        Dialog::Secret => (title("secret"), secret(settings, name, &fields)?),
+        Dialog::Variable => (title("variable"), variable(settings, name, &fields)?),
+        Dialog::Environment => (title("environment"), environment(settings.environment.as_ref(), &fields)),
+        Dialog::RemoveSecret => removal("Its value cannot be restored."),
+        Dialog::RemoveVariable => {
+            removal("Workflows that use it get an empty value, or that of the repository.")
+        }
+        Dialog::RemoveEnvironment => {
+            removal("Its secrets and variables go too. Jobs that wait for its approval start.")
+        }
+        Dialog::RemoveCaches => ("Remove caches?".to_owned(), caches(&fields)),
+    };
+    let saves = matches!(dialog, Dialog::Secret | Dialog::Variable | Dialog::Environment);
+    let body = html! {
+        form.card.dialog method="post" {
+            h1 { (title) } p.muted { "In " (settings.title()) }
+            @if let Some((_, problem)) = refused { p.notice.failed role="alert" { (problem.detail) } }
+            (body) (visit.hidden_fields())
+            div.actions {
+                @if saves { button.primary { "Save" } } @else { button.danger { "Remove" } }
+                a.button href=(settings.url_of(settings.environment_name())) { "Back" }
+            }
+        }
+    };
+    Ok(Page::new(Section::Repos, title, body))
+}
+
+fn secret(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup, Problem> {
+    if !name.is_empty() && !settings.secrets.names.iter().any(|known| known == name) {
+        return Err(Problem::not_found("secret", &name));
+    }
+    let limits = settings.secrets.limits.get(name).cloned().unwrap_or_default();
+    let hint =
+        if name.is_empty() { "It is never shown again." } else { "Leave it empty to keep the stored value." };
+    Ok(html! {
+        (fields.name(name.is_empty(), "Letters, digits and _, such as DEPLOY_TOKEN."))
+        // Never send a secret back, not even the one that was just typed.
+        (value_field(hint, ""))
+        (fields.text("refs", "Only for these refs", REFS_HINT, &limits.refs.join(", ")))
+        (fields.text("events", "Only for these events", "Such as push, release. Empty for all.", &limits.events.join(", ")))
+        (fields.text("workflows", "Only for these workflow files", "Such as deploy.yml. Empty for all.", &limits.workflows.join(", ")))
+    })
+}
+
+fn variable(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup, Problem> {
+    let stored = match name {
+        "" => "",
+        name => &settings.variable(name).ok_or_else(|| Problem::not_found("variable", &name))?.value,
+    };
+    Ok(html! {
+        (fields.name(name.is_empty(), "Letters, digits and _, such as REGION."))
+        (value_field("Everyone who can read the repository sees it.", fields.value("value", stored)))
+    })
+}
+
+fn environment(stored: Option<&EnvironmentView>, fields: &Fields<'_>) -> Markup {
+    let refs = stored.map(|known| known.refs.join(", ")).unwrap_or_default();
+    html! {
+        (fields.name(stored.is_none(), "As in the key environment of a job, such as production."))
+        (fields.checkbox("approval", "Its jobs wait for approval", stored.is_some_and(|known| known.approval)))
+        (fields.checkbox("prevent_self_review", "The token that started a run cannot approve it", stored.is_some_and(|known| known.prevent_self_review)))
+        (fields.text("refs", "Only for these refs", REFS_HINT, &refs))
+        (fields.text("wait", "Wait before its jobs start", "Such as 90s or 1h30m. Empty for no wait.", &wait_text(stored)))
+    }
+}
+
+fn caches(fields: &Fields<'_>) -> Markup {
+    html! {
+        (fields.text("key", "Keys that begin with", "Empty for all keys.", ""))
+        (fields.text("ref", "Branch or full ref", "Empty for all refs.", ""))
+    }
+}

@@ -1,0 +1,122 @@
+//! Turns a posted settings form into a call of the API.
+
+use api::Problem;
+use api::dto::{self, SecretLimitsView};
+use api::operations::caches::RemoveCaches;
+use api::operations::environments::{PutEnvironment, RemoveEnvironment};
+use api::operations::secrets::{PutSecret, RemoveSecret};
+use api::operations::variables::{PutVariable, RemoveVariable};
+use common::duration;
+
+use super::dialogs::wait_text;
+use super::{Dialog, Settings, find_environment};
+use crate::visit::{Form, Visit};
+
+/// Returns the URL of the page to show next.
+pub(super) async fn apply(
+    visit: &Visit,
+    settings: &Settings,
+    dialog: Dialog,
+    form: &Form,
+) -> Result<String, Problem> {
+    let (repo, environment) = (settings.repo.clone(), settings.environment_name().map(str::to_owned));
+    let name = visit.query("name").to_owned();
+    match dialog {
+        Dialog::Secret => {
+            let secret =
+                name_or_new(name, form, |name| settings.secrets.names.iter().any(|known| known == name))?;
+            if let Some(body) = secret_change(settings, &secret, form)? {
+                visit.post(PutSecret { repo, secret, environment }, form, &body).await?;
+            }
+        }
+        Dialog::Variable => {
+            let variable = name_or_new(name, form, |name| settings.variable(name).is_some())?;
+            let body = dto::PutVariable { value: typed_value(form) };
+            visit.post(PutVariable { repo, variable, environment }, form, &body).await?;
+        }
+        Dialog::Environment => {
+            let exists = |name: &str| find_environment(&settings.environments, name).is_some();
+            let environment = environment.map_or_else(|| new_name(form.get("name"), exists), Ok)?;
+            let stored = visit
+                .post(PutEnvironment { repo, environment }, form, &environment_change(settings, form)?)
+                .await?;
+            return Ok(settings.url_of(Some(&stored.name)));
+        }
+        Dialog::RemoveSecret => {
+            drop(visit.post(RemoveSecret { repo, secret: name, environment }, form, &()).await?)
+        }
+        Dialog::RemoveVariable => {
+            drop(visit.post(RemoveVariable { repo, variable: name, environment }, form, &()).await?)
+        }
+        Dialog::RemoveEnvironment => {
+            visit.post(RemoveEnvironment { repo, environment: name }, form, &()).await?;
+            return Ok(settings.url_of(None));
+        }
+        Dialog::RemoveCaches => {
+            let [key, git_ref] = ["key", "ref"]
+                .map(|field| Some(form.get(field).trim().to_owned()).filter(|text| !text.is_empty()));
+            let scope = git_ref
+                .map(|name| if name.starts_with("refs/") { name } else { format!("refs/heads/{name}") });
+            if visit.post(RemoveCaches { repo, key, scope }, form, &()).await?.removed == 0 {
+                return Err(Problem::invalid("key", "no cache matches"));
+            }
+            return Ok(format!("/repos/{}", settings.repo));
+        }
+    }
+    Ok(settings.url_of(settings.environment_name()))
+}
+
+/// Returns the name of the secret or variable that is being changed, or else the typed name in capitals.
+fn name_or_new(name: String, form: &Form, exists: impl Fn(&str) -> bool) -> Result<String, Problem> {
+    if name.is_empty() { new_name(&form.get("name").to_ascii_uppercase(), exists) } else { Ok(name) }
+}
+
+/// Refuses a name that exists. The form's empty fields would otherwise lift that setting's limits or rules.
+fn new_name(typed: &str, exists: impl Fn(&str) -> bool) -> Result<String, Problem> {
+    match typed.trim() {
+        "" => Err(Problem::invalid("name", "must not be empty")),
+        name if exists(name) => {
+            Err(Problem::invalid("name", format!("{name} exists; go back and change it there")))
+        }
+        name => Ok(name.to_owned()),
+    }
+}
+
+/// Browsers send every line break as CR LF, which would break keys and scripts.
+fn typed_value(form: &Form) -> String {
+    form.get("value").replace("\r\n", "\n")
+}
+
+fn typed_list(form: &Form, field: &str) -> Vec<String> {
+    form.get(field).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns `None` if nothing changes.
+fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<dto::PutSecret>, Problem> {
+    let value = Some(typed_value(form).trim_end_matches('\n').to_owned()).filter(|value| !value.is_empty());
+    if value.is_none() && !settings.secrets.names.iter().any(|known| known == name) {
+        return Err(Problem::invalid("value", "must not be empty"));
+    }
+    let [refs, events, workflows] = ["refs", "events", "workflows"].map(|field| typed_list(form, field));
+    let stored = settings.secrets.limits.get(name).cloned().unwrap_or_default();
+    let limits = Some(SecretLimitsView { refs, events, workflows }).filter(|typed| *typed != stored);
+    Ok((value.is_some() || limits.is_some()).then_some(dto::PutSecret { value, limits }))
+}
+
+/// Sends refs and wait only if they were edited: a cluster with older nodes refuses them, and the wait is
+/// shown rounded.
+fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnvironment, Problem> {
+    let stored = settings.environment.as_ref();
+    let wait_seconds = match form.get("wait").trim() {
+        text if text == wait_text(stored) => None,
+        "" => Some(0),
+        text => Some(duration::parse_seconds(text).map_err(|error| Problem::invalid("wait", error))?),
+    };
+    let stored_refs = stored.map(|known| known.refs.as_slice()).unwrap_or_default();
+    Ok(dto::PutEnvironment {
+        approval: Some(!form.get("approval").is_empty()),
+        prevent_self_review: Some(!form.get("prevent_self_review").is_empty()),
+        refs: Some(typed_list(form, "refs")).filter(|typed| typed != stored_refs),
+        wait_seconds,
+    })
+}

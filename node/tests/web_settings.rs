@@ -1,0 +1,104 @@
+//! The pages that change a repository's settings, as a browser without JavaScript uses them.
+
+use fixtures::GitServer;
+use serde_json::{Value, json};
+
+use crate::support::{Alone, SECRET};
+use crate::web::Browser;
+
+async fn maintainer(node: &Alone) -> Browser<'_> {
+    let (_, created) =
+        node.post("/v1/tokens", json!({ "name": "ann", "right": "admin", "repos": ["demo"] })).await;
+    Browser::with_token(node, created["token"].as_str().unwrap()).await
+}
+
+async fn stored(node: &Alone, what: &str) -> Value {
+    node.get(&format!("/v1/repos/demo/{what}")).await.1
+}
+
+/// Posts a form that must be refused, and returns the page that shows it again.
+async fn refused(browser: &Browser<'_>, path: &str, fields: &str) -> String {
+    let answer = browser.post(path, &format!("{}&{fields}", browser.fields(path).await)).await;
+    assert_eq!(answer.status(), 400, "{fields}");
+    answer.text().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_gets_what_was_typed_and_its_cache_can_be_removed() {
+    let workflow = "on: push
+jobs:
+  show:
+    runs-on: linux
+    steps:
+      - run: printf '%s|%s|' \"$KEY\" \"$NOTE\" | tr 'a-z\\n\\r' 'A-Z/R' | tee file
+        env: {KEY: '${{ secrets.KEY }}', NOTE: '${{ vars.NOTE }}'}
+      - uses: actions/cache/save@v4
+        with: {key: files-1, path: file}
+";
+    let (git, node) =
+        (GitServer::start(workflow).unwrap(), Alone::with(|config| config.node.slots = 1).await);
+    node.put("/v1/repos/demo", json!({ "clone_url": git.url(), "webhook_secret": SECRET })).await;
+    let browser = maintainer(&node).await;
+    browser.submit("/settings/demo?form=secret", "name=+key&value=first%0D%0Asecond%0D%0A").await;
+    browser.submit("/settings/demo?form=variable", "name=NOTE&value=%3Cb%3E%0D%0Ac").await;
+    let (_, log) = node.pushed(&git.repo()).await;
+    assert!(log.contains("FIRST/SECOND|<B>/C|"), "{log}");
+    for path in ["/settings/demo", "/settings/demo?form=variable&name=NOTE"] {
+        assert!(browser.page(path).await.contains("&lt;b&gt;\nc"), "{path}");
+    }
+    let caches = "/settings/demo?form=remove-caches";
+    assert!(refused(&browser, caches, "key=files&ref=other").await.contains("no cache matches"));
+    browser.submit(caches, "key=files&ref=main").await;
+    browser.submit("/settings/demo?form=remove-variable&name=NOTE", "").await;
+    assert_eq!(
+        [&stored(&node, "caches").await["items"], &stored(&node, "variables").await["items"]],
+        [&json!([]); 2]
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secret_keeps_its_limits_and_is_never_sent_back() {
+    let node = Alone::start().await;
+    node.add_repo("demo").await;
+    let browser = maintainer(&node).await;
+    let (add, change) = ("/settings/demo?form=secret", "/settings/demo?form=secret&name=KEY");
+    let page = refused(&browser, add, "name=KEY&value=hunter2&refs=main&events=psuh").await;
+    assert!(page.contains("psuh") && page.contains("value=\"main\"") && !page.contains("hunter2"), "{page}");
+    assert!(refused(&browser, add, "name=KEY&value=").await.contains("must not be empty"));
+    browser.submit(add, "name=KEY&value=hunter2&refs=main,+release/*").await;
+    assert!(refused(&browser, add, "name=key&value=other").await.contains("KEY exists"));
+    let page = browser.page(change).await;
+    assert!(page.contains("release/*") && !page.contains("hunter2"), "{page}");
+    browser.submit(change, "value=&events=push").await;
+    assert_eq!(
+        stored(&node, "secrets").await,
+        json!({ "names": ["KEY"], "limits": { "KEY": { "events": ["push"] } } })
+    );
+    browser.submit("/settings/demo?form=remove-secret&name=KEY", "").await;
+    assert_eq!(stored(&node, "secrets").await["names"], json!([]));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn environment_has_its_own_rules_and_secrets() {
+    let node = Alone::start().await;
+    node.add_repo("demo").await;
+    let browser = maintainer(&node).await;
+    let add = "/settings/demo?form=environment";
+    assert!(refused(&browser, add, "name=live&wait=soon").await.contains("expected a duration"));
+    let own = browser.submit(add, "name=Live+%26+well&approval=on&wait=1h30s").await;
+    assert!(refused(&browser, add, "name=live+%26+WELL").await.contains("exists"));
+    browser.submit(&format!("{own}&form=secret"), "name=KEY&value=v").await;
+    assert!(
+        browser.page(&own).await.contains("KEY") && !browser.page("/settings/demo").await.contains("KEY")
+    );
+    // The form shows the wait as 1h00m. Saving it unchanged must keep the seconds.
+    browser.submit(&format!("{own}&form=environment"), "refs=main&wait=1h00m").await;
+    let environment = &stored(&node, "environments").await["items"][0];
+    assert_eq!((&environment["approval"], &environment["wait_seconds"]), (&json!(false), &json!(3630)));
+    assert_eq!(environment["refs"].as_array().unwrap().len(), 1);
+    let next = browser.submit(&format!("{own}&form=remove-environment&name=Live+%26+well"), "").await;
+    assert_eq!((next.as_str(), browser.get(&own).await.status().as_u16()), ("/settings/demo", 404));
+    node.stop().await;
+}
