@@ -76,7 +76,7 @@ impl<'a> Browser<'a> {
     /// The hidden fields of the form on a page.
     pub async fn fields(&self, path: &str) -> String {
         let page = self.page(path).await;
-        format!("csrf={}&key={}", field(&page, "csrf"), field(&page, "key"))
+        ["csrf", "key", "version"].map(|name| format!("{name}={}", field(&page, name))).join("&")
     }
 
     /// Opens a form and sends it. Returns where that leads.

@@ -41,14 +41,18 @@ jobs:
     let browser = maintainer(&node).await;
     browser.submit("/settings/demo?form=secret", "name=+key&value=first%0D%0Asecond%0D%0A").await;
     browser.submit("/settings/demo?form=variable", "name=NOTE&value=%3Cb%3E%0D%0Ac").await;
+    // An empty value changes only the limits.
+    browser.submit("/settings/demo?form=secret&name=KEY", "value=&events=push").await;
     let (_, log) = node.pushed(&git.repo()).await;
     assert!(log.contains("FIRST/SECOND|<B>/C|"), "{log}");
     for path in ["/settings/demo", "/settings/demo?form=variable&name=NOTE"] {
         assert!(browser.page(path).await.contains("&lt;b&gt;\nc"), "{path}");
     }
     let caches = "/settings/demo?form=remove-caches";
-    assert!(refused(&browser, caches, "key=files&ref=other").await.contains("no cache matches"));
-    browser.submit(caches, "key=files&ref=main").await;
+    for fields in ["prefix=files&ref=other", "prefix=other&ref=main"] {
+        assert!(refused(&browser, caches, fields).await.contains("no cache matches"));
+    }
+    browser.submit(caches, "prefix=files&ref=main").await;
     browser.submit("/settings/demo?form=remove-variable&name=NOTE", "").await;
     assert_eq!(
         [&stored(&node, "caches").await["items"], &stored(&node, "variables").await["items"]],
@@ -58,7 +62,7 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secret_keeps_its_limits_and_is_never_sent_back() {
+async fn secret_is_never_sent_back_and_no_form_loses_its_value_or_limits() {
     let node = Alone::start().await;
     node.add_repo("demo").await;
     let browser = maintainer(&node).await;
@@ -70,7 +74,11 @@ async fn secret_keeps_its_limits_and_is_never_sent_back() {
     assert!(refused(&browser, add, "name=key&value=other").await.contains("KEY exists"));
     let page = browser.page(change).await;
     assert!(page.contains("release/*") && !page.contains("hunter2"), "{page}");
+    assert!(refused(&browser, change, "value=new&events=psuh").await.contains("name=\"needs_value\""));
+    assert!(refused(&browser, change, "value=&needs_value=yes").await.contains("must not be empty"));
+    let stale = browser.fields(change).await;
     browser.submit(change, "value=&events=push").await;
+    assert_eq!(browser.post(change, &format!("{stale}&value=new&refs=main")).await.status(), 409);
     assert_eq!(
         stored(&node, "secrets").await,
         json!({ "names": ["KEY"], "limits": { "KEY": { "events": ["push"] } } })
@@ -87,14 +95,15 @@ async fn environment_has_its_own_rules_and_secrets() {
     let browser = maintainer(&node).await;
     let add = "/settings/demo?form=environment";
     assert!(refused(&browser, add, "name=live&wait=soon").await.contains("expected a duration"));
-    let own = browser.submit(add, "name=Live+%26+well&approval=on&wait=1h30s").await;
+    let own = browser.submit(add, "name=Live+%26+well&approval=on&prevent_self_review=on&wait=1h30s").await;
     assert!(refused(&browser, add, "name=live+%26+WELL").await.contains("exists"));
     browser.submit(&format!("{own}&form=secret"), "name=KEY&value=v").await;
     assert!(
         browser.page(&own).await.contains("KEY") && !browser.page("/settings/demo").await.contains("KEY")
     );
-    // The form shows the wait as 1h00m. Saving it unchanged must keep the seconds.
-    browser.submit(&format!("{own}&form=environment"), "refs=main&wait=1h00m").await;
+    assert!(browser.page(&own).await.contains("Approval by somebody else"));
+    assert!(browser.page(&format!("{own}&form=environment")).await.contains("value=\"3630s\""));
+    browser.submit(&format!("{own}&form=environment"), "refs=main&wait=3630s").await;
     let environment = &stored(&node, "environments").await["items"][0];
     assert_eq!((&environment["approval"], &environment["wait_seconds"]), (&json!(false), &json!(3630)));
     assert_eq!(environment["refs"].as_array().unwrap().len(), 1);

@@ -5,7 +5,7 @@ use api::dto::EnvironmentView;
 use common::duration;
 use maud::{Markup, html};
 
-use super::{Dialog, Settings};
+use super::{Dialog, Settings, exact_query};
 use crate::html::{Page, Section};
 use crate::visit::{Form, Visit};
 
@@ -44,10 +44,14 @@ fn value_field(hint: &str, value: &str) -> Markup {
     html! { label.field { (caption("Value", hint)) textarea name="value" rows="4" autocomplete="off" spellcheck="false" { "\n" (value) } } }
 }
 
-/// Returns the text of the field `wait` for an environment's stored setting.
-pub(super) fn wait_text(environment: Option<&EnvironmentView>) -> String {
-    let seconds = environment.map(|known| u64::from(known.wait_seconds)).filter(|seconds| *seconds > 0);
-    seconds.map(|seconds| duration::format(seconds * 1000)).unwrap_or_default()
+/// Returns a wait as text that parses to the same value. `duration::format` may round.
+fn wait_text(seconds: u32) -> String {
+    let short = duration::format(u64::from(seconds) * 1000);
+    match seconds {
+        0 => String::new(),
+        _ if duration::parse_seconds(&short) == Ok(seconds) => short,
+        _ => format!("{seconds}s"),
+    }
 }
 
 /// `refused` has the posted form and why it was refused.
@@ -57,20 +61,22 @@ pub(super) fn page(
     dialog: Dialog,
     refused: Option<(&Form, &Problem)>,
 ) -> Result<Page, Problem> {
-    let (name, fields) = (visit.query("name"), Fields(refused.map(|(form, _)| form)));
+    let (name, fields) = (exact_query(visit, "name"), Fields(refused.map(|(form, _)| form)));
     let title = |noun| if name.is_empty() { format!("Add {noun}") } else { format!("Change {name}") };
     let removal = |consequence: &str| (format!("Remove {name}?"), html! { p { (consequence) } });
     let (title, body) = match dialog {
         Dialog::Secret => (title("secret"), secret(settings, name, &fields)?),
         Dialog::Variable => (title("variable"), variable(settings, name, &fields)?),
         Dialog::Environment => (title("environment"), environment(settings.environment.as_ref(), &fields)),
-        Dialog::RemoveSecret => removal("Its value cannot be restored."),
+        Dialog::RemoveSecret => removal(
+            "Its value cannot be restored. In an environment, jobs then get the repository's secret of this name.",
+        ),
         Dialog::RemoveVariable => {
             removal("Workflows that use it get an empty value, or that of the repository.")
         }
-        Dialog::RemoveEnvironment => {
-            removal("Its secrets and variables go too. Jobs that wait for its approval start.")
-        }
+        Dialog::RemoveEnvironment => removal(
+            "Its rules, secrets and variables go too. Jobs that name it, also those that wait now, then run from any ref without approval.",
+        ),
         Dialog::RemoveCaches => ("Remove caches?".to_owned(), caches(&fields)),
     };
     let saves = matches!(dialog, Dialog::Secret | Dialog::Variable | Dialog::Environment);
@@ -79,6 +85,7 @@ pub(super) fn page(
             h1 { (title) } p.muted { "In " (settings.title()) }
             @if let Some((_, problem)) = refused { p.notice.failed role="alert" { (problem.detail) } }
             (body) (visit.hidden_fields())
+            input type="hidden" name="version" value=(settings.version(dialog, name));
             div.actions {
                 @if saves { button.primary { "Save" } } @else { button.danger { "Remove" } }
                 a.button href=(settings.url_of(settings.environment_name())) { "Back" }
@@ -89,16 +96,22 @@ pub(super) fn page(
 }
 
 fn secret(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup, Problem> {
-    if !name.is_empty() && !settings.secrets.names.iter().any(|known| known == name) {
+    if !name.is_empty() && !settings.has_secret(name) {
         return Err(Problem::not_found("secret", &name));
     }
     let limits = settings.secrets.limits.get(name).cloned().unwrap_or_default();
-    let hint =
-        if name.is_empty() { "It is never shown again." } else { "Leave it empty to keep the stored value." };
+    // If a new value was refused, an empty field must not silently keep the old one.
+    let needs_value = ["value", "needs_value"].iter().any(|field| !fields.value(field, "").is_empty());
+    let hint = match name {
+        _ if needs_value => "Enter it again.",
+        "" => "It is never shown again.",
+        _ => "Leave it empty to keep the stored value.",
+    };
     Ok(html! {
         (fields.name(name.is_empty(), "Letters, digits and _, such as DEPLOY_TOKEN."))
         // Never send a secret back, not even the one that was just typed.
         (value_field(hint, ""))
+        @if needs_value { input type="hidden" name="needs_value" value="yes"; }
         (fields.text("refs", "Only for these refs", REFS_HINT, &limits.refs.join(", ")))
         (fields.text("events", "Only for these events", "Such as push, release. Empty for all.", &limits.events.join(", ")))
         (fields.text("workflows", "Only for these workflow files", "Such as deploy.yml. Empty for all.", &limits.workflows.join(", ")))
@@ -123,13 +136,13 @@ fn environment(stored: Option<&EnvironmentView>, fields: &Fields<'_>) -> Markup 
         (fields.checkbox("approval", "Its jobs wait for approval", stored.is_some_and(|known| known.approval)))
         (fields.checkbox("prevent_self_review", "The token that started a run cannot approve it", stored.is_some_and(|known| known.prevent_self_review)))
         (fields.text("refs", "Only for these refs", REFS_HINT, &refs))
-        (fields.text("wait", "Wait before its jobs start", "Such as 90s or 1h30m. Empty for no wait.", &wait_text(stored)))
+        (fields.text("wait", "Wait before its jobs start", "Such as 90s or 1h30m. Empty for no wait.", &wait_text(stored.map_or(0, |known| known.wait_seconds))))
     }
 }
 
 fn caches(fields: &Fields<'_>) -> Markup {
     html! {
-        (fields.text("key", "Keys that begin with", "Empty for all keys.", ""))
-        (fields.text("ref", "Branch or full ref", "Empty for all refs.", ""))
+        (fields.text("prefix", "Keys that begin with", "Empty for all keys.", ""))
+        (fields.text("ref", "Branch or full ref", "Such as main or refs/tags/v1. Empty for all.", ""))
     }
 }

@@ -8,11 +8,12 @@ use api::dto::{EnvironmentView, SecretNames, VariableView};
 use api::operations::environments::ListEnvironments;
 use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
-use api::{Answer, Code, Problem};
+use api::{Answer, Code, Problem, auth};
 use domain::{RepoName, Right};
+use serde_json::json;
 
 use crate::reply::{self, no_page};
-use crate::visit::{Form, Visit, parse, url};
+use crate::visit::{Form, Visit, form_value, parse, url};
 
 /// The dialog that the query parameter `form` selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,8 +53,10 @@ impl Settings {
             return Err(Problem::new(Code::Forbidden, "settings need a token with the right admin"));
         }
         let repo = parse::<RepoName>("repository", repo)?.to_string();
+        // A form that starts from old settings would undo the changes since then.
+        visit.api.store.linearizable().await?;
         let environments = visit.get(ListEnvironments { repo: repo.clone() }).await?.items;
-        let selected = Some(visit.query("environment").to_owned()).filter(|name| !name.is_empty());
+        let selected = Some(exact_query(visit, "environment").to_owned()).filter(|name| !name.is_empty());
         let secrets = visit.get(ListSecrets { repo: repo.clone(), environment: selected.clone() }).await?;
         let variables =
             visit.get(ListVariables { repo: repo.clone(), environment: selected.clone() }).await?.items;
@@ -72,6 +75,22 @@ impl Settings {
 
     fn variable(&self, name: &str) -> Option<&VariableView> {
         self.variables.iter().find(|variable| variable.name == name)
+    }
+
+    /// Returns a hash of the setting that a dialog changes. The form sends it back, so that a change by somebody
+    /// else is noticed.
+    fn version(&self, dialog: Dialog, name: &str) -> String {
+        let stored = match dialog {
+            Dialog::Secret => json!([self.has_secret(name), self.secrets.limits.get(name)]),
+            Dialog::Variable => json!(self.variable(name)),
+            Dialog::Environment => json!(self.environment),
+            _ => return String::new(),
+        };
+        hex::encode(&auth::hash(&stored.to_string())[..8])
+    }
+
+    fn has_secret(&self, name: &str) -> bool {
+        self.secrets.names.iter().any(|known| known == name)
     }
 
     fn title(&self) -> String {
@@ -100,6 +119,11 @@ fn find_environment<'a>(all: &'a [EnvironmentView], name: &str) -> Option<&'a En
     all.iter().find(|known| known.name.to_lowercase() == name.to_lowercase())
 }
 
+/// Does not trim, because spaces can be part of an environment's name.
+fn exact_query<'a>(visit: &'a Visit, name: &str) -> &'a str {
+    form_value(&visit.request.query, name)
+}
+
 fn selected_dialog(visit: &Visit) -> Result<Dialog, Problem> {
     let found = DIALOGS.iter().find(|(_, form)| *form == visit.query("form"));
     found.map(|(dialog, _)| *dialog).ok_or_else(no_page)
@@ -117,6 +141,12 @@ pub(super) async fn show(visit: &Visit, repo: &str) -> Answer {
 /// Applies a posted dialog. If its input is invalid, shows the dialog again with what was typed.
 pub(super) async fn submit(visit: &Visit, repo: &str, form: &Form) -> Answer {
     let (settings, dialog) = (Settings::read(visit, repo).await?, selected_dialog(visit)?);
+    if form.get("version") != settings.version(dialog, exact_query(visit, "name")) {
+        return Err(Problem::new(
+            Code::Conflict,
+            "this setting has changed since the form was opened; open it again",
+        ));
+    }
     match save::apply(visit, &settings, dialog, form).await {
         Ok(next_page) => Ok(reply::redirect(&next_page)),
         Err(problem) if problem.code == Code::Invalid => {

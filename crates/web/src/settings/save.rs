@@ -8,8 +8,7 @@ use api::operations::secrets::{PutSecret, RemoveSecret};
 use api::operations::variables::{PutVariable, RemoveVariable};
 use common::duration;
 
-use super::dialogs::wait_text;
-use super::{Dialog, Settings, find_environment};
+use super::{Dialog, Settings, exact_query, find_environment};
 use crate::visit::{Form, Visit};
 
 /// Returns the URL of the page to show next.
@@ -20,11 +19,10 @@ pub(super) async fn apply(
     form: &Form,
 ) -> Result<String, Problem> {
     let (repo, environment) = (settings.repo.clone(), settings.environment_name().map(str::to_owned));
-    let name = visit.query("name").to_owned();
+    let name = exact_query(visit, "name").to_owned();
     match dialog {
         Dialog::Secret => {
-            let secret =
-                name_or_new(name, form, |name| settings.secrets.names.iter().any(|known| known == name))?;
+            let secret = name_or_new(name, form, |name| settings.has_secret(name))?;
             if let Some(body) = secret_change(settings, &secret, form)? {
                 visit.post(PutSecret { repo, secret, environment }, form, &body).await?;
             }
@@ -53,12 +51,12 @@ pub(super) async fn apply(
             return Ok(settings.url_of(None));
         }
         Dialog::RemoveCaches => {
-            let [key, git_ref] = ["key", "ref"]
+            let [key, git_ref] = ["prefix", "ref"]
                 .map(|field| Some(form.get(field).trim().to_owned()).filter(|text| !text.is_empty()));
             let scope = git_ref
                 .map(|name| if name.starts_with("refs/") { name } else { format!("refs/heads/{name}") });
             if visit.post(RemoveCaches { repo, key, scope }, form, &()).await?.removed == 0 {
-                return Err(Problem::invalid("key", "no cache matches"));
+                return Err(Problem::invalid("prefix", "no cache matches"));
             }
             return Ok(format!("/repos/{}", settings.repo));
         }
@@ -94,7 +92,7 @@ fn typed_list(form: &Form, field: &str) -> Vec<String> {
 /// Returns `None` if nothing changes.
 fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<dto::PutSecret>, Problem> {
     let value = Some(typed_value(form).trim_end_matches('\n').to_owned()).filter(|value| !value.is_empty());
-    if value.is_none() && !settings.secrets.names.iter().any(|known| known == name) {
+    if value.is_none() && !(settings.has_secret(name) && form.get("needs_value").is_empty()) {
         return Err(Problem::invalid("value", "must not be empty"));
     }
     let [refs, events, workflows] = ["refs", "events", "workflows"].map(|field| typed_list(form, field));
@@ -103,20 +101,19 @@ fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<
     Ok((value.is_some() || limits.is_some()).then_some(dto::PutSecret { value, limits }))
 }
 
-/// Sends refs and wait only if they were edited: a cluster with older nodes refuses them, and the wait is
-/// shown rounded.
+/// Sends refs and wait only if they were edited, because a cluster with older nodes refuses them.
 fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnvironment, Problem> {
     let stored = settings.environment.as_ref();
     let wait_seconds = match form.get("wait").trim() {
-        text if text == wait_text(stored) => None,
-        "" => Some(0),
-        text => Some(duration::parse_seconds(text).map_err(|error| Problem::invalid("wait", error))?),
+        "" => 0,
+        text => duration::parse_seconds(text).map_err(|error| Problem::invalid("wait", error))?,
     };
     let stored_refs = stored.map(|known| known.refs.as_slice()).unwrap_or_default();
     Ok(dto::PutEnvironment {
         approval: Some(!form.get("approval").is_empty()),
         prevent_self_review: Some(!form.get("prevent_self_review").is_empty()),
         refs: Some(typed_list(form, "refs")).filter(|typed| typed != stored_refs),
-        wait_seconds,
+        wait_seconds: Some(wait_seconds)
+            .filter(|typed| *typed != stored.map_or(0, |known| known.wait_seconds)),
     })
 }
