@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::fragments::run_list;
 use crate::html::widgets::options;
 use crate::html::{Page, Section};
-use crate::visit::{Visit, parse, url};
+use crate::visit::{Visit, non_empty, parse, url};
 
 const FILTERS: [&str; 7] = ["search", "repo", "workflow", "branch", "event", "sender", "outcome"];
 
@@ -61,10 +61,6 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
     };
     Ok(Page::new(Section::Runs, "Runs", body).live())
-}
-
-fn non_empty(text: &str) -> Option<String> {
-    (!text.is_empty()).then(|| text.to_owned())
 }
 
 fn text(visit: &Visit, name: &str, label: &str) -> Markup {

@@ -55,6 +55,10 @@ pub(super) fn form_value<'a>(pairs: &'a [(String, String)], name: &str) -> &'a s
     pairs.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
 }
 
+pub(super) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
 pub(super) fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error| Problem::invalid(name, error))
 }

@@ -13,7 +13,7 @@ use domain::{RepoName, Right};
 use serde_json::json;
 
 use crate::reply::{self, no_page};
-use crate::visit::{Form, Visit, form_value, parse, url};
+use crate::visit::{Form, Visit, form_value, non_empty, parse, url};
 
 /// The dialog that the query parameter `form` selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,13 +50,13 @@ struct Settings {
 impl Settings {
     async fn read(visit: &Visit, repo: &str) -> Result<Self, Problem> {
         if !visit.has_right(Right::Admin) {
-            return Err(Problem::new(Code::Forbidden, "settings need a token with the right admin"));
+            return Err(Problem::new(Code::Forbidden, "sign in with an admin token to change settings"));
         }
         let repo = parse::<RepoName>("repository", repo)?.to_string();
         // A form that starts from old settings would undo the changes since then.
         visit.api.store.linearizable().await?;
         let environments = visit.get(ListEnvironments { repo: repo.clone() }).await?.items;
-        let selected = Some(exact_query(visit, "environment").to_owned()).filter(|name| !name.is_empty());
+        let selected = non_empty(exact_query(visit, "environment"));
         let secrets = visit.get(ListSecrets { repo: repo.clone(), environment: selected.clone() }).await?;
         let variables =
             visit.get(ListVariables { repo: repo.clone(), environment: selected.clone() }).await?.items;

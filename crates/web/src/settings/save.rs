@@ -9,7 +9,7 @@ use api::operations::variables::{PutVariable, RemoveVariable};
 use common::duration;
 
 use super::{Dialog, Settings, exact_query, find_environment};
-use crate::visit::{Form, Visit};
+use crate::visit::{Form, Visit, non_empty};
 
 /// Returns the URL of the page to show next.
 pub(super) async fn apply(
@@ -51,8 +51,7 @@ pub(super) async fn apply(
             return Ok(settings.url_of(None));
         }
         Dialog::RemoveCaches => {
-            let [key, git_ref] = ["prefix", "ref"]
-                .map(|field| Some(form.get(field).trim().to_owned()).filter(|text| !text.is_empty()));
+            let [key, git_ref] = ["prefix", "ref"].map(|field| non_empty(form.get(field).trim()));
             let scope = git_ref
                 .map(|name| if name.starts_with("refs/") { name } else { format!("refs/heads/{name}") });
             if visit.post(RemoveCaches { repo, key, scope }, form, &()).await?.removed == 0 {
@@ -91,7 +90,7 @@ fn typed_list(form: &Form, field: &str) -> Vec<String> {
 
 /// Returns `None` if nothing changes.
 fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<dto::PutSecret>, Problem> {
-    let value = Some(typed_value(form).trim_end_matches('\n').to_owned()).filter(|value| !value.is_empty());
+    let value = non_empty(typed_value(form).trim_end_matches('\n'));
     if value.is_none() && !(settings.has_secret(name) && form.get("needs_value").is_empty()) {
         return Err(Problem::invalid("value", "must not be empty"));
     }
