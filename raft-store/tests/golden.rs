@@ -358,7 +358,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
         domain::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
         PutRule { name: "n".into(), rule }.into(),
         RemoveRule { name: "n".into() }.into(),
-        ResealRule { old: sealed(), new: Sealed::default() }.into(),
+        ResealShared { old: sealed(), new: Sealed::default() }.into(),
         ReportNotification { id, result: SendResult::GivenUp("w".to_owned()) }.into(),
     ])
 }

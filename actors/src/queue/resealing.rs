@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, KeyId, Reseal, ResealRule, Sealed};
+use domain::{ClusterState, Command, KeyId, Reseal, ResealShared, Sealed};
 use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -82,7 +82,7 @@ fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut Unreada
                 let (was, now) = (kept.sealed.clone(), Sealed(now.into()));
                 found.push(match kept.repo {
                     Some(repo) => Reseal { repo, old: was, new: now }.into(),
-                    None => ResealRule { old: was, new: now }.into(),
+                    None => ResealShared { old: was, new: now }.into(),
                 });
             }
             Ok(Err(error)) => {

@@ -1,7 +1,9 @@
 //! Checks that the sender of a command has the authority that the command needs.
 
+use std::sync::Arc;
+
 use crate::{
-    Authority, ClusterState, Command, DeliveryId, DeliveryState, Entry, NodeId, Refusal, Release, Right,
+    Authority, ClusterState, Command, DeliveryId, DeliveryState, Entry, NodeId, Refusal, Release, Right, Role,
     Subject, TokenId,
 };
 
@@ -37,12 +39,18 @@ pub enum Denial {
     UnknownToken,
     #[error("the token has the right {}, and this needs {}", .has.as_str(), .needed.as_str())]
     Beyond { has: Right, needed: Right },
-    #[error("the token is limited to some repositories, and this is outside them")]
+    #[error("the token is limited to some repositories, and does not cover this")]
     OutsideGrant,
     #[error(
         "the token is limited to some repositories; ad hoc jobs need a token that was created with --ad-hoc"
     )]
     NoAdHocJobs,
+    #[error("this needs the role {}", .0.as_str())]
+    NoRole(Role),
+    #[error("the sign-in with {0} has ended; sign in again on the web page")]
+    SignInExpired(Arc<str>),
+    #[error("you are in none of the organisations or groups that may sign in with {0}")]
+    NotAdmitted(Arc<str>),
 }
 
 impl ClusterState {
@@ -103,19 +111,7 @@ impl ClusterState {
     /// Checks that the token exists, has not expired by the replicated time, and has the needed right for
     /// the subject.
     pub fn token_allows(&self, token: TokenId, needed: Right, subject: Subject) -> Result<(), Denial> {
-        let record = self.tokens.get(&token).ok_or(Denial::UnknownToken)?;
-        if record.expires_at.is_some_and(|end| end <= self.now) {
-            return Err(Denial::UnknownToken);
-        }
-        if record.right < needed {
-            return Err(Denial::Beyond { has: record.right, needed });
-        }
-        match &*record.grant {
-            Some(grant) if !self.covers(grant, subject) => {
-                Err(if subject == Subject::AdHocJobs { Denial::NoAdHocJobs } else { Denial::OutsideGrant })
-            }
-            _ => Ok(()),
-        }
+        self.allows(&self.permissions(token, self.now)?, needed, subject)
     }
 
     /// Returns false if no node is expanding the delivery. Such a command is left to the fence check in

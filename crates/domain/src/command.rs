@@ -1,5 +1,6 @@
 //! The list of commands: every possible change of the replicated state. Each is a struct in `apply/`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -15,8 +16,8 @@ use crate::{
     PutLimitedSecret, PutPolicy, PutRepo, PutRule, PutSecret, PutVariable, RaiseRelease, RecordBackup,
     Release, RemoveCaches, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
     RemoveMember, RemoveRepo, RemoveRule, RemoveSecret, RemoveVariable, ReportNotification, ReportStatus,
-    Rerun, RerunJobs, Reseal, ResealRule, Reserve, ResumeRun, ReviewJob, RevokeToken, SealLogs, SetDrain,
-    SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache,
+    Rerun, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun, ReviewJob, RevokeToken, SealLogs, SetDrain,
+    SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache, PutConnection, RemoveConnection, ReportConnection, SignIn, RenewPerson, ReplaceCredentials, RemovePerson, CreateOwnToken, RevokeOwnToken, PutRole, RemoveRole, EnableRepo, DisableRepo, UpdateLinkedRepo, SetPublic, ReportContact, RerunFromForge, PutPrefixSecret, RemovePrefixSecret, PutPrefixVariable, RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -29,6 +30,8 @@ pub struct Entry {
     /// field. It precedes the long `command` field, so that the encoder finds out early which format version
     /// the entry needs.
     pub by: SinceFormat<2, Option<TokenId>>,
+    /// The address from which that person sent the request, for the audit log.
+    pub from: SinceFormat<3, Option<IpAddr>>,
     /// In an `Arc` because the proposer keeps the command for retries.
     pub command: Arc<Command>,
 }
@@ -37,7 +40,7 @@ impl Entry {
     /// Creates an entry without an API token, for commands that a node proposes on its own.
     #[must_use]
     pub fn new(at: Timestamp, command: Command) -> Self {
-        Self { at, command: Arc::new(command), by: SinceFormat::default() }
+        Self { at, command: Arc::new(command), by: SinceFormat::default(), from: SinceFormat::default() }
     }
 }
 
@@ -142,12 +145,17 @@ commands! {
         SECOND {
             Reseal, AnnounceKeys, PutEnvironmentSecret, RemoveEnvironmentSecret, AddCopies, DropCopies,
             SealLogs, FreeSlot, FinishAttempt, PutArtifact, DeleteArtifact, ExpireArtifacts, OpenSession,
-            CloseSession, RerunJobs, PutRule, RemoveRule, ResealRule, ReportNotification, PutPolicy,
+            CloseSession, RerunJobs, PutRule, RemoveRule, ResealShared, ReportNotification, PutPolicy,
             AnnounceTraits, AnnounceContents, Reserve, EndReservation,
         }
         THIRD {
             CancelDelivery, ForgetLostOutput, AnnounceSettings, AdoptSettings, ReportStatus, RecordBackup,
             ExpireJobs, JobStatusSent, PutEnvironmentVariable, RemoveEnvironmentVariable, PutLimitedSecret,
+            PutConnection, RemoveConnection, ReportConnection, SignIn, RenewPerson,
+            ReplaceCredentials, RemovePerson, CreateOwnToken, RevokeOwnToken, PutRole,
+            RemoveRole, EnableRepo, DisableRepo, UpdateLinkedRepo, SetPublic,
+            ReportContact, RerunFromForge, PutPrefixSecret, RemovePrefixSecret, PutPrefixVariable,
+            RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit,
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Grants, which limit a token to some repositories. Reads and changes both ask [`ClusterState::covers`].
+//! Grants, which limit a token or a role to some repositories, and the subjects that they are checked for.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, DeliveryId, RepoId, RunId, names};
 
-/// The repositories for which a token has its right. A token without a grant has it for the whole cluster.
+/// The repositories for which a token or a role has its right.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grant {
     /// Exact names, or prefixes followed by `*`.
@@ -16,14 +16,16 @@ pub struct Grant {
 /// What a person reads or changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
-    /// Members, health, tokens, the queue's policy, and which repositories are registered. No grant covers these.
+    /// Members, health, tokens, connections, and which repositories are registered. No grant covers these.
     Cluster,
+    /// Nodes and the queue's policy, which operators may change. No grant covers these either.
+    Operations,
     Repo(RepoId),
     AdHocJobs,
     Run(RunId),
     Delivery(DeliveryId),
-    /// The browser sessions of the person's own token. Every grant covers these.
-    OwnSessions,
+    /// The sessions and tokens of the person who asks. Also stands for what the command itself checks further.
+    Own,
 }
 
 impl Subject {
@@ -42,27 +44,33 @@ impl Grant {
         }
         names::check_patterns(&self.repos)
     }
+
+    /// Returns whether the grant covers every name that begins with `prefix`.
+    pub(crate) fn covers_prefix(&self, prefix: &str) -> bool {
+        self.repos.iter().filter_map(|pattern| pattern.strip_suffix('*')).any(|own| prefix.starts_with(own))
+    }
 }
 
 impl ClusterState {
-    /// Returns whether a grant covers a subject. A repository, run or delivery that does not exist is not
-    /// covered, so that a hidden one cannot be told from a missing one.
-    #[must_use]
-    pub fn covers(&self, grant: &Grant, subject: Subject) -> bool {
+    /// Replaces a run or a delivery with its owner. Returns None if the run or delivery does not exist.
+    pub(crate) fn resolve_subject(&self, subject: Subject) -> Option<Subject> {
         match subject {
-            Subject::Cluster => false,
-            Subject::OwnSessions => true,
+            Subject::Run(id) => Some(Subject::owner(self.runs.get(&id)?.repo)),
+            Subject::Delivery(id) => Some(Subject::Repo(self.deliveries.get(&id)?.repo)),
+            other => Some(other),
+        }
+    }
+
+    /// Returns whether a grant covers a resolved subject. A repository that does not exist is not covered, so
+    /// that a hidden one cannot be told from a missing one.
+    pub(crate) fn covers(&self, grant: &Grant, subject: Subject) -> bool {
+        match subject {
+            Subject::Own => true,
             Subject::AdHocJobs => grant.ad_hoc,
             Subject::Repo(id) => self.repos.get(&id).is_some_and(|repo| {
                 grant.repos.iter().any(|pattern| names::matches(pattern, repo.name.as_str()))
             }),
-            Subject::Run(id) => {
-                self.runs.get(&id).is_some_and(|run| self.covers(grant, Subject::owner(run.repo)))
-            }
-            Subject::Delivery(id) => self
-                .deliveries
-                .get(&id)
-                .is_some_and(|delivery| self.covers(grant, Subject::Repo(delivery.repo))),
+            Subject::Cluster | Subject::Operations | Subject::Run(_) | Subject::Delivery(_) => false,
         }
     }
 }

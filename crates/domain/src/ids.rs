@@ -84,6 +84,10 @@ ulid_id!(
     TokenId, "token id"
 );
 ulid_id!(
+    /// Identifies a person. A hash of the connection and the provider's id, so every sign-in finds the same record.
+    PersonId, "person id"
+);
+ulid_id!(
     /// Identifies the cluster. Every message between nodes carries this id.
     ClusterId, "cluster id"
 );

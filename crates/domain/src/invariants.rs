@@ -3,6 +3,7 @@
 
 mod queue;
 mod storage;
+mod teams;
 
 use std::collections::BTreeMap;
 
@@ -49,6 +50,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     queue::tally_matches_recount(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;
+    teams::people_and_links_are_consistent(state)?;
     storage::copies_match_used_blobs(state)?;
     storage::output_belongs_to_attempts(state)?;
     storage::open_logs_have_a_follower(state)?;
@@ -63,6 +65,7 @@ pub fn check_step(before: &ClusterState, after: &ClusterState) -> Check {
     queue::limits_are_never_exceeded(before, after)?;
     time_never_goes_back(before, after)?;
     storage::sealed_logs_never_shrink(before, after)?;
+    teams::audit_records_never_change(before, after)?;
     removal_is_permanent(before, after)
 }
 

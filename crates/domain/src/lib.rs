@@ -3,6 +3,7 @@
 //! Never reads a clock, a random source, a file or a socket. Time, ids and randomness are parameters.
 
 mod apply;
+mod audit;
 mod authority;
 mod authorization;
 mod branches;
@@ -17,6 +18,7 @@ mod leases;
 pub mod limits;
 mod model;
 pub mod names;
+mod permissions;
 mod plan;
 mod planted_bugs;
 mod query;
@@ -40,13 +42,14 @@ pub use effect::Effect;
 pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, with_format_version, write_in_lowest_format};
 pub use grant::{Grant, Subject};
 pub use ids::{
-    AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
+    AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, PersonId, RepoId,
     RepoName, RunId, RunKey, Timestamp, TokenId,
 };
 pub use leases::{
     Correction, Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements, Unavailability, UnavailableNodes,
 };
 pub use model::*;
+pub use permissions::Permissions;
 pub use plan::{Plan, Planner};
 #[cfg(feature = "test-faults")]
 pub use planted_bugs::{plant as plant_bugs, plant_divergence};

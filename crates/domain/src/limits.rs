@@ -47,8 +47,28 @@ pub const MAX_KEY_BYTES: usize = 255;
 /// How long delivery and idempotency keys are remembered (24 hours).
 pub const KEY_WINDOW_MILLIS: u64 = 24 * 3600 * 1000;
 pub const MAX_TOKEN_NAME_BYTES: usize = 100;
-/// Maximum number of API tokens, including expired tokens that are still listed.
+/// Maximum number of service tokens, including expired tokens that are still listed.
 pub const MAX_TOKENS: usize = 10_000;
+/// Applies separately to the tokens that a person creates and to a person's signed-in browsers.
+pub const MAX_TOKENS_PER_PERSON: usize = 50;
+/// Longest lifetime of a person's token (366 days).
+pub const MAX_OWN_TOKEN_MILLIS: u64 = 366 * 24 * 3600 * 1000;
+pub const MAX_PEOPLE: usize = 100_000;
+/// Maximum number of organisations, teams and groups of one person.
+pub const MAX_GROUPS: usize = 1000;
+/// A person's roles expire unless the provider confirms them within this time (24 hours).
+pub const ROLE_MILLIS: u64 = 24 * 3600 * 1000;
+pub const MAX_CONNECTIONS: usize = 20;
+/// Maximum number of roles that administrators give.
+pub const MAX_ROLES: usize = 10_000;
+/// Maximum number of secrets of all name prefixes together. The same limit applies to their variables.
+pub const MAX_PREFIX_SETTINGS: usize = 10_000;
+/// Maximum number of runs per repository whose refused commit status is kept. The oldest is dropped first.
+pub const MAX_UNSENT_STATUSES: usize = 100;
+/// Number of audit records in one archive. The state keeps up to twice as many.
+pub const AUDIT_ARCHIVE_RECORDS: usize = 5000;
+/// A further archive removes the oldest.
+pub const MAX_AUDIT_ARCHIVES: usize = 20_000;
 /// How long an expired token stays in the token list (24 hours).
 pub const EXPIRED_TOKEN_RETENTION_MILLIS: u64 = 24 * 3600 * 1000;
 /// Longest lifetime of a join token (7 days).
@@ -101,8 +121,9 @@ pub const MAX_WORKFLOW_RUN_TRIGGERS: usize = 20;
 pub const MAX_WORKFLOW_RUN_DEPTH: usize = 3;
 /// Maximum total size of a repository's workflow summaries.
 pub const MAX_SUMMARY_BYTES: usize = 64 * 1024;
-/// Maximum number of notification rules in the cluster.
+/// Maximum number of notification rules that belong to no repository.
 pub const MAX_RULES: usize = 100;
+pub const MAX_RULES_PER_REPO: usize = 10;
 /// Maximum length of each list in a notification rule: repositories, branch patterns and mail addresses.
 pub const MAX_RULE_ITEMS: usize = 50;
 /// Maximum number of pending notifications per rule. A further notification drops the oldest.

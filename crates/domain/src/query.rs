@@ -1,8 +1,10 @@
 //! Queries on the state that other crates need.
 
+use std::sync::Arc;
+
 use crate::{
-    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
-    Resources, RunId, Token,
+    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Person, PersonId, Repo, RepoId, RepoName,
+    Resources, RunId, Token, TokenId,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -79,6 +81,22 @@ impl ClusterState {
     #[must_use]
     pub fn token_of_sender(&self, sender: &str) -> Option<&Token> {
         self.tokens.get(&sender.strip_prefix("token:")?.parse().ok()?)
+    }
+
+    #[must_use]
+    pub fn person_of_token(&self, token: TokenId) -> Option<(PersonId, &Person)> {
+        let id = self.tokens.get(&token)?.person()?;
+        Some((id, self.people.get(&id)?))
+    }
+
+    /// Returns the name of the token's person, or `token:NAME` for a service token.
+    #[must_use]
+    pub fn holder_name(&self, token: TokenId) -> Option<Arc<str>> {
+        let record = self.tokens.get(&token)?;
+        match record.person() {
+            Some(person) => Some(Arc::clone(&self.people.get(&person)?.profile.name)),
+            None => Some(["token:", &record.name].concat().into()),
+        }
     }
 
     /// Counts open jobs by state. Cost: O(jobs).

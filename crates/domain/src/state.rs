@@ -180,6 +180,29 @@ macro_rules! tables {
             /// Restrictions on which runs get a secret. The key holds the environment's name in lower case
             /// (empty for a repository secret) and the secret's name.
             secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits),
+            /// Forges and identity providers, by name.
+            connections: Connection(::std::sync::Arc<str> => $crate::Connection),
+            people: Person($crate::PersonId => $crate::Person),
+            /// The roles that administrators have given, each with the repositories that it is for.
+            roles: Role(($crate::Principal, $crate::Role) => ::std::sync::Arc<$crate::Grant>),
+            /// The repositories that were enabled through a connection.
+            repo_links: RepoLink($crate::RepoId => $crate::RepoLink),
+            /// The same repositories by connection and the forge's id. None for one that somebody has disabled, so
+            /// that no rule enables it again.
+            linked_repos: LinkedRepo((::std::sync::Arc<str>, u64) => ::std::option::Option<$crate::RepoId>),
+            /// Repositories whose runs anyone may read.
+            public_repos: PublicRepo($crate::RepoId => ()),
+            contacts: Contact(($crate::RepoId, $crate::ContactKind) => $crate::Contact),
+            /// Runs whose commit status is sent again once the repository's token works.
+            unsent_statuses: UnsentStatus(($crate::RepoId, $crate::RunId) => ()),
+            /// Secrets by name prefix, without its `*`, and by name.
+            prefix_secrets: PrefixSecret((::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::PrefixSecret),
+            /// Variables by name prefix, without its `*`, and by name.
+            prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            /// The latest audit records, by the index of their entry.
+            audit: Audit($crate::LogIndex => ::std::sync::Arc<$crate::AuditRecord>),
+            /// Older audit records, by the index of each archive's last record.
+            audit_archives: AuditArchive($crate::LogIndex => $crate::AuditArchive),
         }
     };
 }

@@ -268,6 +268,12 @@ pub struct TrustSettings {
 }
 
 impl TrustSettings {
+    /// Returns the settings of a new repository.
+    #[must_use]
+    pub fn strict() -> Self {
+        Self { submodules: Some(Vec::new()), separates_volumes: true, ..Self::default() }
+    }
+
     /// Validates the settings. The error holds the name of the invalid field and the reason.
     pub(crate) fn check(&self) -> Result<(), (&'static str, String)> {
         let names = |list: &Option<Vec<String>>| names::check_patterns(list.as_deref().unwrap_or_default());

@@ -31,8 +31,8 @@ impl ApplyCommand for CancelRun {
         // A run that has not begun leaves nothing to clean up, so its `lasting` jobs are cancelled too.
         let force =
             force || context.state.unapproved.contains(&id) || context.state.waits_in_concurrency_group(id);
-        let token = context.token.and_then(|by| context.state.tokens.get(&by));
-        let why = token.map(|token| format!("token:{} cancelled its run", token.name));
+        let name = context.token.and_then(|by| context.state.holder_name(by));
+        let why = name.map(|name| format!("{name} cancelled its run"));
         context.cancel_jobs(id, force, &why.unwrap_or_default());
         context.settle(id);
         Ok(Reply::Done)

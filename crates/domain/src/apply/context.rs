@@ -1,6 +1,6 @@
 //! The trait that every command implements, and the context in which commands are applied.
 
-use crate::{Authority, Change, ClusterState, Effect, Fence, JobId, Refusal, Release, Reply, RunId, TokenId};
+use crate::{Authority, Change, ClusterState, Effect, Fence, JobId, Permissions, Refusal, Release, Reply, Right, RunId, Subject, TokenId};
 
 /// The context in which one entry is applied.
 pub(crate) struct ApplyContext<'a> {
@@ -45,6 +45,17 @@ impl ApplyContext<'_> {
     /// Returns whether the cluster has agreed on release 0.3 or later.
     pub(super) fn has_release_0_3(&self) -> bool {
         self.state.release >= Release::THIRD
+    }
+
+    /// Returns the permissions of the token that asked for the command. A command without a token comes from the
+    /// leader itself.
+    pub(super) fn permissions(&self) -> Permissions {
+        let of_token = |token| self.state.permissions(token, self.state.now);
+        self.token.map_or(Permissions::EVERYTHING, |token| of_token(token).unwrap_or_else(|_| Permissions::nothing()))
+    }
+
+    pub(super) fn is_by_administrator(&self) -> bool {
+        self.state.right_for(&self.permissions(), Subject::Cluster) == Some(Right::Admin)
     }
 
     /// Records why a job did not succeed, unless a reason is already recorded.

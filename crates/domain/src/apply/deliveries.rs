@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
-    Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
+    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
     Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
 };
 
@@ -97,6 +97,9 @@ impl ApplyCommand for AcceptDelivery {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
+        if self.authority() == Authority::Member && only_path.is_empty() {
+            context.record_contact(repo, ContactKind::Webhook, None);
+        }
         Ok(Reply::Delivery { id, duplicate: false })
     }
 }

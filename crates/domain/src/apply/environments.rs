@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
+    Authority, ClusterState, Environment, Job, Principal, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
     Subject, limits, shared_str,
 };
 
@@ -18,19 +18,21 @@ pub struct PutEnvironment {
     pub name: String,
     /// If true, jobs for this environment wait for an approval.
     pub approval: bool,
-    /// If true, the token that requested a run cannot approve its jobs. None keeps the current setting.
+    /// See [`crate::Environment::prevent_self_review`]. None keeps the current setting.
     pub prevent_self_review: SinceFormat<2, Option<bool>>,
     /// See [`crate::Environment::refs`]. None keeps the current list.
     pub refs: SinceFormat<3, Option<Vec<String>>>,
     /// The duration of the wait timer. None keeps the current setting.
     pub wait_seconds: SinceFormat<3, Option<u32>>,
+    /// See [`crate::Environment::reviewers`]. None keeps the current list.
+    pub reviewers: SinceFormat<3, Option<Vec<Principal>>>,
 }
 
 impl ApplyCommand for PutEnvironment {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.refs.is_some() || self.wait_seconds.is_some() {
+        if self.refs.is_some() || self.wait_seconds.is_some() || self.reviewers.is_some() {
             Release::THIRD
         } else if self.prevent_self_review.is_some() {
             Release::SECOND
@@ -53,6 +55,7 @@ impl ApplyCommand for PutEnvironment {
         if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
             return Err(invalid("wait_seconds", "the limit is 30 days"));
         }
+        limits::check_list(self.reviewers.as_deref().unwrap_or_default()).map_err(|why| invalid("reviewers", why))?;
         let id = environment_key(repo, name);
         let count = context.state.environments_of(repo).count();
         if count >= limits::MAX_ENVIRONMENTS && !context.state.environments.contains(&id) {
@@ -62,6 +65,7 @@ impl ApplyCommand for PutEnvironment {
         let prevent_self_review = self.prevent_self_review.or(known.map(|known| *known.prevent_self_review));
         let refs = self.refs.as_deref().or(known.map(|known| known.refs.as_slice()));
         let wait_seconds = self.wait_seconds.or(known.map(|known| *known.wait_seconds));
+        let reviewers = self.reviewers.as_deref().or(known.map(|known| known.reviewers.as_slice()));
         let environment = Environment {
             name: shared_str(name),
             approval: self.approval,
@@ -69,6 +73,7 @@ impl ApplyCommand for PutEnvironment {
             prevent_self_review: prevent_self_review.unwrap_or_default().into(),
             refs: refs.unwrap_or_default().to_vec().into(),
             wait_seconds: wait_seconds.unwrap_or_default().into(),
+            reviewers: reviewers.unwrap_or_default().to_vec().into(),
         };
         context.state.environments.insert(id, environment);
         if self.refs.is_some() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::runs::RunOrigin;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{
-    Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
+    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
     Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
 };
 
@@ -145,6 +145,10 @@ impl ApplyCommand for ExpandDelivery {
                 context.create_run(&failed, origin);
             }
         }
+        // Facts are verified only after a successful fetch.
+        if verified.is_some() {
+            context.record_contact(delivery.repo, ContactKind::Fetch, None);
+        }
         context.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), truncate_reason(reason));
         Ok(Reply::Done)
     }
@@ -169,7 +173,8 @@ impl ApplyCommand for DeferDelivery {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { delivery: id, fence, ref reason, not_before } = *self;
-        context.check_expansion_fence(id, fence)?;
+        let repo = context.check_expansion_fence(id, fence)?.repo;
+        context.record_contact(repo, ContactKind::Fetch, Some(reason));
         let state = DeliveryState::Pending { not_before, reason: truncate_reason(reason) };
         context.state.deliveries.update(&id, |d| d.state = state);
         context.effects.push(Effect::WakeExpansion);

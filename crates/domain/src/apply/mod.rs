@@ -6,6 +6,7 @@ mod admission;
 mod approvals;
 mod artifacts;
 mod attempts;
+mod audit;
 mod backups;
 mod caches;
 mod cancel_delivery;
@@ -13,6 +14,8 @@ mod cancellation;
 mod changes;
 mod cluster;
 mod concurrency;
+mod connections;
+mod contacts;
 mod context;
 mod copies;
 mod deliveries;
@@ -24,6 +27,7 @@ mod expansions;
 mod finishing;
 mod jobs;
 mod joining;
+mod linked_repos;
 mod logs;
 mod lost_output;
 mod members;
@@ -35,12 +39,16 @@ mod notifications;
 mod occupancy;
 mod open_limits;
 mod outbox;
+mod own_tokens;
 mod partial_reruns;
 mod pausing;
+mod people;
 mod placements;
 mod policy;
+mod prefix_settings;
 mod propagation;
 mod releases;
+mod renames;
 mod reports;
 mod repos;
 mod request_keys;
@@ -51,6 +59,7 @@ mod reservations;
 mod retention;
 mod retries;
 mod reviews;
+mod roles;
 mod run_numbers;
 mod run_validation;
 mod runs;
@@ -113,6 +122,14 @@ pub use tokens::*;
 pub use triggers::*;
 pub use variables::*;
 pub use verdicts::*;
+pub use roles::*;
+pub use prefix_settings::*;
+pub use people::*;
+pub use own_tokens::*;
+pub use linked_repos::*;
+pub use contacts::*;
+pub use connections::*;
+pub use audit::*;
 
 pub(crate) use context::{ApplyCommand, ApplyContext, ApplyResult};
 use context::{invalid, not_found, truncate_reason, wrong_state};
@@ -124,8 +141,8 @@ const KEYS_FORGOTTEN_PER_ENTRY: usize = 16;
 
 impl ClusterState {
     /// Applies one committed entry. Deterministic in `(self, index, entry)`. Never fails: a command that
-    /// cannot be done returns [`Reply::Refused`]. It then changes only the replicated time and the remembered
-    /// keys.
+    /// cannot be done returns [`Reply::Refused`]. It then changes only the replicated time, the remembered
+    /// keys and the audit log.
     pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> (Reply, Vec<Effect>) {
         self.apply_with_changes(index, entry, &mut Vec::new())
     }
@@ -148,12 +165,17 @@ impl ClusterState {
             token: by,
         };
         context.forget_old_keys(KEYS_FORGOTTEN_PER_ENTRY);
+        // Describe the entry first, because it may remove its own token or repository.
+        let record = context.state.audit_record(entry);
         let allowed = context.state.recheck_token(entry);
         let reply = allowed.and_then(|()| entry.command.apply(&mut context)).unwrap_or_else(Reply::Refused);
         while let Some(run) = context.runs_to_settle.pop() {
             context.settle(run);
         }
         let effects = context.effects;
+        if let Some(record) = record {
+            self.store_audit_record(index, record, &reply);
+        }
         (reply, effects)
     }
 }

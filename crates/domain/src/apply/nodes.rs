@@ -96,7 +96,7 @@ impl ApplyCommand for SetDrain {
         if self.boot.is_some() {
             Authority::Node(self.node)
         } else {
-            Authority::Person(Right::Admin, Subject::Cluster)
+            Authority::Person(Right::Admin, Subject::Operations)
         }
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_SEALED_BYTES};
+use crate::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_RULES_PER_REPO, MAX_SEALED_BYTES};
 use crate::{
-    Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Reply, Right, RuleRecord,
-    Sealed, Subject, branches,
+    Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord,
+    Subject, branches, repo_rule_name, split_rule_name,
 };
 
 /// Adds or replaces a notification rule. A replaced rule's pending notifications go to the new target.
@@ -21,15 +21,21 @@ pub struct PutRule {
 impl ApplyCommand for PutRule {
     const ADDS_WORK: bool = true;
 
+    fn since(&self) -> Release {
+        if split_rule_name(&self.name).0.is_some() { Release::THIRD } else { Release::SECOND }
+    }
+
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin, Subject::Cluster)
+        rule_authority(&self.name)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         self.check(context.state)?;
         let known = context.state.rules.get(&self.name);
-        if known.is_none() && context.state.rules.len() >= MAX_RULES {
-            return Err(invalid("name", format!("there are {MAX_RULES} rules, which is the limit")));
+        let (owner, _) = split_rule_name(&self.name);
+        let limit = if owner.is_some() { MAX_RULES_PER_REPO } else { MAX_RULES };
+        if known.is_none() && context.state.rules_of(owner).count() >= limit {
+            return Err(invalid("name", format!("there are {limit} rules, which is the limit")));
         }
         let record = RuleRecord {
             rule: self.rule.clone(),
@@ -45,7 +51,13 @@ impl ApplyCommand for PutRule {
 
 impl PutRule {
     fn check(&self, state: &ClusterState) -> Result<(), Refusal> {
-        let Self { name, rule } = self;
+        let ((owner, name), rule) = (split_rule_name(&self.name), &self.rule);
+        if let Some(id) = owner {
+            let repo = state.repos.get(&id).ok_or_else(|| not_found("repository", id))?;
+            if rule.repos != [repo.name.clone()] || self.name != repo_rule_name(id, name) {
+                return Err(invalid("repos", "a repository's own rule covers only that repository"));
+            }
+        }
         let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
         if name.len() > 63 || !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
             let why = "expected 1 to 63 characters of A-Z a-z 0-9 . _ -, the first a letter or digit";
@@ -94,42 +106,41 @@ pub struct RemoveRule {
 
 impl ApplyCommand for RemoveRule {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin, Subject::Cluster)
+        rule_authority(&self.name)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let state = &mut *context.state;
-        state.rules.remove(&self.name).ok_or_else(|| not_found("notification rule", &self.name))?;
-        let pending: Vec<_> = state.notifications_of(&self.name).map(|(id, _)| id.clone()).collect();
-        for id in pending {
-            state.notifications.remove(&id);
+        if !context.state.rules.contains(&self.name) {
+            return Err(not_found("notification rule", split_rule_name(&self.name).1));
         }
+        context.remove_rule(&self.name);
         Ok(Reply::Done)
     }
 }
 
-/// Replaces a rule's webhook URL or secret with the same value under another key, like [`crate::Reseal`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResealRule {
-    pub old: Sealed,
-    pub new: Sealed,
+fn rule_authority(name: &str) -> Authority {
+    Authority::Person(Right::Admin, split_rule_name(name).0.map_or(Subject::Cluster, Subject::Repo))
 }
 
-impl ApplyCommand for ResealRule {
-    fn authority(&self) -> Authority {
-        Authority::Leader
+impl ApplyContext<'_> {
+    fn remove_rule(&mut self, name: &Arc<str>) {
+        self.state.rules.remove(name);
+        for id in Vec::from_iter(self.state.notifications_of(name).map(|(id, _)| id.clone())) {
+            self.state.notifications.remove(&id);
+        }
     }
 
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        for (name, _) in context.state.rules.clone().iter() {
-            context.state.rules.update(name, |record| {
-                if let NotificationTarget::Webhook { url, secret, .. } = &mut record.rule.target
-                    && let Some(sealed) = [url, secret].into_iter().find(|sealed| **sealed == self.old)
-                {
-                    sealed.clone_from(&self.new);
-                }
-            });
+    pub(super) fn forget_rules(&mut self, repo: RepoId) {
+        for name in Vec::from_iter(self.state.rules_of(Some(repo)).map(|(name, _)| Arc::clone(name))) {
+            self.remove_rule(&name);
         }
-        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Returns the rules that belong to a repository, or those that belong to none.
+    pub fn rules_of(&self, owner: Option<RepoId>) -> impl Iterator<Item = (&Arc<str>, &RuleRecord)> {
+        let first = owner.map_or_else(Arc::default, |repo| repo_rule_name(repo, ""));
+        self.rules.range(first..).take_while(move |(name, _)| split_rule_name(name).0 == owner)
     }
 }

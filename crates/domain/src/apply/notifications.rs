@@ -56,12 +56,13 @@ impl ApplyContext<'_> {
         if !failed && before != PreviousResult::Failure {
             return;
         }
-        let rules = self.state.rules.clone();
+        let rules = self.state.rules_of(None).chain(self.state.rules_of(Some(repo)));
+        let rules = rules.filter(|(_, one)| one.rule.matches_run(&name, &event, failed));
         let mut message = None;
-        for (rule, _) in rules.iter().filter(|(_, one)| one.rule.matches_run(&name, &event, failed)) {
+        for rule in Vec::from_iter(rules.map(|(rule, _)| Arc::clone(rule))) {
             let describe = || Arc::new(self.state.build_notification(id, run, &name, outcome, before));
             let message = Arc::clone(message.get_or_insert_with(describe));
-            self.enqueue(NotificationId { rule: Arc::clone(rule), index: self.fence.0, run: id }, message);
+            self.enqueue(NotificationId { rule, index: self.fence.0, run: id }, message);
         }
     }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
-use crate::{Authority, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId};
+use crate::{Authority, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId};
 
 /// Maximum stored length of a forge's error message.
 const MAX_REASON_CHARS: usize = 300;
@@ -28,6 +28,14 @@ impl ApplyCommand for NoticeSent {
         if context.state.outbox.get(&run).is_some_and(|notice| notice.fence == sent) {
             context.state.outbox.remove(&run);
         }
+        // A status that the forge refused also leaves the outbox.
+        let is_accepted = |repo: &RepoId| {
+            !context.state.refused_statuses.contains(repo)
+                && context.state.repos.get(repo).is_some_and(|repo| repo.access.status.is_some())
+        };
+        if let Some(repo) = context.state.repo_of(run).filter(is_accepted) {
+            context.record_contact(repo, ContactKind::Status, None);
+        }
         Ok(Reply::Done)
     }
 }
@@ -38,6 +46,8 @@ pub struct ReportStatus {
     pub repo: RepoId,
     /// The forge's error message. None if the forge accepts statuses again.
     pub refusal: Option<String>,
+    /// The run whose status was refused, if a better token could help.
+    pub resend: Option<RunId>,
 }
 
 impl ApplyCommand for ReportStatus {
@@ -46,15 +56,20 @@ impl ApplyCommand for ReportStatus {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let state = &mut *context.state;
-        if !state.repos.contains(&self.repo) {
+        if !context.state.repos.contains(&self.repo) {
             return Err(not_found("repository", self.repo));
         }
+        context.record_contact(self.repo, ContactKind::Status, self.refusal.as_deref());
+        let state = &mut *context.state;
         if let Some(why) = &self.refusal {
             let why = why.chars().take(MAX_REASON_CHARS).collect();
             state.refused_statuses.insert(self.repo, RefusedStatus { at: state.now, why });
+            if let Some(run) = self.resend {
+                context.keep_unsent_status(self.repo, run);
+            }
         } else {
             state.refused_statuses.remove(&self.repo);
+            context.resend_statuses(self.repo);
         }
         Ok(Reply::Done)
     }

@@ -18,21 +18,28 @@ pub struct PutPolicy {
 
 impl ApplyCommand for PutPolicy {
     fn since(&self) -> Release {
-        let Policy { machines, missing_labels, .. } = &*self.policy;
-        let is_plain = *machines == SinceFormat::default() && *missing_labels == SinceFormat::default();
+        let Policy { machines, missing_labels, pool_repos, .. } = &*self.policy;
+        let is_plain = *machines == SinceFormat::default() && *missing_labels == SinceFormat::default() && pool_repos.is_empty();
         if is_plain { Release::SECOND } else { Release::THIRD }
     }
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin, Subject::Cluster)
+        Authority::Person(Right::Admin, Subject::Operations)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         self.policy.check().map_err(|why| invalid("policy", why))?;
+        let changes_pools = context.state.policy().pool_repos != self.policy.pool_repos;
+        if changes_pools && !context.is_by_administrator() {
+            return Err(invalid("pool_repos", "only an administrator can change which repositories a pool serves"));
+        }
         let state = &mut *context.state;
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
             state.refresh_scopes();
+            if changes_pools {
+                state.refresh_closed_pools();
+            }
             context.end_queued_with_missing_labels();
         }
         Ok(Reply::Done)
@@ -59,6 +66,20 @@ impl ClusterState {
         // The new limits may block jobs with reservations, whose capacity would then stay unused.
         self.reservations = Table::default();
         self.recount_scopes();
+    }
+
+    /// Applies the policy's pools to the jobs that may still be placed.
+    fn refresh_closed_pools(&mut self) {
+        let before = self.clone();
+        for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
+            let name = run.repo.and_then(|repo| before.repos.get(&repo)).map(|repo| &repo.name);
+            let closed = before.policy().closed_pools(name);
+            for (id, job) in before.jobs_of(*id) {
+                if job.outcome().is_none() && *job.closed_pools != closed {
+                    self.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).closed_pools = closed.clone());
+                }
+            }
+        }
     }
 
     fn scope_exists(&self, scope: &Scope) -> bool {

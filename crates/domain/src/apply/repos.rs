@@ -109,6 +109,7 @@ impl ApplyCommand for PutRepo {
             public_badges: self.public_badges,
             checks: self.checks,
             trust: self.trust.clone(),
+            first_name: context.state.find_repo(&self.name).and_then(|(_, known)| known.first_name.0.clone()).into(),
         };
         context.put_repo(self.id, repo, self.expected_version, *self.renamed)
     }
@@ -195,6 +196,7 @@ impl ApplyContext<'_> {
         if existing.is_none() && self.state.is_counted(target) {
             self.state.recount_scopes();
         }
+        self.retry_with_new_credentials(target);
         Ok(Reply::Repo { id: target, existed: existing.is_some() })
     }
 
@@ -228,6 +230,9 @@ impl ApplyContext<'_> {
         self.forget_environments(id);
         self.forget_workflow_run_numbers(id);
         self.forget_results(id);
+        self.forget_contacts(id);
+        self.forget_rules(id);
+        self.unlink_repo(id);
         self.remove_caches(id, "", "")
     }
 }

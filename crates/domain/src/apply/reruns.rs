@@ -36,6 +36,29 @@ impl ApplyCommand for Rerun {
     }
 }
 
+/// Reruns a run because somebody pressed the button of its check in the forge. The forge shows the button only
+/// to people who may push.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunFromForge {
+    pub rerun: Rerun,
+    /// None runs all jobs again.
+    pub scope: Option<RerunScope>,
+}
+
+impl ApplyCommand for RerunFromForge {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        // The node that received the webhook has verified its signature.
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Rerun { id, of, sender, key } = &self.rerun;
+        context.rerun_once(*id, *of, self.scope, sender, key)
+    }
+}
+
 impl ClusterState {
     /// Returns the run's record. Fails if the run is unfinished, has no jobs, or belongs to a removed
     /// repository.

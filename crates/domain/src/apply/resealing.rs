@@ -1,9 +1,11 @@
 //! Seals secrets again with another key.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
-use crate::{Authority, CloneCredential, Reply, Repo, RepoId, Sealed};
+use crate::{Authority, CloneCredential, NotificationTarget, Reply, Repo, RepoId, Sealed};
 
 /// Replaces a sealed secret of a repository with the same secret under another key. Changes nothing if the
 /// secret was changed or removed meanwhile.
@@ -44,6 +46,43 @@ impl ApplyCommand for Reseal {
             .map(|(id, _)| id.clone());
         if let Some(id) = of_environment {
             state.environment_secrets.insert(id, self.new.clone());
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Like [`Reseal`], for a secret of a notification rule, connection, person or name prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResealShared {
+    pub old: Sealed,
+    pub new: Sealed,
+}
+
+impl ApplyCommand for ResealShared {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let (Self { old, new }, before, state) = (self, context.state.clone(), &mut *context.state);
+        for (name, record) in before.rules.iter() {
+            if matches!(&record.rule.target, NotificationTarget::Webhook { url, secret, .. } if url == old || secret == old) {
+                state.rules.update(name, |record| {
+                    if let NotificationTarget::Webhook { url, secret, .. } = &mut record.rule.target {
+                        let sealed = if url == old { url } else { secret };
+                        sealed.clone_from(new);
+                    }
+                });
+            }
+        }
+        for (name, _) in before.connections.iter().filter(|(_, one)| one.settings.secrets == *old) {
+            state.connections.update(name, |one| Arc::make_mut(&mut one.settings).secrets = new.clone());
+        }
+        for (id, _) in before.people.iter().filter(|(_, person)| person.credentials == *old) {
+            state.people.update(id, |person| person.credentials = new.clone());
+        }
+        for (key, _) in before.prefix_secrets.iter().filter(|(_, secret)| secret.value == *old) {
+            state.prefix_secrets.update(key, |secret| secret.value = new.clone());
         }
         Ok(Reply::Done)
     }

@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
+use crate::permissions::principals_of;
 use crate::{
-    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Reply,
+    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Principal, Refusal, Reply,
     RepoId, Review, Right, Run, RunId, Subject, TokenId, shared_str,
 };
 
@@ -31,9 +32,8 @@ impl ApplyCommand for ReviewJob {
         if sender.is_empty() {
             return Err(invalid("sender", "is empty"));
         }
-        if approve && context.state.is_forbidden_self_review(id, context.token) {
-            let state = "for an environment that wants somebody else than whoever asked for its run";
-            return Err(wrong_state(format!("job {id}"), state, "approving it with the same token"));
+        if let Some(token) = context.token {
+            context.state.check_reviewer(id, token, approve)?;
         }
         if approve {
             context.ask_for_review(id);
@@ -127,12 +127,37 @@ impl ClusterState {
         job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))
     }
 
-    /// Returns whether the reviewer's API token also requested the run, and the environment forbids
-    /// self-review.
-    fn is_forbidden_self_review(&self, id: JobId, by: Option<TokenId>) -> bool {
-        let environment = || self.environment_of(self.jobs.get(&id)?, self.runs.get(&id.run)?);
-        by.is_some()
-            && self.askers.get(&id.run).copied() == by
-            && environment().is_some_and(|environment| *environment.prevent_self_review)
+    /// Checks that the token's holder is one of the environment's reviewers, and does not approve their own run
+    /// if the environment forbids that.
+    pub fn check_reviewer(&self, id: JobId, by: TokenId, approve: bool) -> Result<(), Refusal> {
+        let Some((job, run)) = self.jobs.get(&id).zip(self.runs.get(&id.run)) else { return Ok(()) };
+        let Some(environment) = self.environment_of(job, run) else { return Ok(()) };
+        let person = self.person_of_token(by);
+        let is_listed = |one: Principal| environment.reviewers.contains(&one);
+        let is_reviewer = match person {
+            Some((id, person)) => principals_of(id, person).any(is_listed),
+            None => is_listed(Principal::Token(by)),
+        };
+        if !environment.reviewers.is_empty() && !is_reviewer {
+            let names: Vec<_> = environment.reviewers.iter().map(|one| self.principal_name(one)).collect();
+            let state = format!("for an environment with the reviewers {}", names.join(", "));
+            return Err(wrong_state(format!("job {id}"), state, "a review by anybody else"));
+        }
+        if approve && *environment.prevent_self_review && self.has_started_run(by, id.run, run) {
+            let state = "for an environment that wants somebody else than whoever asked for its run";
+            let wanted = if person.is_some() { "approving it yourself" } else { "approving it with the same token" };
+            return Err(wrong_state(format!("job {id}"), state, wanted));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the token, or its person, pushed, dispatched or reran the run. A webhook names the pusher
+    /// only by name.
+    fn has_started_run(&self, token: TokenId, id: RunId, run: &Run) -> bool {
+        let asker = self.askers.get(&id).copied();
+        let Some((person, record)) = self.person_of_token(token) else { return asker == Some(token) };
+        let mut senders = [Some(run.event.sender.as_str()), run.rerun_by.as_deref()].into_iter().flatten();
+        senders.any(|sender| sender.eq_ignore_ascii_case(&record.profile.name))
+            || asker.and_then(|asker| self.tokens.get(&asker)?.person()) == Some(person)
     }
 }

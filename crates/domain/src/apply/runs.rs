@@ -213,6 +213,7 @@ impl ClusterState {
             image: new.image.clone(),
             resources,
             sizing: sizing.into(),
+            closed_pools: self.policy().closed_pools(repo.map(|repo| &repo.name)).into(),
             needs: shared_list(&new.needs),
         };
         let before = new.needs.len() as u16 + u16::from(new.group.is_some());

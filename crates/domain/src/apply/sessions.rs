@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
-use crate::{Authority, Digest, Reply, Right, Session, Subject, Timestamp, TokenId};
+use crate::{Authority, Digest, Reply, Right, Session, Subject, Timestamp, Token, TokenId};
 
 /// Creates a browser session or a sign-in link for the requesting token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct OpenSession {
 
 impl ApplyCommand for OpenSession {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Read, Subject::OwnSessions)
+        Authority::Person(Right::Read, Subject::Own)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -36,12 +36,12 @@ impl ApplyCommand for OpenSession {
             let parent = context.own_session(from).ok_or_else(|| not_found("session of token", token))?;
             (family, expires_at) = (parent.family, parent.expires_at);
             if parent.link_until.is_some() {
-                context.state.sessions.remove(from);
+                context.state.remove_session(from);
             }
         }
         context.evict_sessions(token);
         let (pad, link_until) = (self.pad.as_slice().into(), self.link_until);
-        context.state.sessions.insert(self.key, Session { token, pad, family, expires_at, link_until });
+        context.state.insert_session(self.key, Session { token, pad, family, expires_at, link_until });
         Ok(Reply::Done)
     }
 }
@@ -54,12 +54,16 @@ pub struct CloseSession {
 
 impl ApplyCommand for CloseSession {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Read, Subject::OwnSessions)
+        Authority::Person(Right::Read, Subject::Own)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        if let Some(family) = context.own_session(&self.key).map(|session| session.family) {
-            context.end_sessions(|session| session.family == family);
+        let Some(&Session { token, family, .. }) = context.own_session(&self.key) else {
+            return Ok(Reply::Done);
+        };
+        context.end_sessions(token, |session| session.family == family);
+        if context.state.tokens.get(&token).is_some_and(Token::is_sign_in) {
+            context.state.remove_token(token);
         }
         Ok(Reply::Done)
     }
@@ -71,20 +75,30 @@ impl ApplyContext<'_> {
         (Some(session.token) == self.token && session.is_valid(self.state.now)).then_some(session)
     }
 
-    fn end_sessions(&mut self, ends: impl Fn(&Session) -> bool) {
-        for (key, _) in self.state.sessions.clone().iter().filter(|(_, session)| ends(session)) {
-            self.state.sessions.remove(key);
+    fn end_sessions(&mut self, token: TokenId, ends: impl Fn(&Session) -> bool) {
+        let ended = self.state.sessions_of(token).filter(|(_, session)| ends(session));
+        for key in Vec::from_iter(ended.map(|(key, _)| key)) {
+            self.state.remove_session(&key);
         }
     }
 
-    /// Removes expired sessions. If the token is at its limit, also removes its oldest link or session.
+    /// Removes the token's expired sessions. If the token is at its limit, also removes its oldest link or
+    /// session.
     fn evict_sessions(&mut self, token: TokenId) {
-        let (now, tokens) = (self.state.now, self.state.tokens.clone());
-        self.end_sessions(|session| !session.is_valid(now) || !tokens.contains(&session.token));
-        let own = || self.state.sessions.iter().filter(|(_, session)| session.token == token);
+        let now = self.state.now;
+        self.end_sessions(token, |session| !session.is_valid(now));
+        // Release 0.2 removes those of all tokens here, and all nodes must reach the same state.
+        if !self.has_release_0_3() {
+            for (key, session) in self.state.sessions.clone().iter() {
+                if !session.is_valid(now) || !self.state.tokens.contains(&session.token) {
+                    self.state.remove_session(key);
+                }
+            }
+        }
+        let own = || self.state.sessions_of(token);
         let oldest = own().min_by_key(|(_, session)| (session.link_until.is_none(), session.expires_at));
-        if let Some((&key, _)) = oldest.filter(|_| own().count() >= MAX_SESSIONS_PER_TOKEN) {
-            self.state.sessions.remove(&key);
+        if let Some((key, _)) = oldest.filter(|_| own().count() >= MAX_SESSIONS_PER_TOKEN) {
+            self.state.remove_session(&key);
         }
     }
 }

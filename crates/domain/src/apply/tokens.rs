@@ -35,18 +35,11 @@ impl ApplyCommand for CreateToken {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { id, name, hash, right, expires_at, grant } = self.clone();
-        if let Some(grant) = &*grant {
-            grant.check().map_err(|why| invalid("repos", why))?;
-        }
-        let token = Token { name, hash, right, created_at: context.state.now, expires_at, grant };
-        if token.name.is_empty() || token.name.len() > MAX_TOKEN_NAME_BYTES {
-            return Err(invalid("name", format!("1 to {MAX_TOKEN_NAME_BYTES} bytes are allowed")));
-        }
-        if context.state.tokens.contains(&id) {
-            return Err(Refusal::AlreadyDone { what: format!("making the token {id}") });
-        }
+        let (created_at, owner) = (context.state.now, None.into());
+        let token = Token { name, hash, right, created_at, expires_at, grant, owner };
+        context.check_new_token(id, &token)?;
         context.forget_expired_tokens();
-        let count = context.state.tokens.len();
+        let count = context.state.tokens_of(None).count();
         if count >= MAX_TOKENS {
             return Err(invalid(
                 "tokens",
@@ -83,7 +76,7 @@ impl ApplyCommand for RevokeToken {
             token.right == Right::Admin && token.expires_at.is_none() && token.grant.is_none()
         };
         let token = context.state.tokens.get(&id).ok_or_else(|| not_found("token", id))?;
-        if lasting(token) && context.state.tokens.iter().filter(|(_, token)| lasting(token)).count() == 1 {
+        if lasting(token) && context.state.tokens_of(None).filter(|(_, token)| lasting(token)).count() == 1 {
             return Err(wrong_state(format!("token {id}"), "the last admin token", "revoking it"));
         }
         context.state.remove_token(id);
@@ -92,16 +85,24 @@ impl ApplyCommand for RevokeToken {
 }
 
 impl ApplyContext<'_> {
+    pub(super) fn check_new_token(&self, id: TokenId, token: &Token) -> Result<(), Refusal> {
+        if let Some(grant) = &*token.grant {
+            grant.check().map_err(|why| invalid("repos", why))?;
+        }
+        if token.name.is_empty() || token.name.len() > MAX_TOKEN_NAME_BYTES {
+            return Err(invalid("name", format!("1 to {MAX_TOKEN_NAME_BYTES} bytes are allowed")));
+        }
+        if self.state.tokens.contains(&id) {
+            return Err(Refusal::AlreadyDone { what: format!("making the token {id}") });
+        }
+        Ok(())
+    }
+
     /// Removes tokens that expired more than a day ago. Until then they are shown, so that people can see why
     /// a token is refused.
-    fn forget_expired_tokens(&mut self) {
-        let now = self.state.now;
-        let is_old = |token: &Token| {
-            token.expires_at.is_some_and(|at| now.millis_since(at) > EXPIRED_TOKEN_RETENTION_MILLIS)
-        };
-        let old: Vec<_> =
-            self.state.tokens.iter().filter(|(_, token)| is_old(token)).map(|(id, _)| *id).collect();
-        for id in old {
+    pub(super) fn forget_expired_tokens(&mut self) {
+        let day_ago = Timestamp(self.state.now.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MILLIS));
+        for id in Vec::from_iter(self.state.tokens_expired_before(day_ago)) {
             self.state.remove_token(id);
         }
     }

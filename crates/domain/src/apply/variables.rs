@@ -55,7 +55,7 @@ impl ApplyCommand for RemoveVariable {
 }
 
 /// Checks a variable's name and size, and the total limits given the `known` variables. `owner` is
-/// "repository" or "environment", for the error message.
+/// "repository", "environment" or "prefix", for the error message.
 pub(super) fn check<'a>(
     name: &str,
     value: &str,

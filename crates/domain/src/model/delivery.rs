@@ -58,6 +58,10 @@ pub struct Delivery {
     pub by: SinceFormat<2, Option<TokenId>>,
 }
 
+/// The `only_path` of a delivery that reads the triggers of the default branch and starts no run. No workflow
+/// has this path.
+pub const ONLY_TRIGGERS: &str = "(triggers)";
+
 /// What a stored delivery key or idempotency key points to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyTarget {

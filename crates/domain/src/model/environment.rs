@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{SinceFormat, Timestamp};
+use crate::{Principal, SinceFormat, Timestamp};
 
 /// A repository's deployment environment. Jobs may also name an unregistered environment, which has no rules.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -15,12 +15,14 @@ pub struct Environment {
     pub approval: bool,
     /// When the environment was registered or last changed.
     pub changed_at: Timestamp,
-    /// If true, the token that requested a run cannot approve that run's jobs.
+    /// If true, whoever pushed, dispatched or reran a run cannot approve its jobs.
     pub prevent_self_review: SinceFormat<2, bool>,
     /// Patterns of the refs whose runs may use the environment. Empty allows all refs.
     pub refs: SinceFormat<3, Vec<String>>,
     /// How long a job for this environment is held after it becomes ready.
     pub wait_seconds: SinceFormat<3, u32>,
+    /// Who may approve and reject jobs. Empty allows everybody with the right `submit`.
+    pub reviewers: SinceFormat<3, Vec<Principal>>,
 }
 
 /// A job's review for its environment.

@@ -115,6 +115,8 @@ split_record! {
     /// See [`crate::NewJob::image`].
     shared image: SinceFormat<2, Option<Arc<str>>>,
     shared sizing: SinceFormat<3, Sizing>,
+    /// The pools that do not serve the job's repository.
+    shared closed_pools: SinceFormat<3, Option<Arc<[String]>>>,
 }
 
 impl JobDefinition {

@@ -34,6 +34,23 @@ pub enum NotificationTarget {
     },
 }
 
+/// The names of the rules that belong to a repository begin with this character. No other rule's name does, and
+/// it sorts after all of them.
+const REPO_RULE_MARK: char = '~';
+
+/// Returns the stored name of a rule that belongs to a repository.
+#[must_use]
+pub fn repo_rule_name(repo: RepoId, name: &str) -> Arc<str> {
+    format!("{REPO_RULE_MARK}{repo}/{name}").into()
+}
+
+/// Splits a rule's stored name into the repository that it belongs to, if any, and the name that people gave it.
+#[must_use]
+pub fn split_rule_name(stored: &str) -> (Option<RepoId>, &str) {
+    let parts = stored.strip_prefix(REPO_RULE_MARK).and_then(|rest| rest.split_once('/'));
+    parts.and_then(|(repo, name)| Some((Some(repo.parse().ok()?), name))).unwrap_or((None, stored))
+}
+
 /// A rule with its delivery statistics.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RuleRecord {

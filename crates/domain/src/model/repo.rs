@@ -31,6 +31,16 @@ pub struct Repo {
     pub public_badges: SinceFormat<2, bool>,
     pub checks: SinceFormat<3, CheckSettings>,
     pub trust: SinceFormat<3, TrustSettings>,
+    /// The name under which the repository was registered, if it has been renamed since.
+    pub first_name: SinceFormat<3, Option<RepoName>>,
+}
+
+impl Repo {
+    /// Returns the name that the repository's secrets are sealed for. It does not change with a rename.
+    #[must_use]
+    pub fn sealing_name(&self) -> &str {
+        self.first_name.as_ref().unwrap_or(&self.name).as_str()
+    }
 }
 
 /// What pull requests build, and which commit statuses the forge gets.
@@ -42,6 +52,11 @@ pub struct CheckSettings {
     pub shares_status_names: bool,
     /// If true, each job gets its own commit status in addition to the run's status.
     pub has_job_statuses: bool,
+}
+
+impl CheckSettings {
+    /// The settings of a new repository.
+    pub const RECOMMENDED: Self = Self { builds_merge: true, shares_status_names: true, has_job_statuses: false };
 }
 
 impl std::fmt::Debug for Repo {

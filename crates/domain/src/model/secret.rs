@@ -63,3 +63,10 @@ pub struct SecretLimits {
     /// Workflow files, by path or by file name.
     pub workflows: Vec<String>,
 }
+
+/// A secret of all repositories whose names begin with a prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PrefixSecret {
+    pub value: Sealed,
+    pub limits: SecretLimits,
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, Grant, SinceFormat, Timestamp, TokenId};
+use crate::{Fence, Grant, PersonId, SinceFormat, Timestamp, TokenId};
 
 /// What an API token may do. Each right includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -42,6 +42,27 @@ pub struct Token {
     pub expires_at: Option<Timestamp>,
     /// None if the right applies to the whole cluster.
     pub grant: SinceFormat<3, Option<Arc<Grant>>>,
+    /// None for a service token. A person's token never allows more than the person's roles.
+    pub owner: SinceFormat<3, Option<TokenOwner>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenOwner {
+    pub person: PersonId,
+    /// True if a sign-in created the token for a browser. Its secret is never shown.
+    pub is_sign_in: bool,
+}
+
+impl Token {
+    #[must_use]
+    pub fn person(&self) -> Option<PersonId> {
+        self.owner.map(|owner| owner.person)
+    }
+
+    #[must_use]
+    pub fn is_sign_in(&self) -> bool {
+        self.owner.is_some_and(|owner| owner.is_sign_in)
+    }
 }
 
 /// A browser session that was opened with an API token, or a one-time sign-in link.

@@ -13,7 +13,7 @@ use crate::{JobDefinition, Labels, Requirements};
 const MAX_UNUSED_SHAPES: usize = 256;
 
 pub(super) type ShapeId = usize;
-type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
+type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>, Option<Arc<[String]>>);
 
 #[derive(Default)]
 pub(super) struct Shapes {
@@ -49,6 +49,7 @@ impl Shapes {
             job.sizing.has_fair_memory,
             job.labels.clone(),
             job.requirements.0.clone(),
+            job.closed_pools.0.clone(),
         );
         let id = *self.ids.entry(key).or_insert_with(|| match self.vacant.pop() {
             Some(id) => {

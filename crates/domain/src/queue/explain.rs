@@ -125,6 +125,7 @@ impl<'a> WaitExplainer<'a> {
             Mismatch::Label(_) => WaitReason::NoLabels { wanted: job.labels.clone() },
             Mismatch::Expression(expression) => WaitReason::NoMatch { expression: expression.to_string() },
             Mismatch::Taint(taint) => WaitReason::Tainted { taint: taint.to_owned() },
+            Mismatch::Pool(pool) => WaitReason::ClosedPool { pool: pool.to_owned() },
             Mismatch::TooSmall(Shortage::Cpu | Shortage::Memory) => {
                 WaitReason::TooLarge { wanted: job.resources }
             }

@@ -16,6 +16,8 @@ pub enum Mismatch<'a> {
     Label(&'a str),
     Expression(&'a Expression),
     Taint(&'a str),
+    /// The node's pool does not serve the job's repository.
+    Pool(&'a str),
     /// The node would lack this resource even if it were idle.
     TooSmall(Shortage<'a>),
     Draining,
@@ -33,6 +35,7 @@ impl Mismatch<'_> {
             Self::Label(_) => "label",
             Self::Expression(_) => "expression",
             Self::Taint(_) => "taint",
+            Self::Pool(_) => "pool",
             Self::TooSmall(_) => "too_small",
             Self::Draining => "draining",
             Self::Full(_) => "full",
@@ -49,6 +52,7 @@ impl fmt::Display for Mismatch<'_> {
             Self::Label(label) => write!(f, "it has no label {label:?}"),
             Self::Expression(expression) => write!(f, "it does not match `{expression}`"),
             Self::Taint(taint) => write!(f, "the job does not tolerate its taint {taint:?}"),
+            Self::Pool(pool) => write!(f, "its pool {pool} serves only other repositories"),
             Self::TooSmall(shortage) => write!(f, "it does not have enough {shortage}, even when idle"),
             Self::Draining => f.write_str("it drains"),
             Self::Full(shortage) => write!(f, "it is full: not enough free {shortage}"),
@@ -113,13 +117,14 @@ impl NodeProfile {
 
     /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
     pub(crate) fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
-        let more = job.requirements();
+        let (more, pool) = (job.requirements(), &self.traits.pool);
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
         let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);
         (self.lost.then_some(Mismatch::Lost))
             .or_else(|| self.labels.missing(&job.labels).next().map(Mismatch::Label))
             .or_else(|| more.require.as_ref().filter(|it| !self.matches(it)).map(Mismatch::Expression))
             .or_else(|| taint().map(Mismatch::Taint))
+            .or_else(|| job.closed_pools.as_ref()?.contains(pool).then_some(Mismatch::Pool(pool)))
             .or_else(|| shortage().map(Mismatch::TooSmall))
             .or(self.drains.then_some(Mismatch::Draining))
             // Release 0.1 reports a node with zero slots as full, not as too small.

@@ -17,6 +17,8 @@ pub enum WaitReason {
     NoMatch { expression: String },
     /// Every matching node has a taint that the job does not tolerate. `taint` is an example.
     Tainted { taint: String },
+    /// Every matching node is in a pool that does not serve the job's repository. `pool` is an example.
+    ClosedPool { pool: String },
     /// No matching node has enough CPUs and memory, even when idle.
     TooLarge { wanted: Resources },
     /// No matching node has enough disk space or devices, even when idle.
@@ -42,6 +44,7 @@ impl WaitReason {
             Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
             Self::NoMatch { .. } => "expression",
             Self::Tainted { .. } => "taint",
+            Self::ClosedPool { .. } => "pool",
             Self::TooLarge { .. } | Self::Lacking { .. } => "too_large",
             Self::Draining => "draining",
             Self::Limit { .. } => "limit",
@@ -69,6 +72,9 @@ impl fmt::Display for WaitReason {
             Self::NoMatch { expression } => write!(f, "no live node with the labels matches `{expression}`"),
             Self::Tainted { taint } => {
                 write!(f, "all matching nodes have a taint that it does not tolerate, such as {taint:?}")
+            }
+            Self::ClosedPool { pool } => {
+                write!(f, "all matching nodes are in pools that serve only other repositories, such as {pool}")
             }
             Self::TooLarge { wanted } => {
                 let (cpu, memory) = (wanted.cpu_millis, wanted.memory_mib);

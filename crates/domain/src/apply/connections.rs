@@ -1,0 +1,159 @@
+//! Adds, changes and removes the connections to forges and identity providers.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
+use crate::limits::{MAX_CONNECTIONS, MAX_NAME_BYTES, MAX_SEALED_BYTES, check_list};
+use crate::{
+    Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal, Reply, Right,
+    Subject,
+};
+
+/// Adds a connection, or changes the one with this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutConnection {
+    pub name: Arc<str>,
+    pub settings: Arc<ConnectionSettings>,
+    /// The version from which unchanged settings were copied. None for a new connection.
+    pub expected_version: Option<Fence>,
+}
+
+impl ApplyCommand for PutConnection {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Cluster)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        check_connection_name(&self.name)?;
+        self.settings.check()?;
+        let known = context.state.connections.get(&self.name);
+        if known.map(|known| known.version) != self.expected_version {
+            return Err(wrong_state(format!("connection {}", self.name), "changed meanwhile", "this; ask again"));
+        }
+        if let Some(known) = known {
+            known.settings.check_same_server(&self.settings)?;
+        } else if context.state.connections.len() >= MAX_CONNECTIONS {
+            return Err(invalid("name", format!("there are {MAX_CONNECTIONS} connections, which is the limit")));
+        }
+        let connection = Connection {
+            settings: Arc::clone(&self.settings),
+            version: context.fence,
+            repos_version: known.map_or(context.fence, |known| known.repos_version),
+            problem: None,
+        };
+        context.state.connections.insert(Arc::clone(&self.name), connection);
+        Ok(Reply::Done)
+    }
+}
+
+/// Checks a connection's name, which appears in URLs and before the names of its people.
+pub fn check_connection_name(name: &str) -> Result<(), Refusal> {
+    let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+    let is_reserved = ["group", "token", "node", "connection", "new"].contains(&name);
+    if name.len() <= 30 && is_plain && name.starts_with(|c: char| c.is_ascii_lowercase()) && !is_reserved {
+        return Ok(());
+    }
+    let why = "expected 1 to 30 characters of a-z 0-9 -, the first a letter, and not group, token, node, \
+               connection or new";
+    Err(invalid("name", why))
+}
+
+impl ConnectionSettings {
+    /// Checks everything that does not need the server.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let is_bad = |text: &String| text.len() > MAX_NAME_BYTES || text.contains(char::is_control);
+        for (field, list) in [("groups", &self.groups), ("enable_all", &self.enable_all), ("scopes", &self.scopes)] {
+            check_list(list).map_err(|why| invalid(field, why))?;
+            if list.iter().any(|entry| entry.is_empty() || is_bad(entry)) {
+                return Err(invalid(field, format!("expected 1 to {MAX_NAME_BYTES} bytes in each entry")));
+            }
+        }
+        let texts = [("url", &self.url), ("api_url", &self.api_url), ("client_id", &self.client_id)];
+        let more = [("groups_claim", &self.groups_claim), ("app_url", &self.app_url)];
+        if let Some((field, _)) = texts.into_iter().chain(more).find(|(_, text)| is_bad(text)) {
+            return Err(invalid(field, format!("expected one line of at most {MAX_NAME_BYTES} bytes")));
+        }
+        if self.groups.is_empty() {
+            return Err(invalid("groups", "name at least one organisation or group whose members may sign in"));
+        }
+        if self.kind == ConnectionKind::Oidc && !self.enable_all.is_empty() {
+            return Err(invalid("enable_all", "an identity provider has no repositories"));
+        }
+        if self.secrets.0.len() > MAX_SEALED_BYTES {
+            return Err(invalid("token", format!("the secrets have more than {MAX_SEALED_BYTES} bytes")));
+        }
+        Ok(())
+    }
+
+    /// Refuses another server, because the ids of people and repositories would mean others there, and it would
+    /// get the stored tokens.
+    pub fn check_same_server(&self, new: &Self) -> Result<(), Refusal> {
+        if (self.kind, &self.url, &self.api_url) == (new.kind, &new.url, &new.api_url) {
+            return Ok(());
+        }
+        Err(invalid("url", "a connection keeps its kind and addresses; remove it and add it again"))
+    }
+}
+
+/// Removes a connection with its people. Its repositories stay, but lose its credentials.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveConnection {
+    pub name: Arc<str>,
+}
+
+impl ApplyCommand for RemoveConnection {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Cluster)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let name = &self.name;
+        context.state.connections.remove(name).ok_or_else(|| not_found("connection", name))?;
+        let before = context.state.clone();
+        for (id, _) in before.people.iter().filter(|(_, person)| person.connection == *name) {
+            context.remove_person(*id);
+        }
+        for (key, _) in before.roles.iter() {
+            if matches!(&key.0, Principal::Group { connection, .. } if connection == name) {
+                context.state.roles.remove(key);
+            }
+        }
+        for (key, repo) in before.linked_repos.range((Arc::clone(name), 0)..=(Arc::clone(name), u64::MAX)) {
+            context.state.linked_repos.remove(key);
+            if let Some(repo) = repo {
+                context.state.repo_links.remove(repo);
+                context.state.public_repos.remove(repo);
+                context.state.repos.update(repo, |repo| repo.access = ForgeAccess::default());
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records the result of the leader's check of a connection.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportConnection {
+    pub name: Arc<str>,
+    /// The version that was checked. The report is ignored if the settings have changed since.
+    pub version: Fence,
+    pub problem: Option<String>,
+}
+
+impl ApplyCommand for ReportConnection {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let now = context.state.now;
+        context.state.connections.update(&self.name, |connection| {
+            if connection.version == self.version {
+                let since = connection.problem.as_ref().map_or(now, |(since, _)| *since);
+                connection.problem = self.problem.as_deref().map(|why| (since, truncate_reason(why)));
+            }
+        });
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,255 @@
+//! Enables and disables the repositories of a connection, and keeps them in line with the forge.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, PutRepo, invalid, is_same_source, not_found, wrong_state};
+use crate::{
+    Authority, CheckSettings, ClusterState, Fence, ForgeAccess, PersonId, Refusal, Reply, RepoId, RepoLink, RepoName,
+    Right, Sealed, Subject, Timestamp, TrustSettings,
+};
+
+/// What the forge says about a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgeFacts {
+    pub id: u64,
+    pub owner_id: u64,
+    pub name: RepoName,
+    pub clone_url: String,
+    pub is_public: bool,
+}
+
+/// Registers a repository of a connection with the default settings. A repository that was registered by hand
+/// under the same name and source keeps its settings and secrets.
+///
+/// The node that proposes it has asked the forge whether the person administers the repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnableRepo {
+    /// Used only if the repository is new.
+    pub id: RepoId,
+    pub connection: Arc<str>,
+    pub facts: ForgeFacts,
+    pub webhook_secret: Sealed,
+    pub access: ForgeAccess,
+    /// The version of the repository for which the secrets were sealed. None if it is new.
+    pub expected_version: Option<Fence>,
+}
+
+impl ApplyCommand for EnableRepo {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Own)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { connection, facts, .. } = self;
+        let person = if context.is_by_administrator() { None } else { Some(self.check_person(context)?) };
+        let known = context.state.repo_to_enable(connection, facts)?;
+        if known.and_then(|id| context.state.repos.get(&id)).map(|repo| repo.version) != self.expected_version {
+            return Err(wrong_state(format!("repository {}", facts.name), "changed meanwhile", "this; ask again"));
+        }
+        let key = (Arc::clone(connection), facts.id);
+        if context.token.is_none() && context.state.linked_repos.get(&key) == Some(&None) {
+            return Err(wrong_state(format!("repository {}", facts.name), "disabled", "enabling it by a rule"));
+        }
+        let id = known.unwrap_or(self.id);
+        if known.is_none() {
+            self.registration().apply(context)?;
+        }
+        let (now, fence) = (context.state.now, context.fence);
+        let pushes_checked_until = context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
+        let (forge_id, is_public) = (facts.id, facts.is_public);
+        let link = RepoLink { connection: Arc::clone(connection), forge_id, is_public, pushes_checked_until };
+        context.state.repo_links.insert(id, link);
+        context.state.linked_repos.insert(key, Some(id));
+        context.state.repos.update(&id, |repo| (repo.webhook_secret, repo.version) = (self.webhook_secret.clone(), fence));
+        context.follow_forge(id, facts);
+        context.replace_access(id, &self.access);
+        context.state.connections.update(connection, |connection| connection.repos_version = fence);
+        if let Some(person) = person {
+            context.make_maintainer(person, id);
+        }
+        Ok(Reply::Repo { id, existed: known.is_some() })
+    }
+}
+
+impl EnableRepo {
+    fn check_person(&self, context: &ApplyContext<'_>) -> Result<PersonId, Refusal> {
+        let (id, token) = context.asking_person()?;
+        let is_of_connection = context.state.people.get(&id).is_some_and(|person| person.connection == self.connection);
+        let connection = context.state.connections.get(&self.connection).filter(|_| is_of_connection);
+        let is_listed = connection.is_some_and(|one| one.settings.lists_owner_of(self.facts.name.as_str()));
+        if !is_listed || token.grant.is_some() {
+            return Err(invalid("repository", "only an administrator can enable it"));
+        }
+        Ok(id)
+    }
+
+    fn registration(&self) -> PutRepo {
+        let ForgeFacts { name, clone_url, .. } = self.facts.clone();
+        PutRepo {
+            access: self.access.clone(),
+            approve_forks: true,
+            checks: CheckSettings::RECOMMENDED.into(),
+            trust: TrustSettings::strict().into(),
+            ..PutRepo::new(self.id, name, clone_url, self.webhook_secret.clone())
+        }
+    }
+}
+
+impl ClusterState {
+    /// Returns the registered repository that enabling would change, or None if it would add one. Fails if the
+    /// name belongs to a different repository.
+    pub fn repo_to_enable(&self, connection: &Arc<str>, facts: &ForgeFacts) -> Result<Option<RepoId>, Refusal> {
+        if !self.connections.contains(connection) {
+            return Err(not_found("connection", connection));
+        }
+        let linked = self.linked_repo(connection, facts.id);
+        let Some((id, repo)) = self.find_repo(&facts.name) else { return Ok(linked) };
+        let is_registered_by_hand = linked.is_none()
+            && !self.repo_links.contains(&id)
+            && is_same_source(&repo.clone_url, &facts.clone_url)
+            && repo.trust.forge_id.is_none_or(|known| known == facts.id);
+        if linked == Some(id) || is_registered_by_hand { Ok(Some(id)) } else { Err(name_taken(&facts.name)) }
+    }
+
+    #[must_use]
+    pub fn linked_repo(&self, connection: &Arc<str>, forge_id: u64) -> Option<RepoId> {
+        *self.linked_repos.get(&(Arc::clone(connection), forge_id))?
+    }
+
+    /// Returns the enabled repositories of a connection, each with the forge's id.
+    pub fn repos_of_connection(&self, name: &Arc<str>) -> impl Iterator<Item = (u64, RepoId)> {
+        let all = self.linked_repos.range((Arc::clone(name), 0)..=(Arc::clone(name), u64::MAX));
+        all.filter_map(|((_, forge_id), repo)| Some((*forge_id, (*repo)?)))
+    }
+}
+
+fn name_taken(name: &RepoName) -> Refusal {
+    let owner = "a different repository; an administrator must remove that one first".to_owned();
+    Refusal::NameTaken { what: "name".to_owned(), name: name.to_string(), owner }
+}
+
+/// Removes a repository that was enabled through a connection. Its runs stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DisableRepo {
+    pub repo: RepoId,
+}
+
+impl ApplyCommand for DisableRepo {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.repo_links.contains(&self.repo) {
+            return Err(wrong_state("the repository", "registered by an administrator", "disabling it"));
+        }
+        context.remove_repo(self.repo)
+    }
+}
+
+/// Brings an enabled repository up to date. Fields that are None stay as they are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateLinkedRepo {
+    pub repo: RepoId,
+    pub facts: Option<ForgeFacts>,
+    /// The connection's current token, sealed for this repository.
+    pub access: Option<ForgeAccess>,
+    pub pushes_checked_until: Option<Timestamp>,
+}
+
+impl ApplyCommand for UpdateLinkedRepo {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let link = context.state.repo_links.get(&self.repo).ok_or_else(|| not_found("repository", self.repo))?;
+        if let Some(facts) = self.facts.as_ref().filter(|facts| facts.id == link.forge_id) {
+            if context.state.repo_names.get(&facts.name).is_some_and(|other| *other != self.repo) {
+                return Err(name_taken(&facts.name));
+            }
+            context.follow_forge(self.repo, facts);
+        }
+        if let Some(access) = &self.access {
+            context.replace_access(self.repo, access);
+        }
+        if let Some(until) = self.pushes_checked_until {
+            context.state.repo_links.update(&self.repo, |link| link.pushes_checked_until = until);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Lets anyone read a repository's runs, logs and artifacts, or stops that.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetPublic {
+    pub repo: RepoId,
+    pub is_public: bool,
+}
+
+impl ApplyCommand for SetPublic {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.repos.contains(&self.repo) {
+            return Err(not_found("repository", self.repo));
+        }
+        if !self.is_public {
+            context.state.public_repos.remove(&self.repo);
+            return Ok(Reply::Done);
+        }
+        match context.state.repo_links.get(&self.repo) {
+            Some(link) if !link.is_public => Err(wrong_state("the repository", "private in its forge", "publishing its runs")),
+            None if !context.is_by_administrator() => {
+                Err(wrong_state("the repository", "registered by an administrator", "others to publish its runs"))
+            }
+            _ => {
+                context.state.public_repos.insert(self.repo, ());
+                Ok(Reply::Done)
+            }
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Adopts the forge's name, address and visibility. The name must be free.
+    fn follow_forge(&mut self, id: RepoId, facts: &ForgeFacts) {
+        let fence = self.fence;
+        self.state.repos.update(&id, |repo| {
+            (repo.clone_url, repo.version) = (facts.clone_url.clone(), fence);
+            (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
+        });
+        self.state.repo_links.update(&id, |link| link.is_public = facts.is_public);
+        if !facts.is_public {
+            self.state.public_repos.remove(&id);
+        }
+        self.rename_repo(id, &facts.name);
+    }
+
+    fn replace_access(&mut self, id: RepoId, access: &ForgeAccess) {
+        self.state.repos.update(&id, |repo| repo.access = access.clone());
+        self.retry_with_new_credentials(id);
+    }
+
+    /// Gives the role at once, so that the person does not depend on the next renewal.
+    fn make_maintainer(&mut self, person: PersonId, repo: RepoId) {
+        self.state.people.update(&person, |person| {
+            let roles = &mut Arc::make_mut(&mut person.profile).roles;
+            roles.retain(|(id, _)| *id != repo);
+            roles.insert(roles.partition_point(|(id, _)| *id < repo), (repo, Right::Admin));
+        });
+    }
+
+    pub(super) fn unlink_repo(&mut self, id: RepoId) {
+        self.state.public_repos.remove(&id);
+        if let Some(link) = self.state.repo_links.remove(&id) {
+            self.state.linked_repos.insert((link.connection, link.forge_id), None);
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Writes the audit record of a log entry. The record is part of applying the entry, so a change and its record
+//! exist together or not at all (docs/adr/0039).
+
+use std::sync::Arc;
+
+use crate::{
+    Actor, AuditRecord, Authority, ClusterState, Command, Entry, Grant, LogIndex, Principal, Release, Reply, Subject,
+    TokenId, shared_str, split_rule_name,
+};
+
+/// Long enough for the names of a job's secrets.
+const MAX_TEXT_CHARS: usize = 8000;
+
+impl ClusterState {
+    /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
+    pub(crate) fn audit_record(&self, entry: &Entry) -> Option<AuditRecord> {
+        if self.release < Release::THIRD {
+            return None;
+        }
+        let command = &*entry.command;
+        let actor = match *entry.by {
+            Some(token) => self.token_actor(token, entry),
+            None => self.other_actor(command)?,
+        };
+        let (action, target) = self.describe(command, *entry.by)?;
+        let refusal = match command {
+            Command::RecordAction(record) => record.refusal.as_deref(),
+            Command::RecordRefusedSignIn(record) => Some(record.refusal.as_str()),
+            _ => None,
+        };
+        let subject = match (command, command.authority()) {
+            (Command::RemoveRepo(remove), _) => Subject::Repo(remove.id),
+            (Command::UpdateLinkedRepo(update), _) => Subject::Repo(update.repo),
+            (Command::RerunFromForge(asked), _) => Subject::Run(asked.rerun.of),
+            (Command::RecordJobSecrets(record), _) => Subject::Run(record.attempt.job.run),
+            (_, Authority::Person(_, subject)) => subject,
+            _ => Subject::Cluster,
+        };
+        let repo = match (command, self.resolve_subject(subject)) {
+            (Command::PutRepo(put), _) => Some(put.name.clone()),
+            (Command::EnableRepo(enable), _) => Some(enable.facts.name.clone()),
+            (_, Some(Subject::Repo(id))) => self.repos.get(&id).map(|repo| repo.name.clone()),
+            _ => None,
+        };
+        let (action, target, refusal) = (shorten(action), shorten(&target), refusal.map(shorten));
+        Some(AuditRecord { at: self.now, actor, action, repo, target, refusal })
+    }
+
+    pub(crate) fn store_audit_record(&mut self, index: LogIndex, mut record: AuditRecord, reply: &Reply) {
+        match reply {
+            // The first request has its record already.
+            Reply::Run { duplicate: true, .. } | Reply::Delivery { duplicate: true, .. } => return,
+            Reply::Refused(refusal) => record.refusal = Some(shorten(&refusal.to_string())),
+            _ => {}
+        }
+        self.audit.insert(index, Arc::new(record));
+    }
+
+    fn token_actor(&self, token: TokenId, entry: &Entry) -> Actor {
+        Actor {
+            name: self.holder_name(token).unwrap_or_else(|| format!("token:{token}").into()),
+            person: self.tokens.get(&token).and_then(|token| token.person()),
+            token: Some(token),
+            address: *entry.from,
+        }
+    }
+
+    /// Returns who is behind a command that came without a token.
+    fn other_actor(&self, command: &Command) -> Option<Actor> {
+        let named = |name: String| Some(Actor { name: shorten(&name), ..Actor::default() });
+        match command {
+            Command::SignIn(sign_in) => Some(Actor {
+                name: shorten(&sign_in.profile.name),
+                person: Some(sign_in.person),
+                token: Some(sign_in.token),
+                address: sign_in.address,
+            }),
+            Command::RecordRefusedSignIn(record) => Some(Actor { address: record.address, ..Actor::default() }),
+            Command::RerunFromForge(asked) => named(asked.rerun.sender.clone()),
+            Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
+            Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
+                named(format!("connection:{}", self.repo_links.get(&update.repo)?.connection))
+            }
+            Command::RecordJobSecrets(record) => named(format!("node:{}", self.member_name(record.node)?)),
+            Command::Join(join) => named(format!("node:{}", join.name)),
+            _ => None,
+        }
+    }
+
+    /// Returns a command's action and target. Programs depend on the actions (docs/operations/audit.md).
+    fn describe<'a>(&self, command: &'a Command, by: Option<TokenId>) -> Option<(&'a str, String)> {
+        use Command as C;
+        let within = |environment: &str, name: &str| format!("{environment}/{name}");
+        let of_prefix = |prefix: &str, name: &str| format!("{name} of {prefix}*");
+        let node = |id| self.member_name(id).map_or_else(|| format!("{id}"), ToString::to_string);
+        let token = |id: TokenId| format!("{id} {}", self.tokens.get(&id).map_or("", |token| &token.name));
+        Some(match command {
+            C::SubmitRun(submit) => ("run.submit", submit.run.id.to_string()),
+            C::AcceptDelivery(accept) => ("run.dispatch", format!("{} {}", accept.id, accept.only_path)),
+            C::CancelDelivery(cancel) => ("delivery.cancel", cancel.delivery.to_string()),
+            C::CancelRun(cancel) => ("run.cancel", cancel.run.to_string()),
+            C::PauseRun(pause) => ("run.pause", pause.run.to_string()),
+            C::ResumeRun(resume) => ("run.resume", resume.run.to_string()),
+            C::ApproveRun(approve) => ("run.approve", approve.run.to_string()),
+            C::Rerun(rerun) => ("run.rerun", rerun.of.to_string()),
+            C::RerunJobs(rerun) => ("run.rerun", rerun.of.to_string()),
+            C::RerunFromForge(asked) => ("run.rerun", asked.rerun.of.to_string()),
+            C::ReviewJob(review) => (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string()),
+            C::RecordJobSecrets(record) => ("job.secrets", format!("{} {}", record.attempt, record.names.join(" "))),
+            C::PutRepo(put) => ("repo.put", format!("{} docker={}", put.clone_url, *put.docker)),
+            C::RemoveRepo(_) => ("repo.remove", String::new()),
+            C::EnableRepo(enable) => ("repo.enable", enable.connection.to_string()),
+            C::DisableRepo(_) => ("repo.disable", String::new()),
+            C::UpdateLinkedRepo(update) => ("repo.update", update.facts.as_ref()?.name.to_string()),
+            C::SetPublic(set) => (if set.is_public { "repo.publish" } else { "repo.unpublish" }, String::new()),
+            C::PutSecret(put) => ("secret.put", put.name.clone()),
+            C::PutEnvironmentSecret(put) => ("secret.put", within(&put.environment, &put.name)),
+            C::PutLimitedSecret(put) => {
+                ("secret.put", put.environment.as_ref().map_or(put.name.clone(), |of| within(of, &put.name)))
+            }
+            C::PutPrefixSecret(put) => ("secret.put", of_prefix(&put.prefix, &put.name)),
+            C::RemoveSecret(remove) => ("secret.remove", remove.name.clone()),
+            C::RemoveEnvironmentSecret(remove) => ("secret.remove", within(&remove.environment, &remove.name)),
+            C::RemovePrefixSecret(remove) => ("secret.remove", of_prefix(&remove.prefix, &remove.name)),
+            C::PutVariable(put) => ("variable.put", put.name.clone()),
+            C::PutEnvironmentVariable(put) => ("variable.put", within(&put.environment, &put.name)),
+            C::PutPrefixVariable(put) => ("variable.put", of_prefix(&put.prefix, &put.name)),
+            C::RemoveVariable(remove) => ("variable.remove", remove.name.clone()),
+            C::RemoveEnvironmentVariable(remove) => ("variable.remove", within(&remove.environment, &remove.name)),
+            C::RemovePrefixVariable(remove) => ("variable.remove", of_prefix(&remove.prefix, &remove.name)),
+            C::PutEnvironment(put) => ("environment.put", format!("{} approval={}", put.name, put.approval)),
+            C::RemoveEnvironment(remove) => ("environment.remove", remove.name.clone()),
+            C::RemoveCaches(remove) => ("cache.remove", format!("{} {}", remove.scope, remove.key_prefix)),
+            C::PutRule(put) => ("notification.put", split_rule_name(&put.name).1.to_owned()),
+            C::RemoveRule(remove) => ("notification.remove", split_rule_name(&remove.name).1.to_owned()),
+            C::CreateToken(create) | C::CreateOwnToken(crate::CreateOwnToken(create)) => {
+                let repos = create.grant.as_deref().map_or_else(String::new, describe_grant);
+                ("token.create", format!("{} {} right={} {repos}", create.id, create.name, create.right.as_str()))
+            }
+            C::CreateJoinToken(create) => ("token.create", format!("{} {} right=join", create.id, create.name)),
+            C::RevokeToken(revoke) => ("token.revoke", token(revoke.id)),
+            C::RevokeOwnToken(revoke) => ("token.revoke", token(revoke.id)),
+            C::PutRole(put) => {
+                let (role, who) = (put.role.as_str(), self.principal_name(&put.principal));
+                ("role.put", format!("{who} {role} {}", describe_grant(&put.grant)))
+            }
+            C::RemoveRole(remove) => {
+                ("role.remove", format!("{} {}", self.principal_name(&remove.principal), remove.role.as_str()))
+            }
+            C::RemovePerson(remove) => ("person.remove", self.principal_name(&Principal::Person(remove.person))),
+            C::PutConnection(put) => {
+                ("connection.put", format!("{} {} groups={}", put.name, put.settings.url, put.settings.groups.join(",")))
+            }
+            C::RemoveConnection(remove) => ("connection.remove", remove.name.to_string()),
+            C::SignIn(sign_in) => ("sign_in", sign_in.connection.to_string()),
+            C::RecordRefusedSignIn(record) => ("sign_in", record.connection.to_string()),
+            C::OpenSession(open) => {
+                let is_of_sign_in = by.and_then(|id| self.tokens.get(&id)).is_some_and(|token| token.is_sign_in());
+                match (open.link_until, open.from) {
+                    // A retry, the second half of a person's sign-in, and a page's link for a failover.
+                    _ if self.sessions.contains(&open.key) => return None,
+                    (None, None) if is_of_sign_in => return None,
+                    (Some(_), Some(_)) => return None,
+                    (Some(_), None) => ("sign_in_link.create", String::new()),
+                    (None, _) => ("sign_in", String::new()),
+                }
+            }
+            C::CloseSession(_) => ("sign_out", String::new()),
+            C::SetDrain(set) => (if set.drain { "node.drain" } else { "node.undrain" }, node(set.node)),
+            C::Join(join) => ("node.join", join.cluster_addr.clone()),
+            C::RemoveMember(remove) => ("node.remove", remove.name.to_string()),
+            C::PutPolicy(_) => ("policy.put", String::new()),
+            C::ForgetLostOutput(_) => ("storage.forget_lost", String::new()),
+            C::RecordAction(record) => (&record.action, record.target.clone()),
+            // A new command gets a record even if nobody has described it here.
+            other => (other.name(), String::new()),
+        })
+    }
+}
+
+fn describe_grant(grant: &Grant) -> String {
+    let names = grant.repos.iter().map(String::as_str).chain(grant.ad_hoc.then_some("(ad hoc)"));
+    Vec::from_iter(names).join(",")
+}
+
+fn shorten(text: &str) -> Arc<str> {
+    let text = text.trim();
+    shared_str(text.char_indices().nth(MAX_TEXT_CHARS).map_or(text, |(end, _)| &text[..end]))
+}

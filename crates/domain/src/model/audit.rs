@@ -1,0 +1,40 @@
+//! The audit log: who changed what, from where, and with which result.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Blob, PersonId, RepoName, Timestamp, TokenId};
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuditRecord {
+    pub at: Timestamp,
+    pub actor: Actor,
+    /// For example `secret.put`.
+    pub action: Arc<str>,
+    /// The repository's name at that time.
+    pub repo: Option<RepoName>,
+    /// What the action was about, such as a secret's name. Never a secret value.
+    pub target: Arc<str>,
+    /// Why nothing was changed. None if the action succeeded.
+    pub refusal: Option<Arc<str>>,
+}
+
+/// Who did something. The name is copied, because people and tokens may be removed later.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Actor {
+    /// A person's name, or `token:`, `node:` or `connection:` followed by a name.
+    pub name: Arc<str>,
+    pub person: Option<PersonId>,
+    pub token: Option<TokenId>,
+    pub address: Option<IpAddr>,
+}
+
+/// Old audit records that were moved into a blob.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuditArchive {
+    pub blob: Blob,
+    /// The time of the last record.
+    pub until: Timestamp,
+}

@@ -1,0 +1,94 @@
+//! Connections to forges and identity providers, and the repositories that were enabled through them.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Fence, Sealed, Timestamp};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ConnectionKind {
+    GitHub,
+    Gitea,
+    Forgejo,
+    GitLab,
+    /// An OpenID Connect provider. It signs people in, but has no repositories.
+    Oidc,
+}
+
+/// What an administrator sets for a connection.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ConnectionSettings {
+    pub kind: ConnectionKind,
+    /// The forge's web address, or the provider's issuer.
+    pub url: String,
+    /// Empty for an identity provider.
+    pub api_url: String,
+    pub client_id: String,
+    /// The client secret and the forge's credentials, as JSON.
+    pub secrets: Sealed,
+    /// Only members of these organisations or groups may sign in. In lower case.
+    pub groups: Vec<String>,
+    /// Every repository of these organisations is enabled.
+    pub enable_all: Vec<String>,
+    /// The claim in which an identity provider lists a person's groups.
+    pub groups_claim: String,
+    /// Further scopes to request from an identity provider.
+    pub scopes: Vec<String>,
+    /// The page of a GitHub App, where people install it. Otherwise empty.
+    pub app_url: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Connection {
+    pub settings: Arc<ConnectionSettings>,
+    /// Index of the last entry that changed the settings.
+    pub version: Fence,
+    /// Index of the last entry that enabled a repository. Roles that were read before it are incomplete.
+    pub repos_version: Fence,
+    /// When the leader's checks began to fail, and why. None while they succeed.
+    pub problem: Option<(Timestamp, Arc<str>)>,
+}
+
+impl ConnectionSettings {
+    /// Returns whether a person with these groups may sign in.
+    #[must_use]
+    pub fn admits(&self, groups: &[String]) -> bool {
+        self.groups.iter().any(|listed| groups.contains(listed))
+    }
+
+    /// Returns whether a repository belongs to an organisation whose members, or some of them, may sign in.
+    #[must_use]
+    pub fn lists_owner_of(&self, repo: &str) -> bool {
+        let owner = |name: &str| name.split('/').next().unwrap_or_default().to_lowercase();
+        self.groups.iter().any(|group| owner(group) == owner(repo))
+    }
+}
+
+/// Ties a repository to the forge that it was enabled in.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RepoLink {
+    pub connection: Arc<str>,
+    /// The forge's id of the repository, which survives a rename.
+    pub forge_id: u64,
+    /// True if anyone can read the repository in the forge.
+    pub is_public: bool,
+    /// Pushes up to this time are known to have arrived.
+    pub pushes_checked_until: Timestamp,
+}
+
+/// The ways in which the cluster and a repository's forge talk to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum ContactKind {
+    Webhook,
+    Fetch,
+    Status,
+}
+
+/// The last webhook, fetch or commit status of a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Contact {
+    pub at: Timestamp,
+    /// None if it succeeded.
+    pub error: Option<Arc<str>>,
+}
