@@ -1,9 +1,8 @@
 //! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
 //! redirects, and reads a limited amount of the response.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use expansion::clock;
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response};
 use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
@@ -59,6 +58,8 @@ impl ForgeClient {
         let mut sending = match request.method {
             "GET" => self.client.get(&request.url),
             "DELETE" => self.client.delete(&request.url),
+            "PATCH" => self.client.patch(&request.url).body(request.body),
+            "PUT" => self.client.put(&request.url).body(request.body),
             _ => self.client.post(&request.url).body(request.body),
         };
         for (name, value) in request.headers {
@@ -69,7 +70,7 @@ impl ForgeClient {
                 let code = answer.status().as_u16();
                 let headers = Headers(answer.headers().clone());
                 let body = read_body_prefix(answer, limit).await;
-                let now = clock::now().0 / 1000;
+                let now = now_seconds();
                 let next = classify_response(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
                 (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
@@ -77,6 +78,10 @@ impl ForgeClient {
             Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }
     }
+}
+
+pub(crate) fn now_seconds() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs())
 }
 
 struct Headers(reqwest::header::HeaderMap);

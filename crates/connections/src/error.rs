@@ -1,0 +1,21 @@
+//! Why a call to a forge or an identity provider failed.
+
+/// Each variant holds one line for people, which never contains a credential.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The credential is dead: it expired or was revoked, or its account was deleted or blocked.
+    #[error("{0}")]
+    Rejected(String),
+    /// The credential is valid, but may not do this.
+    #[error("{0}")]
+    Forbidden(String),
+    /// It does not exist, or is hidden from this credential.
+    #[error("{0}")]
+    NotFound(String),
+    /// A network failure, a server error or a rate limit. Try again later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An unexpected answer, a redirect, a wrong URL or a refused request.
+    #[error("{0}")]
+    Invalid(String),
+}

@@ -1,0 +1,1 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
