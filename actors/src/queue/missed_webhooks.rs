@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use attempt::forge_client::ForgeClient;
 use common::Backoff;
+use connections::ForgeClient;
 use domain::{Fence, Repo, RepoId, StatusApi};
 use expansion::contexts::urls::name_at_forge;
 use forge::Forge;

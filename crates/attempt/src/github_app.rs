@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use connections::ForgeClient;
+use connections::github_app::sign_jwt;
 use domain::Repo;
-use expansion::clock;
 use expansion::contexts::urls;
 use forge::Forge;
 use forge::app::{self, Installation, Permissions, Token};
@@ -12,8 +13,6 @@ use secrets::SigningKey;
 use serde::de::DeserializeOwned;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
-
-use crate::forge_client::ForgeClient;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before each retry.
@@ -59,9 +58,7 @@ impl App {
         repository: &str,
         wanted: &Permissions,
     ) -> Result<Option<String>, String> {
-        let unsigned = app::jwt_signing_input(&self.id, clock::now().0 / 1000);
-        let signature = self.key.sign(&unsigned).ok_or("this machine has no random numbers")?;
-        let jwt = app::assemble_jwt(&unsigned, &signature);
+        let jwt = sign_jwt(&self.id, &self.key).map_err(|error| error.to_string())?;
         let found = self
             .request_json::<Installation>(app::installation_request(&self.api_url, repository, &jwt))
             .await?;

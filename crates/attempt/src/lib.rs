@@ -16,7 +16,6 @@
 mod builtin;
 mod container_work;
 mod disk;
-pub mod forge_client;
 pub mod github_app;
 #[cfg(test)]
 pub(crate) mod golden;

@@ -29,6 +29,8 @@ pub struct ForgeResponse {
     pub code: u16,
     /// The `Link` header, which points to the next page of a list.
     pub link: Option<String>,
+    /// The `X-Total-Count` header: the length of the whole list on Gitea.
+    pub total: Option<usize>,
 }
 
 impl ForgeClient {
@@ -50,7 +52,7 @@ impl ForgeClient {
     }
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
-        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None }, Vec::new());
+        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None, total: None }, Vec::new());
         if let Err(refused) = check_ip_literal(&request.url).await {
             let next = RetryDecision::GiveUp { why: refused.to_string() };
             return unsent(next, String::new());
@@ -73,7 +75,8 @@ impl ForgeClient {
                 let now = now_seconds();
                 let next = classify_response(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
-                (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
+                let total = forge::Headers::get(&headers, "x-total-count").and_then(|text| text.parse().ok());
+                (ForgeResponse { next, why: format!("the server answered {code}"), code, link, total }, body)
             }
             Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }

@@ -13,6 +13,9 @@ use crate::status::{Request, encode_path};
 /// Maps a permission name, such as `contents`, to its access level: `read` or `write`.
 pub type Permissions = BTreeMap<String, String>;
 
+/// The description of the Apps that Troupe creates. Webhooks about checks repeat it, which tells Troupe's own.
+pub const DESCRIPTION: &str = "Runs workflows on a Troupe cluster.";
+
 /// How far a JWT's issue time is backdated to allow for clock skew, as GitHub recommends.
 const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.

@@ -40,4 +40,4 @@ pub use event::{
 };
 pub use headers::Headers;
 pub use signature::check_secret;
-pub use webhook::{Webhook, receive};
+pub use webhook::{Webhook, receive, recover};

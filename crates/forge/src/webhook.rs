@@ -48,6 +48,23 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
     };
     let json =
         json::repair_surrogates(body::extract_json(headers.get("content-type").unwrap_or_default(), body)?);
+    parse(forge, id, digest, event_name, json.into_owned())
+}
+
+/// Parses a body that was rebuilt from the forge's API in place of a webhook, and so has no signature. The key
+/// and the digest depend only on `id`.
+pub fn recover(forge: Forge, id: &str, event_name: &str, json: &[u8]) -> Result<Webhook, WebhookError> {
+    let digest = digest("recovered-id", id.as_bytes());
+    parse(forge, detect::valid_delivery_id(id), digest, event_name.to_owned(), json.to_vec())
+}
+
+fn parse(
+    forge: Forge,
+    id: Option<String>,
+    digest: [u8; 32],
+    event_name: String,
+    json: Vec<u8>,
+) -> Result<Webhook, WebhookError> {
     let read = match forge {
         Forge::GitHub => github::parse_webhook(&event_name, &json),
         Forge::Gitea | Forge::Forgejo => gitea::parse_webhook(&event_name, &json),
@@ -65,7 +82,7 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
         repository: read.repository,
         sender: read.sender,
         events: read.events,
-        json: json.into_owned(),
+        json,
     })
 }
 

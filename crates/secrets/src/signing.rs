@@ -39,7 +39,11 @@ impl SigningKey {
         Self::parse(&text).map_err(|why| SigningKeyError::Invalid { path: path.to_owned(), why })
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    /// Reads the text of such a file.
+    ///
+    /// # Errors
+    /// Returns the reason why the text is no such key.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let begin = text.split("-----BEGIN ").nth(1).ok_or("there is no line with BEGIN")?;
         let (kind, rest) = begin.split_once("-----").ok_or("the line with BEGIN is incomplete")?;
         let (body, _) = rest.split_once("-----END ").ok_or("there is no line with END")?;

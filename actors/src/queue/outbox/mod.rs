@@ -24,7 +24,7 @@ use self::lanes::{Failure, Lanes, QueuedStatus};
 use self::message::Message;
 use super::QueueContext;
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
-use attempt::forge_client::{ForgeClient, ForgeResponse};
+use connections::{ForgeClient, ForgeResponse};
 use faults::Point;
 use secrets::Purpose;
 
@@ -231,7 +231,7 @@ async fn send(
         Ok(request) => client.send(message.forge, request).await,
         Err(unsendable) => {
             let next = RetryDecision::GiveUp { why: unsendable.to_string() };
-            ForgeResponse { next, why: String::new(), code: 0, link: None }
+            ForgeResponse { next, why: String::new(), code: 0, link: None, total: None }
         }
     };
     let refusal = match next {

@@ -53,7 +53,7 @@ pub struct Status<'a> {
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
-    /// GET, POST or DELETE.
+    /// GET, POST, PUT, PATCH or DELETE.
     pub method: &'static str,
     pub url: String,
     /// The headers include the access token, so do not log their values.
@@ -109,18 +109,21 @@ pub(crate) fn post(
 const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes text, including any `/`, so that it forms one URL path segment.
-pub(crate) fn encode_segment(text: &str) -> String {
+#[must_use]
+pub fn encode_segment(text: &str) -> String {
     utf8_percent_encode(text, PATH_ESCAPES).to_string()
 }
 
 /// Percent-encodes a repository name for a URL path, keeping its `/` separators.
-pub(crate) fn encode_path(repository: &str) -> String {
+#[must_use]
+pub fn encode_path(repository: &str) -> String {
     repository.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
 }
 
 /// Truncates a name to `max_chars` characters, which must be at least 17. A truncated name ends in a hash of
 /// the full name, so that different names stay distinct.
-pub(crate) fn shorten_unique(text: &str, max_chars: usize) -> String {
+#[must_use]
+pub fn shorten_unique(text: &str, max_chars: usize) -> String {
     if text.chars().count() <= max_chars {
         return text.to_owned();
     }
