@@ -11,7 +11,6 @@ pub mod github_app;
 mod github_format;
 mod gitlab;
 mod request;
-pub mod sign_in;
 mod webhooks;
 
 pub use activity_feed::MissedPush;
