@@ -11,6 +11,7 @@ pub mod github_app;
 mod github_format;
 mod gitlab;
 mod request;
+pub mod sign_in;
 mod webhooks;
 
 pub use activity_feed::MissedPush;

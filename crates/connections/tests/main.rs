@@ -1,1 +1,3 @@
 //! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+mod sign_in;
