@@ -1,9 +1,8 @@
 //! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
 //! redirects, and reads a limited amount of the response.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use expansion::clock;
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response};
 use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
@@ -30,6 +29,8 @@ pub struct ForgeResponse {
     pub code: u16,
     /// The `Link` header, which points to the next page of a list.
     pub link: Option<String>,
+    /// The `X-Total-Count` header: the length of the whole list on Gitea.
+    pub total: Option<usize>,
 }
 
 impl ForgeClient {
@@ -51,7 +52,7 @@ impl ForgeClient {
     }
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
-        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None }, Vec::new());
+        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None, total: None }, Vec::new());
         if let Err(refused) = check_ip_literal(&request.url).await {
             let next = RetryDecision::GiveUp { why: refused.to_string() };
             return unsent(next, String::new());
@@ -59,6 +60,8 @@ impl ForgeClient {
         let mut sending = match request.method {
             "GET" => self.client.get(&request.url),
             "DELETE" => self.client.delete(&request.url),
+            "PATCH" => self.client.patch(&request.url).body(request.body),
+            "PUT" => self.client.put(&request.url).body(request.body),
             _ => self.client.post(&request.url).body(request.body),
         };
         for (name, value) in request.headers {
@@ -69,14 +72,19 @@ impl ForgeClient {
                 let code = answer.status().as_u16();
                 let headers = Headers(answer.headers().clone());
                 let body = read_body_prefix(answer, limit).await;
-                let now = clock::now().0 / 1000;
+                let now = now_seconds();
                 let next = classify_response(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
-                (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
+                let total = forge::Headers::get(&headers, "x-total-count").and_then(|text| text.parse().ok());
+                (ForgeResponse { next, why: format!("the server answered {code}"), code, link, total }, body)
             }
             Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }
     }
+}
+
+pub(crate) fn now_seconds() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs())
 }
 
 struct Headers(reqwest::header::HeaderMap);
