@@ -1,30 +1,42 @@
 //! Checks each proposed command against the token of its sender.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use domain::{Authority, ClusterState, Command, Denial, NodeId, TokenId};
+use domain::{Authority, ClusterState, Command, Denial, NodeId, Release, SinceFormat, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::members::hash;
 
 /// A token's secret, as a client presented it. It is forwarded over cluster links, but never stored.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bearer(Arc<str>);
+pub struct Bearer {
+    secret: Arc<str>,
+    /// The client's address, for the audit log.
+    address: SinceFormat<3, Option<IpAddr>>,
+}
 
 impl Bearer {
     #[must_use]
     pub fn new(secret: &str) -> Self {
-        Self(secret.into())
+        Self { secret: secret.into(), address: None.into() }
+    }
+
+    /// Adds the client's address. Nodes before release 0.3 cannot read it, so it is left out until `release` says
+    /// that there are none.
+    #[must_use]
+    pub fn with_address(self, address: Option<IpAddr>, release: Release) -> Self {
+        Self { address: address.filter(|_| release >= Release::THIRD).into(), ..self }
     }
 
     #[must_use]
     pub fn secret(&self) -> &str {
-        &self.0
+        &self.secret
     }
 
     pub(crate) fn hash(&self) -> [u8; 32] {
-        hash(&self.0)
+        hash(&self.secret)
     }
 }
 
@@ -74,8 +86,11 @@ pub(crate) enum CommandOrigin {
     Guest,
 }
 
-/// A command and its authorisation result: the id of the token that allows it (if any), or a denial.
-pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<TokenId>, Denial>);
+/// The token that allows a command, and the address that it came from.
+pub(crate) type Sender = (TokenId, Option<IpAddr>);
+
+/// A command and its authorisation result: its sender if it needs a token, or a denial.
+pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<Sender>, Denial>);
 
 impl CommandOrigin {
     /// Checks whether the sender may propose each command. Returns the results in the original order.
@@ -87,6 +102,7 @@ impl CommandOrigin {
                 Self::Here | Self::Guest => None,
             };
             let asker = state.requester(member, bearer.as_ref().map(Bearer::hash));
+            let address = bearer.as_ref().and_then(|bearer| *bearer.address);
             let authorize = |command: &Command| {
                 let needs_token = matches!(command.authority(), Authority::Person(..));
                 if self == Self::Here && !(needs_token && bearer.is_some()) {
@@ -100,7 +116,7 @@ impl CommandOrigin {
                         Ok(None)
                     }
                     // Omit the token id while older nodes remain: they cannot decode entries that have one.
-                    checked => checked.map(|token| token.filter(|_| state.forwards_tokens())),
+                    checked => Ok(checked?.filter(|_| state.forwards_tokens()).map(|token| (token, address))),
                 }
             };
             checked.extend(commands.into_iter().map(|command| {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, Entry, LogIndex, Reply, TokenId, limits};
+use domain::{ClusterState, Command, Entry, LogIndex, Reply, limits};
 use futures::StreamExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::authorization::{Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, group};
+use crate::authorization::{Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, Sender, group};
 use crate::clock::{Clock, SharedClock};
 use crate::connection::{CallError, Connection, Connector};
 use crate::disk_space::Space;
@@ -153,8 +153,8 @@ fn is_current_leader(raft: &RaftHandle) -> bool {
     now.state == ServerState::Leader && applied == Some(now.current_term)
 }
 
-/// A command that passed all checks, and the id of the token that authorised it.
-type AuthorizedCommand = (Arc<Command>, Option<TokenId>);
+/// A command that passed all checks, and who sent it.
+type AuthorizedCommand = (Arc<Command>, Option<Sender>);
 
 /// Rejects a command if the sender is not authorised, the disk is too full, or the cluster's agreed release
 /// does not support the command. The proposing node's own checks are not enough, because its state may be
@@ -168,7 +168,7 @@ fn check_admission(
     match checked {
         Err(denial) => Err(ProposalResult::Denied(denial.to_string())),
         Ok(_) if !space.allows(&command) => Err(ProposalResult::NoSpace),
-        Ok(token) => Ok((command, token)),
+        Ok(sender) => Ok((command, sender)),
     }
 }
 
@@ -184,8 +184,10 @@ async fn append(
     }
     // The wall clock may jump backwards. The state machine keeps replicated time monotonic.
     let at = clock.now();
-    let proposals =
-        commands.into_iter().map(|(command, by)| Proposal::new(Entry { at, command, by: by.into() }));
+    let proposals = commands.into_iter().map(|(command, sender)| {
+        let (by, from) = sender.unzip();
+        Proposal::new(Entry { at, command, by: by.into(), from: from.flatten().into() })
+    });
     let (mut answers, since) = (Vec::with_capacity(count), Instant::now());
     if let Ok(mut results) = raft.client_write_many(proposals).await {
         if planted::is(Bug::AnswerBeforeQuorum)

@@ -121,7 +121,7 @@ fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> 
     let facts = RunFacts {
         variables: needs::variables(state, run.repo),
         labels: contexts::cluster_labels(state),
-        ..contexts::run_facts(repo, id.run, run, state.first_runs.get(&id.run))
+        ..contexts::run_facts(state, repo, id.run, run, state.first_runs.get(&id.run))
     };
     Ok(Decide {
         undecided,

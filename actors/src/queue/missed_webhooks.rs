@@ -77,7 +77,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             if check.next > now {
                 continue;
             }
-            let Some(result) = stop.run_until_cancelled(resend_missed(&queue, &client, repo, check)).await
+            let Some(result) = stop.run_until_cancelled(resend_missed(&queue, &client, *id, repo, check)).await
             else {
                 return Ok(());
             };
@@ -112,13 +112,20 @@ enum CheckError {
 async fn resend_missed(
     queue: &QueueContext,
     client: &ForgeClient,
+    id: RepoId,
     repo: &Repo,
     check: &mut RepoCheck,
 ) -> Result<usize, CheckError> {
     let options = queue.notify_settings();
     let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
     let Some(forge) = Forge::ALL.into_iter().find(|known| known.as_str() == forge) else { return Ok(0) };
-    let token = options.vault.open(repo.name.as_str(), Purpose::Statuses, &token.0);
+    let is_enabled = queue.replica.state().repo_links.contains(&id);
+    // A GitHub App has one webhook for all repositories. The connection's watcher checks that one.
+    if is_enabled && forge == Forge::GitHub {
+        return Ok(0);
+    }
+    let name_in_url = if is_enabled { id.to_string() } else { repo.name.to_string() };
+    let token = options.vault.open(repo.sealing_name(), Purpose::Statuses, &token.0);
     let token = token.map_err(|error| CheckError::Temporary(error.to_string(), Duration::ZERO))?;
     let repository = name_at_forge(repo, forge);
     let hooks = Hooks { forge, api_url, repository: &repository, token: &token };
@@ -132,7 +139,7 @@ async fn resend_missed(
         )
     };
     let (list, _) = fetch(client, &hooks, list).await?;
-    let hook = find_own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
+    let hook = find_own_hook(&list, &name_in_url, &options.base_url).ok_or_else(none)?;
     let attempts = fetch_attempts(client, &hooks, hook, check.checked_up_to).await?;
     let newest = attempts.attempt_id_range().map_or(0, |(_, newest)| newest);
     let missed = attempts.missed();

@@ -3,6 +3,7 @@
 //! Effects only wake the queue's actors. The actors regularly derive all decisions from the replicated state,
 //! so a lost effect causes nothing worse than a delay.
 
+mod connection_watchers;
 mod decider;
 mod dispatcher;
 mod expansions;
@@ -48,7 +49,7 @@ pub struct Options {
     pub retention: Duration,
     /// How often to look for runs past retention.
     pub retention_every: Duration,
-    /// How often to ask forges for webhooks that did not arrive.
+    /// How often to ask forges about a repository, for example for webhooks that did not arrive.
     pub missed_every: Duration,
     /// Settings for sending commit statuses and notifications.
     pub outbox: notify::Settings,

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
-    HeartbeatReceiver, Options, QueueContext, decider, dispatcher, expansions, leases, missed_webhooks,
+    HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases, missed_webhooks,
     notifier, outbox, resealing, retention, timer,
 };
 use crate::gateway::Gateway;
@@ -222,6 +222,7 @@ fn children(queue: &QueueContext) -> Vec<Child> {
         task("outbox", |queue, stop| Box::pin(outbox::run(queue, stop))),
         task("notifier", |queue, stop| Box::pin(notifier::run(queue, stop))),
         task("missed", |queue, stop| Box::pin(missed_webhooks::run(queue, stop))),
+        task("connections", |queue, stop| Box::pin(connection_watchers::run(queue, stop))),
         task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
         task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
     ]

@@ -7,7 +7,7 @@ use domain::{
     SecretLimits,
 };
 
-use secrets::{OpenError, Purpose, Vault};
+use secrets::{CLUSTER_SCOPE, OpenError, Purpose, Vault};
 
 /// Why a secret is unavailable to a job. The message never contains the secret's value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +28,7 @@ pub type SecretValues = BTreeMap<String, Result<String, SecretError>>;
 
 #[derive(Debug, Clone, Default)]
 pub struct JobSecrets {
+    /// Secrets of the repository and of the prefixes of its name.
     pub repository: SecretValues,
     /// Secrets of the environment that the job is approved for.
     pub environment: SecretValues,
@@ -61,30 +62,34 @@ impl JobSecrets {
             return found;
         };
         let environment = environment.map(str::to_lowercase);
-        let repository_secrets = state.secrets_of(repo).map(|secret| (None, secret));
-        let environment_secrets = environment.iter().flat_map(|name| {
-            state.secrets_of_environment(repo, name).map(move |secret| (Some(name.as_str()), secret))
+        let of_prefixes = state.prefixes_of(&record.name).flat_map(|prefix| {
+            let all = state.secrets_of_prefix(prefix);
+            all.map(move |(name, one)| (name, Purpose::Prefix(prefix, name), &one.value, Some(&one.limits)))
         });
-        for (environment, (name, sealed)) in repository_secrets.chain(environment_secrets) {
-            if state
-                .limits_of_secret(repo, environment, name)
-                .is_some_and(|limits| !limits_allow_run(limits, event, path))
-            {
-                // An environment secret hides the repository secret of the same name, even if it is withheld
-                // itself.
+        let of_repository = state.secrets_of(repo).map(|(name, sealed)| {
+            (name, Purpose::Jobs(name), sealed, state.limits_of_secret(repo, None, name))
+        });
+        let of_environment = environment.iter().flat_map(|of| {
+            state.secrets_of_environment(repo, of).map(move |(name, sealed)| {
+                (name, Purpose::Environment(of, name), sealed, state.limits_of_secret(repo, Some(of), name))
+            })
+        });
+        for (name, purpose, sealed, limits) in of_prefixes.chain(of_repository).chain(of_environment) {
+            if limits.is_some_and(|limits| !limits_allow_run(limits, event, path)) {
+                // A secret hides a more general one of the same name, even if it is withheld itself.
                 found.repository.remove(name);
                 found.excluded.insert(name.to_owned());
                 continue;
             }
             found.excluded.remove(name);
-            let (purpose, opened) = match environment {
-                None => (Purpose::Jobs(name), &mut found.repository),
-                Some(environment) => (Purpose::Environment(environment, name), &mut found.environment),
+            let (scope, opened) = match purpose {
+                Purpose::Prefix(..) => (CLUSTER_SCOPE, &mut found.repository),
+                Purpose::Environment(..) => (record.sealing_name(), &mut found.environment),
+                _ => (record.sealing_name(), &mut found.repository),
             };
-            let repo_name = record.name.as_str();
             let unavailable =
-                |source| SecretError::Sealed { name: name.to_owned(), repo: repo_name.to_owned(), source };
-            opened.insert(name.to_owned(), vault.open(repo_name, purpose, &sealed.0).map_err(unavailable));
+                |source| SecretError::Sealed { name: name.to_owned(), repo: record.name.to_string(), source };
+            opened.insert(name.to_owned(), vault.open(scope, purpose, &sealed.0).map_err(unavailable));
         }
         found
     }
@@ -116,25 +121,24 @@ pub fn open_for_job(
 /// An encrypted secret in the replicated state, with the name and purpose needed to decrypt it.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredSecret<'a> {
-    /// None for a secret of a notification rule.
+    /// None for a secret that belongs to no repository.
     pub repo: Option<RepoId>,
-    /// The name that the encryption is bound to: the repository's name, or a fixed name for notification
-    /// rules.
+    /// The name that the encryption is bound to: the repository's first name, or a fixed name.
     pub name: &'a str,
     pub purpose: Purpose<'a>,
     pub sealed: &'a Sealed,
 }
 
 /// Iterates over all encrypted values in the state: job, environment and webhook secrets, git credentials,
-/// forge tokens, and the secrets of notification rules.
+/// forge tokens, and the secrets of notification rules, connections, people and name prefixes.
 pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
     let job_secrets = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
-        let name = state.repos.get(repo)?.name.as_str();
+        let name = state.repos.get(repo)?.sealing_name();
         Some(StoredSecret { repo: Some(*repo), name, purpose: Purpose::Jobs(secret), sealed })
     });
     let environment_secrets =
         state.environment_secrets.iter().filter_map(|((repo, environment, secret), sealed)| {
-            let name = state.repos.get(repo)?.name.as_str();
+            let name = state.repos.get(repo)?.sealing_name();
             Some(StoredSecret {
                 repo: Some(*repo),
                 name,
@@ -151,6 +155,15 @@ pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret
         .chain(job_secrets)
         .chain(environment_secrets)
         .chain(notification_secrets)
+        .chain(cluster_secrets(state))
+}
+
+fn cluster_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
+    let connections = state.connections.iter().map(|(name, one)| (Purpose::Connection(name), &one.settings.secrets));
+    let people = state.people.iter().map(|(_, one)| (Purpose::Person(&one.connection, &one.subject), &one.credentials));
+    let prefixes = state.prefix_secrets.iter().map(|((prefix, name), one)| (Purpose::Prefix(prefix, name), &one.value));
+    let all = connections.chain(people).chain(prefixes).filter(|(_, sealed)| !sealed.is_empty());
+    all.map(|(purpose, sealed)| StoredSecret { repo: None, name: CLUSTER_SCOPE, purpose, sealed })
 }
 
 fn rule_secrets<'a>(rule: &'a str, target: &'a NotificationTarget) -> Option<[StoredSecret<'a>; 2]> {
@@ -171,7 +184,7 @@ fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = StoredSec
     };
     let status = repo.access.status.as_ref().map(|status| (Purpose::Statuses, &status.token));
     let all = [Some((Purpose::Webhooks, &repo.webhook_secret)), clone, status];
-    let name = repo.name.as_str();
+    let name = repo.sealing_name();
     all.into_iter().flatten().map(move |(purpose, sealed)| StoredSecret {
         repo: Some(id),
         name,

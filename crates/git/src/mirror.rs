@@ -93,7 +93,7 @@ impl Mirrors {
     pub fn clone_url(&self, repo: &Repo) -> Result<CloneUrl, String> {
         let url = CloneUrl::parse(&repo.clone_url).map_err(|error| format!("the clone URL: {error}"))?;
         let open = |sealed: &Sealed| {
-            let opened = self.vault.open(repo.name.as_str(), Purpose::Fetching, &sealed.0);
+            let opened = self.vault.open(repo.sealing_name(), Purpose::Fetching, &sealed.0);
             opened.map_err(|error| format!("the credentials of {}: {error}", repo.name))
         };
         let url = match &repo.access.clone {

@@ -11,13 +11,14 @@ use reqwest::{Client, Response, Url};
 
 /// A DNS resolver that rejects the addresses that the `egress` crate forbids.
 #[derive(Debug)]
-struct EgressResolver;
+struct EgressResolver(Trust);
 
 impl Resolve for EgressResolver {
     fn resolve(&self, name: Name) -> Resolving {
+        let trust = self.0;
         Box::pin(async move {
             // Port 0 is a placeholder that reqwest replaces with the URL's port.
-            let found = resolve(name.as_str(), 0, Trust::Registered).await?;
+            let found = resolve(name.as_str(), 0, trust).await?;
             Ok(Box::new(found.into_iter()) as Addrs)
         })
     }
@@ -28,6 +29,10 @@ impl Resolve for EgressResolver {
 /// # Errors
 /// The certificates of this machine cannot be read.
 pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
+    client_for(Trust::Registered, timeout)
+}
+
+pub(crate) fn client_for(trust: Trust, timeout: Duration) -> Result<Client, reqwest::Error> {
     // This fails only if a TLS crypto provider is already installed, which is fine.
     drop(rustls::crypto::ring::default_provider().install_default());
     Client::builder()
@@ -35,16 +40,20 @@ pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
         .connect_timeout(timeout / 2)
         .redirect(Policy::none())
         .no_proxy()
-        .dns_resolver(Arc::new(EgressResolver))
+        .dns_resolver(Arc::new(EgressResolver(trust)))
         .build()
 }
 
 /// Applies the egress check to a URL whose host is an IP address. Such URLs bypass the client's resolver,
 /// which does the check for host names.
 pub async fn check_ip_literal(url: &str) -> Result<(), Refused> {
+    check_ip_literal_for(Trust::Registered, url).await
+}
+
+pub(crate) async fn check_ip_literal_for(trust: Trust, url: &str) -> Result<(), Refused> {
     let host = Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
     match host.filter(|host| host.starts_with('[') || host.parse::<std::net::IpAddr>().is_ok()) {
-        Some(host) => resolve(&host, 0, Trust::Registered).await.map(drop),
+        Some(host) => resolve(&host, 0, trust).await.map(drop),
         None => Ok(()),
     }
 }

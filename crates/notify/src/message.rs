@@ -48,7 +48,7 @@ impl Message {
             jobs.push(json!({ "id": job.to_string(), "name": name, "url": url }));
         }
         let data = json!({
-            "rule": id.rule,
+            "rule": domain::split_rule_name(&id.rule).1,
             "run": id.run.to_string(),
             "url": url,
             "repo": repo.as_str(),

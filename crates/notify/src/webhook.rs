@@ -1,9 +1,11 @@
 //! Signs and posts messages as the Standard Webhooks specification describes, with a symmetric key.
 
+use std::error::Error as _;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use egress::{Refused, Trust};
 use hmac::{Hmac, KeyInit, Mac};
 use reqwest::{Response, StatusCode, Url};
 use sha2::Sha256;
@@ -52,12 +54,18 @@ pub(crate) async fn send(
     timeout: Duration,
 ) -> Result<(), Failure> {
     let key = parse_signing_key(secret).map_err(Failure::temporary)?;
-    http::check_ip_literal(url).await.map_err(Failure::temporary)?;
+    // A repository's maintainers must not reach servers of the cluster's own network.
+    let trust = if domain::split_rule_name(&message.rule).0.is_some() { Trust::Others } else { Trust::Registered };
+    http::check_ip_literal_for(trust, url).await.map_err(|refused| refusal(&refused))?;
     let unsent = |error: reqwest::Error| {
+        let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+        if let Some(refused @ Refused::Private { .. }) = causes.find_map(|cause| cause.downcast_ref()) {
+            return refusal(refused);
+        }
         Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
     };
     // Building the client blocks, because it reads the system's TLS certificates.
-    let client = tokio::task::spawn_blocking(move || http::client(timeout));
+    let client = tokio::task::spawn_blocking(move || http::client_for(trust, timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
     let (body, timestamp) = (message.payload(), chrono::Utc::now().timestamp().to_string());
     let request = client
@@ -69,6 +77,12 @@ pub(crate) async fn send(
         .header("webhook-signature", signature(key, &message.id, &timestamp, &body));
     let answer = request.body(body).send().await.map_err(unsent)?;
     if answer.status().is_success() { Ok(()) } else { Err(failure_from_response(answer, url, secret).await) }
+}
+
+fn refusal(refused: &Refused) -> Failure {
+    let Refused::Private { host, .. } = refused else { return Failure::temporary(refused) };
+    let why = format!("{host} is in a private network; only an administrator's rule can send webhooks there");
+    Failure { why, retry_after: None }
 }
 
 async fn failure_from_response(answer: Response, url: &str, secret: &str) -> Failure {

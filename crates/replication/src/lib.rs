@@ -1,6 +1,7 @@
 //! Keeps copies of logs, artifacts and caches on several nodes or in a bucket, and reads them from wherever
 //! they are (docs/adr/0025).
 
+mod audit;
 mod blob_server;
 mod bucket;
 pub mod buckets;
@@ -27,6 +28,7 @@ use storage::logs::LogStore;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use audit::AuditRecords;
 pub use index::IndexError;
 pub use survey::{AtRisk, Health};
 

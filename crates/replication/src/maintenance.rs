@@ -43,6 +43,7 @@ impl ClusterStorage {
             never = self.replicate_new() => never,
             never = self.repair_bad_copies() => never,
             never = self.scrub_regularly() => never,
+            never = self.archive_audit_regularly() => never,
             never = self.collect_bucket_regularly() => never,
         }
     }

@@ -45,7 +45,17 @@ pub enum Purpose<'a> {
     RuleUrl(&'a str),
     /// The secret that signs a notification rule's webhooks. Holds the rule's name.
     RuleSecret(&'a str),
+    /// A connection's client secret and tokens. Holds the connection's name.
+    Connection(&'a str),
+    /// A person's tokens for a provider. Holds the connection's name and the provider's id of the person.
+    Person(&'a str, &'a str),
+    /// A secret for the jobs of many repositories. Holds the name prefix and the secret's name.
+    Prefix(&'a str, &'a str),
 }
+
+/// Used in place of a repository name when sealing the secrets of connections, people and name prefixes. No
+/// repository can have this name.
+pub const CLUSTER_SCOPE: &str = "the cluster";
 
 /// Used in place of a repository name when sealing a notification rule's secrets. No repository can have this
 /// name.
@@ -231,6 +241,9 @@ fn associated_data(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
         Purpose::Statuses => ("statuses", String::new()),
         Purpose::RuleUrl(name) => ("rule url", name.to_owned()),
         Purpose::RuleSecret(name) => ("rule secret", name.to_owned()),
+        Purpose::Connection(name) => ("connection", name.to_owned()),
+        Purpose::Person(connection, subject) => ("person", format!("{connection}\0{subject}")),
+        Purpose::Prefix(prefix, name) => ("prefix", format!("{prefix}\0{name}")),
         Purpose::Jobs(name) => ("jobs", name.to_owned()),
         Purpose::Environment(environment, name) => ("environment", format!("{environment}\0{name}")),
     };

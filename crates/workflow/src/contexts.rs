@@ -34,6 +34,8 @@ pub struct RunFacts {
     pub run_numbers: Vec<(String, u64)>,
     /// The value of `github.run_attempt`. 0 is treated as 1.
     pub run_attempt: u32,
+    /// The name of the event's sender, if the event has only an id.
+    pub sender_name: Option<String>,
     /// Who started the rerun. None if this is not a rerun.
     pub rerun_by: Option<String>,
     /// The path of the workflow file.
@@ -95,9 +97,9 @@ pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: 
         ("ref", git_ref),
         ("ref_name", ref_name),
         ("ref_type", kind),
-        ("actor", &event.sender),
+        ("actor", facts.sender_name.as_ref().unwrap_or(&event.sender)),
         ("actor_id", &text_at(&payload, &["sender", "id"])),
-        ("triggering_actor", facts.rerun_by.as_ref().unwrap_or(&event.sender)),
+        ("triggering_actor", facts.rerun_by.as_ref().or(facts.sender_name.as_ref()).unwrap_or(&event.sender)),
         ("repository", repository),
         ("repository_id", &facts.repository_id),
         ("repository_owner", repository.rsplit_once('/').map_or("", |(owner, _)| owner)),

@@ -51,7 +51,7 @@ impl Members {
         }
     }
 
-    /// Checks that the token has the admin right. Allows a missing token while the cluster is at release 0.1,
+    /// Checks that the token may manage nodes. Allows a missing token while the cluster is at release 0.1,
     /// whose nodes send none.
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
         let state = &self.view.current().state;
@@ -60,7 +60,7 @@ impl Members {
             None => Err(Denial::NoToken(Right::Admin)),
             Some(bearer) => {
                 let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
-                state.token_allows(token, Right::Admin, domain::Subject::Cluster)
+                state.token_allows(token, Right::Admin, domain::Subject::Operations)
             }
         }
     }

@@ -2,20 +2,24 @@
 
 use common::duration;
 use domain::{
-    ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
+    Annotation, ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
     StatusApi,
 };
 use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
 use forge::status::State;
 
+/// GitHub takes 50 annotations in each request.
+const MAX_CHECK_ANNOTATIONS: usize = 250;
+
 /// A commit status and its destination. The forge token is still encrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Message {
     pub(super) forge: Forge,
     pub(super) api_url: String,
-    /// The repository's name in this cluster, which is needed to decrypt the token.
+    /// The repository's name in this cluster, and the name that is needed to decrypt the token.
     pub(super) name: String,
+    pub(super) sealing_name: String,
     /// The repository's name on the forge.
     pub(super) repository: String,
     pub(super) commit: String,
@@ -23,6 +27,8 @@ pub(super) struct Message {
     pub(super) context: String,
     pub(super) description: String,
     pub(super) token: Sealed,
+    /// Set if the repository was enabled through a GitHub App, which reports checks instead of statuses.
+    pub(super) annotations: Option<Vec<Annotation>>,
 }
 
 /// Builds the commit status of a run, or of its job with the index `job`. None if there is no commit, or the
@@ -35,6 +41,9 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
     if run.event.status_commit().is_empty() {
         return None;
     }
+    let is_check = forge == Forge::GitHub && state.repo_links.contains(&run.repo?);
+    // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
+    let annotations = is_check.then(|| if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() });
     let ((status, description), job) = match job.map(|index| JobId { run: id, index }) {
         None => (run_status(state, id, run), None),
         Some(id) => state.jobs.get(&id).map(|job| (job_status(state, id, job), Some(job)))?,
@@ -43,6 +52,8 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         forge,
         api_url: api_url.clone(),
         name: repo.name.to_string(),
+        sealing_name: repo.sealing_name().to_owned(),
+        annotations,
         repository: name_at_forge(repo, forge),
         commit: run.event.status_commit().to_owned(),
         state: status,
@@ -50,6 +61,13 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         description,
         token: token.clone(),
     })
+}
+
+/// Returns the annotations of each job's last attempt that name a file. GitHub accepts no others.
+fn annotations(state: &ClusterState, id: RunId) -> Vec<Annotation> {
+    let attempts = state.jobs_of(id).filter_map(|(id, job)| state.attempts.get(&job.attempt_id(id)));
+    let all = attempts.flat_map(|attempt| attempt.annotations.iter());
+    all.filter(|annotation| !annotation.file.is_empty()).take(MAX_CHECK_ANNOTATIONS).cloned().collect()
 }
 
 /// Whether any job of the run has started.

@@ -4,13 +4,14 @@
 //! built when it is sent, so the latest one wins. A notice is removed once the forge has accepted the status.
 //! A slow forge delays neither builds nor other forges.
 
+mod checks;
 mod lanes;
 mod message;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId};
+use domain::{ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportContact, ReportStatus, RunId};
 use forge::Forge;
 use forge::status::{self, RetryDecision, State, Status};
 use metrics::{counter, gauge};
@@ -109,11 +110,12 @@ async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), Act
     }
 }
 
-/// Returns whether the run's forge has separate statuses for waiting and running. Only GitLab does.
+/// Returns whether the run's forge has separate statuses for waiting and running. GitLab does, and so do GitHub's
+/// checks.
 fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
-    let repo = state.runs.get(&run).and_then(|run| state.repos.get(&run.repo?));
-    let to = repo.and_then(|repo| repo.access.status.as_ref());
-    to.is_some_and(|to| to.forge == Forge::GitLab.as_str())
+    let Some(id) = state.runs.get(&run).and_then(|run| run.repo) else { return false };
+    let is = |forge: Forge| state.repos.get(&id).and_then(|repo| repo.access.status.as_ref()).is_some_and(|to| to.forge == forge.as_str());
+    is(Forge::GitLab) || is(Forge::GitHub) && state.repo_links.contains(&id)
 }
 
 /// Returns the indices of the run's jobs that have an unsent status.
@@ -202,7 +204,7 @@ async fn send(
     let QueuedStatus { run, job, repo, .. } = one;
     let options = queue.notify_settings();
     let sent = |outcome| StatusResult { run, repo, outcome };
-    let token = match options.vault.open(&message.name, Purpose::Statuses, &message.token.0) {
+    let token = match options.vault.open(&message.sealing_name, Purpose::Statuses, &message.token.0) {
         Ok(token) => token,
         Err(error) => {
             tracing::warn!(repository = message.name, %error, "failed to open the token for commit statuses");
@@ -212,11 +214,9 @@ async fn send(
             });
         }
     };
-    let target_url = match job {
-        None => format!("{}/runs/{run}", options.base_url),
-        Some(index) => format!("{}/jobs/{}", options.base_url, JobId { run, index }),
-    };
-    let request = status::request(&Status {
+    let (page, id) = job.map_or(("runs", run.to_string()), |index| ("jobs", JobId { run, index }.to_string()));
+    let target_url = format!("{}/{page}/{id}", options.base_url);
+    let status = Status {
         forge: message.forge,
         api_url: &message.api_url,
         repository: &message.repository,
@@ -226,10 +226,11 @@ async fn send(
         description: &message.description,
         target_url: &target_url,
         token: &token,
-    });
-    let ForgeResponse { next, why, code, .. } = match request {
-        Ok(request) => client.send(message.forge, request).await,
-        Err(unsendable) => {
+    };
+    let ForgeResponse { next, why, code, .. } = match (&message.annotations, status::request(&status)) {
+        (Some(annotations), Ok(_)) => checks::send(&client, &status, &id, annotations).await,
+        (None, Ok(request)) => client.send(message.forge, request).await,
+        (_, Err(unsendable)) => {
             let next = RetryDecision::GiveUp { why: unsendable.to_string() };
             ForgeResponse { next, why: String::new(), code: 0, link: None, total: None }
         }
@@ -238,6 +239,7 @@ async fn send(
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
             count_outcome(message.forge, "again");
+            report_delay(&queue, repo, &why).await;
             let failure = match after_seconds {
                 0 if code != 0 => Failure::Answered,
                 seconds => Failure::Unanswered(Duration::from_secs(seconds)),
@@ -252,7 +254,9 @@ async fn send(
         }
     };
     count_outcome(message.forge, if refusal.is_some() { "never" } else { "told" });
-    report_refusal(&queue, repo, refusal).await;
+    // A better token can help only with these answers. Forges hide a private repository behind 404.
+    let resend = matches!(code, 401 | 403 | 404).then_some(run);
+    report_refusal(&queue, ReportStatus { repo, refusal, resend }).await;
     if let Some(fence) = at
         && let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await
     {
@@ -265,12 +269,22 @@ async fn send(
     sent(SendOutcome::Done { waits: job.is_some() || message.state == State::Pending })
 }
 
-/// Records for `troupe health` that a forge refuses statuses, or accepts them again.
-async fn report_refusal(queue: &QueueContext, repo: RepoId, refusal: Option<String>) {
-    if refusal.is_none() && !queue.replica.state().refused_statuses.contains(&repo) {
+/// Shows on the repository's page why its statuses wait.
+async fn report_delay(queue: &QueueContext, repo: RepoId, why: &str) {
+    let report = ReportContact { repo, kind: ContactKind::Status, error: Some(format!("{why}; trying again")) };
+    if report.is_news(&queue.replica.state(), expansion::clock::now())
+        && let Err(error) = queue.replica.propose(report.into()).await
+    {
+        tracing::debug!(%error, "failed to record why a commit status waits");
+    }
+}
+
+/// Records that a forge refuses statuses, or accepts them again.
+async fn report_refusal(queue: &QueueContext, report: ReportStatus) {
+    if report.refusal.is_none() && !queue.replica.state().refused_statuses.contains(&report.repo) {
         return;
     }
-    if let Err(error) = queue.replica.propose(ReportStatus { repo, refusal }.into()).await {
+    if let Err(error) = queue.replica.propose(report.into()).await {
         tracing::debug!(%error, "failed to record the forge's answer to a commit status");
     }
 }

@@ -20,6 +20,7 @@ use super::plan;
 use super::size::JobSize;
 use super::tokens::Tokens;
 use super::workspace::{GITHUB_HOME, GITHUB_WORKSPACE, Workspace};
+use super::secret_mentions::SecretMentions;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
 use crate::node::services::NodeServices;
 
@@ -38,6 +39,8 @@ pub(crate) struct JobInputs {
     pub(crate) tool_cache_repo: Option<RepoId>,
     /// Log lines that tell the user which secrets, volumes or Docker engine this run is denied.
     pub(crate) restriction_notices: Vec<String>,
+    /// The names of the secrets that the job gets and appears to use, for the audit log.
+    pub(crate) used_secrets: Vec<String>,
     pub(crate) event: Arc<Event>,
     pub(crate) repo: Option<(RepoId, Repo)>,
     /// Whether the job gets the cache and artifact services.
@@ -84,7 +87,6 @@ impl JobInputs {
         let unknown = || format!("job {} is not in this node's state", attempt.job);
         let job = state.jobs.get(&attempt.job).ok_or_else(unknown)?;
         let run = state.runs.get(&attempt.job.run).ok_or_else(unknown)?;
-        let bytes = state.specs.get(&attempt.job).ok_or_else(unknown)?;
         let spec: Arc<JobSpec> = codec::job_spec(&state, attempt.job)
             .map_err(|error| format!("cannot read the specification of job {}: {error}", attempt.job))?
             .map(Arc::new)
@@ -120,6 +122,7 @@ impl JobInputs {
         );
         secrets_to_mask.extend(secrets.values().cloned());
         let facts = JobFacts {
+            state: &state,
             run,
             first: state.first_runs.get(&attempt.job.run),
             job: id,
@@ -142,6 +145,8 @@ impl JobInputs {
         } else {
             (Variables::new(), Vec::new())
         };
+        let has_secrets = !secrets.is_empty() || !job_secrets.excluded.is_empty();
+        let mentions = if has_secrets { SecretMentions::of_job(&state, attempt.job) } else { SecretMentions::default() };
         let mut inputs = Self {
             env: environment::job_environment(&spec, facts),
             image: String::new(),
@@ -152,11 +157,8 @@ impl JobInputs {
                 .as_ref()
                 .map(|(id, _)| *id)
                 .filter(|_| run.event.may_use(Resource::InstalledTools)),
-            restriction_notices: excluded_secret_notices(
-                &job_secrets,
-                &bytes.0,
-                state.contexts.get(&attempt.job).map_or("", |own| own),
-            ),
+            restriction_notices: job_secrets.excluded.iter().filter(|name| mentions.names(name)).map(excluded_notice).collect(),
+            used_secrets: job_secrets.all().into_keys().filter(|name| mentions.may_read(name)).collect(),
             event: Arc::clone(&run.event),
             repo: repo.clone(),
             has_toolkit: false,
@@ -294,16 +296,8 @@ fn mask_secrets(text: &str, secrets: &[String]) -> String {
     shown
 }
 
-/// Returns a log line for each secret that the job appears to use but that is restricted to other runs.
-fn excluded_secret_notices(secrets: &JobSecrets, spec: &[u8], contexts: &str) -> Vec<String> {
-    if secrets.excluded.is_empty() {
-        return Vec::new();
-    }
-    let text = (String::from_utf8_lossy(spec) + contexts).to_ascii_uppercase();
-    let named = secrets.excluded.iter().filter(|name| text.contains(&format!("SECRETS.{name}")));
-    named
-        .map(|name| format!("secret {name} is left out: it is limited to other refs, events or workflows"))
-        .collect()
+fn excluded_notice(name: &String) -> String {
+    format!("secret {name} is left out: it is limited to other refs, events or workflows")
 }
 
 /// Returns whether debug logging is on. As on GitHub, the secret `ACTIONS_STEP_DEBUG` enables it.

@@ -5,5 +5,6 @@ mod folders;
 pub(crate) mod job;
 pub(crate) mod plan;
 pub(crate) mod size;
+mod secret_mentions;
 pub(crate) mod tokens;
 pub(crate) mod workspace;

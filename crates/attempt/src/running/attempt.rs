@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::duration;
 use containers::{Error, Lease, Mount};
+use domain::{AttemptId, JobState, RecordJobSecrets, Release};
 use domain::{Action, Artifact, Outcome, Runtime};
 use expansion::contexts::needs;
 use storage::logs;
@@ -54,6 +55,20 @@ pub(super) fn container_lease(task: &Task) -> Lease {
     Lease { until: task.lease.clone(), kill: task.kill.clone() }
 }
 
+/// Writes the names of a job's secrets to the audit log, before the job starts. An attempt that a restarted node
+/// takes over has its record already, and must not wait for a leader.
+async fn record_secrets(node: &NodeServices, attempt: AttemptId, names: &[String]) -> Result<(), AttemptResult> {
+    let state = node.replica.state();
+    let is_new = state.jobs.get(&attempt.job).is_some_and(|job| job.state == JobState::Placed);
+    if names.is_empty() || !is_new || state.release < Release::THIRD {
+        return Ok(());
+    }
+    let record = RecordJobSecrets { node: node.options.node, attempt, names: names.to_vec() };
+    node.storage.propose_and_apply(record.into()).await.map_err(|error| {
+        AttemptResult::new(Outcome::Lost, format!("cannot write the job's secrets to the audit log: {error}"))
+    })
+}
+
 impl RunningAttempt {
     pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptResult> {
         let attempt = task.attempt;
@@ -81,6 +96,7 @@ impl RunningAttempt {
         });
         let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
         let (driver, inputs) = read.map_err(|why| AttemptResult::new(Outcome::Failed, why))?;
+        record_secrets(&node, attempt, &inputs.used_secrets).await?;
         let (events, progress) = (plan::max_events(&inputs.spec), task.progress.clone());
         let listening = inputs.log_filter_settings(&node, &directories);
         let log = LogPump::open(&node.logs, attempt, &directories.spool, driver, events, listening, progress)

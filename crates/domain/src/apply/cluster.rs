@@ -33,7 +33,7 @@ impl ApplyCommand for InitCluster {
         let name = "bootstrap".to_owned();
         let created_at = context.state.now;
         let bootstrap =
-            Token { name, hash, right: Right::Admin, created_at, expires_at: None, grant: None.into() };
+            Token { name, hash, right: Right::Admin, created_at, expires_at: None, grant: None.into(), owner: None.into() };
         context.state.insert_token(token, bootstrap);
         Ok(Reply::Done)
     }

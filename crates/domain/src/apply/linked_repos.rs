@@ -173,6 +173,7 @@ impl ApplyCommand for UpdateLinkedRepo {
                 return Err(name_taken(&facts.name));
             }
             context.follow_forge(self.repo, facts);
+            context.retry_with_new_credentials(self.repo);
         }
         if let Some(access) = &self.access {
             context.replace_access(self.repo, access);

@@ -18,7 +18,7 @@ pub struct RemoveMember {
 
 impl ApplyCommand for RemoveMember {
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Admin, Subject::Cluster)
+        Authority::Person(Right::Admin, Subject::Operations)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

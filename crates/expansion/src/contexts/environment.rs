@@ -130,7 +130,9 @@ mod tests {
             ..JobSpec::default()
         };
         let attempt = AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 2 };
+        let state = domain::ClusterState::default();
         let facts = JobFacts {
+            state: &state,
             run: &run,
             first: None,
             job: "test",

@@ -23,6 +23,7 @@ pub const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 /// The facts about a job's run, node and container that its contexts are built from.
 #[derive(Debug, Clone, Copy)]
 pub struct JobFacts<'a> {
+    pub state: &'a ClusterState,
     pub run: &'a Run,
     /// The original run, if this run is a rerun.
     pub first: Option<&'a FirstRun>,
@@ -44,16 +45,22 @@ pub struct JobFacts<'a> {
 }
 
 /// Collects a run's facts from the replicated state, so the result is the same on every node.
-pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::RunFacts {
+pub fn run_facts(state: &ClusterState, repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::RunFacts {
     contexts::RunFacts {
         workflow: run.name.to_string(),
         run_id: run.github_id(id, first),
         run_number: first.map_or(run.workflow_run_number(), |first| first.number),
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
-        rerun_by: run.rerun_by.as_deref().map(str::to_owned),
+        sender_name: token_name(state, &run.event.sender),
+        rerun_by: run.rerun_by.as_deref().map(|by| token_name(state, by).unwrap_or_else(|| by.to_owned())),
         ..run.repo.zip(repo).map(|(id, repo)| repository_facts(id, repo)).unwrap_or_default()
     }
+}
+
+/// Turns a sender `token:ID` into `token:NAME`. Returns None for other senders, and if the token was removed.
+pub(crate) fn token_name(state: &ClusterState, sender: &str) -> Option<String> {
+    Some(format!("token:{}", state.token_of_sender(sender)?.name))
 }
 
 /// Collects the run facts that depend only on the repository's registration.
@@ -241,7 +248,7 @@ pub fn secret_values(contexts: &[(String, Value)]) -> Vec<(String, String)> {
 pub fn github(facts: &JobFacts<'_>) -> Object {
     let known = contexts::RunFacts {
         run_attempt: u32::from(facts.attempt.number) + facts.first.map_or(0, |first| first.attempts),
-        ..run_facts(facts.repo, facts.attempt.job.run, facts.run, facts.first)
+        ..run_facts(facts.state, facts.repo, facts.attempt.job.run, facts.run, facts.first)
     };
     let mut github = contexts::github(&facts.run.event, &known);
     for (name, value) in

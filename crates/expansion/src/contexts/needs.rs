@@ -39,11 +39,13 @@ enum Outputs {
     Matrix(Vec<Outputs>),
 }
 
-/// Returns the names and values of a repository's variables.
+/// Returns the names and values of a repository's variables. They override those of the prefixes of its name.
 #[must_use]
 pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, String)> {
-    let of = repo.into_iter().flat_map(|repo| state.variables_of(repo));
-    of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    let prefixes = repo.and_then(|id| state.repos.get(&id)).into_iter().flat_map(|repo| state.prefixes_of(&repo.name));
+    let inherited = prefixes.flat_map(|prefix| state.variables_of_prefix(prefix));
+    let all: BTreeMap<_, _> = inherited.chain(repo.into_iter().flat_map(|repo| state.variables_of(repo))).collect();
+    all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// Returns a job's variables. Its environment's variables override its repository's variables.
@@ -63,7 +65,7 @@ pub fn job_variables(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
 pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
     let run = state.runs.get(&id.run).ok_or_else(|| format!("job {id} is not in the state"))?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
-    let known = run_facts(repo, id.run, run, state.first_runs.get(&id.run));
+    let known = run_facts(state, repo, id.run, run, state.first_runs.get(&id.run));
     Needs::from_state(state, id)
         .evaluate(&run.event, &RunFacts { variables: variables(state, run.repo), ..known })
 }

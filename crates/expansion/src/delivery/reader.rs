@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use domain::{ClusterState, Delivery, Event, EventKind, Release, Repo, Triggers};
+use domain::{ClusterState, Delivery, Event, EventKind, ONLY_TRIGGERS, Release, Repo, Triggers};
 use git::{CloneUrl, Error, Mirrors, Source};
 use workflow::NoFiles;
 use workflow::contexts::RunFacts;
@@ -87,6 +87,10 @@ impl DeliveryReader<'_> {
             EventKind::Push if event.git_ref == default_ref => self.read_triggers(&event, &files).await?,
             _ => None,
         };
+        if *delivery.only_path == *ONLY_TRIGGERS {
+            let why = "it only read the workflows of a repository that was enabled".to_owned();
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
+        }
         if let Some(why) = self.why_skipped(&event).await? {
             return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
         }
@@ -247,6 +251,7 @@ impl DeliveryReader<'_> {
         let facts = RunFacts {
             variables: needs::variables(state, Some(delivery.repo)),
             labels: contexts::cluster_labels(state),
+            sender_name: contexts::token_name(state, &event.sender),
             ..contexts::repository_facts(delivery.repo, repo)
         };
         if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {

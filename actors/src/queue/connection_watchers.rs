@@ -1,0 +1,32 @@
+//! Runs one watcher for each connection while this node leads, so that a slow forge delays no other.
+
+use std::collections::HashMap;
+
+use ractor::ActorProcessingErr;
+use teams::Connector;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::QueueContext;
+
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let connector = Connector::new(queue.replica.clone(), queue.options.outbox.clone());
+    let mut tick = tokio::time::interval(queue.options.reconcile);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut tasks, mut watchers) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            Some(Err(ended)) = tasks.join_next() => if ended.is_panic() { return Err(ended.into()) },
+            _ = tick.tick() => {}
+        }
+        let connections = queue.replica.state().connections.clone();
+        let is_current = |name: &_, version| connections.get(name).is_some_and(|one| one.version == version);
+        watchers.extract_if(|(name, version), _| !is_current(name, *version)).for_each(|(_, task)| task.abort());
+        for (name, connection) in connections.iter() {
+            let watch = || connector.clone().watch(name.clone(), connection.version, queue.options.missed_every);
+            watchers.entry((name.clone(), connection.version)).or_insert_with(|| tasks.spawn(watch()));
+        }
+    }
+}

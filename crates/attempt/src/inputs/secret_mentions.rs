@@ -1,0 +1,52 @@
+//! Finds out which secrets a job's definition mentions, without evaluating it.
+
+use domain::{ClusterState, JobId};
+
+/// The job's specification and contexts, in upper case. The contexts hold what callers pass to a workflow.
+#[derive(Default)]
+pub(super) struct SecretMentions(String);
+
+impl SecretMentions {
+    pub(super) fn of_job(state: &ClusterState, job: JobId) -> Self {
+        let spec = state.specs.get(&job).map(|spec| String::from_utf8_lossy(&spec.0)).unwrap_or_default();
+        let contexts = state.contexts.get(&job).map_or("", |own| own);
+        Self(format!("{spec} {contexts}").to_ascii_uppercase())
+    }
+
+    pub(super) fn names(&self, secret: &str) -> bool {
+        self.after_each_mention().any(|rest| {
+            let after = rest.strip_prefix('.').and_then(|rest| rest.strip_prefix(secret));
+            after.is_some_and(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_'))
+        })
+    }
+
+    /// Also true if an expression takes the secrets as a whole or by index, as `toJSON(secrets)` does.
+    pub(super) fn may_read(&self, secret: &str) -> bool {
+        let takes_any = |rest: &str| rest.starts_with(".*") || rest.trim_start().starts_with(['[', ')', '}', ',', '|', '&']);
+        self.names(secret) || self.after_each_mention().any(takes_any)
+    }
+
+    fn after_each_mention(&self) -> impl Iterator<Item = &str> {
+        self.0.match_indices("SECRETS").map(|(at, word)| &self.0[at + word.len()..])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secret_is_read_by_name_or_with_all_others() {
+        for (text, is_read) in [
+            ("${{ secrets.KEY }}", true),
+            ("${{ secrets.key}}", true),
+            ("${{ secrets.KEY_2 }}", false),
+            ("${{ toJSON(secrets) }}", true),
+            ("${{ secrets[matrix.name] }}", true),
+            ("${{ join(secrets.*) }}", true),
+            ("echo no secrets here", false),
+        ] {
+            assert_eq!(SecretMentions(text.to_ascii_uppercase()).may_read("KEY"), is_read, "{text}");
+        }
+    }
+}

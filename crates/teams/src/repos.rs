@@ -1,0 +1,136 @@
+//! Enables repositories: gives them the connection's credentials, creates their webhooks and reads their workflows.
+
+use std::sync::Arc;
+
+use connections::ForgeRepo;
+use domain::{
+    AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess, ForgeFacts,
+    ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
+};
+use expansion::clock::now;
+use secrets::Purpose;
+use sha2::{Digest, Sha256};
+
+use crate::{Error, Server};
+
+impl Server {
+    /// Returns a repository as the connection's own token sees it.
+    pub async fn repo(&self, name: &str) -> Result<ForgeRepo, Error> {
+        Ok(self.api(&self.token_for(name).await?)?.repo_by_name(name).await?)
+    }
+
+    pub async fn organization_repos(&self, organization: &str) -> Result<Vec<ForgeRepo>, Error> {
+        Ok(self.api(&self.token_for(organization).await?)?.organization_repos(organization).await?)
+    }
+
+    /// Builds the command that enables a repository. Call [`Self::set_up`] once it is applied.
+    pub async fn enable_command(&self, repo: &ForgeRepo) -> Result<EnableRepo, Error> {
+        if self.github_app().is_none() && repo.right != Some(Right::Admin) {
+            let why = format!(
+                "the token of the connection {} may not add webhooks to {}; make its account an administrator there",
+                self.name, repo.full_name
+            );
+            return Err(connections::Error::Forbidden(why).into());
+        }
+        let (facts, state) = (self.facts(repo)?, self.connector.state());
+        let known = state.repo_to_enable(&self.name, &facts)?;
+        let record = known.and_then(|id| state.repos.get(&id));
+        let scope = record.map_or(facts.name.as_str(), Repo::sealing_name);
+        // Keep the secret of an enabled repository, so that its webhook never stops working.
+        let webhook_secret = match record.filter(|_| known.is_some_and(|id| state.repo_links.contains(&id))) {
+            Some(record) => record.webhook_secret.clone(),
+            None => self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?,
+        };
+        Ok(EnableRepo {
+            id: RepoId::from_parts(now(), rand::random()),
+            connection: Arc::clone(&self.name),
+            access: self.seal_access(scope, &self.token_for(&repo.full_name).await?)?,
+            webhook_secret,
+            expected_version: record.map(|record| record.version),
+            facts,
+        })
+    }
+
+    /// Creates the webhook of an enabled repository, and has its workflows read.
+    pub async fn set_up(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
+        if let Err(error) = self.put_webhook(id, repo).await {
+            let why = format!("cannot create the webhook: {error}");
+            self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
+            return Err(error);
+        }
+        self.read_workflows(id, repo).await
+    }
+
+    /// Removes the cluster's webhook from a repository.
+    pub async fn remove_webhook(&self, name: &str) -> Result<(), Error> {
+        if self.github_app().is_none() {
+            self.api(&self.secrets.token)?.remove_webhooks(name, &self.hooks_url()).await?;
+        }
+        Ok(())
+    }
+
+    /// Does nothing for GitHub, where the App has one webhook for all repositories.
+    pub(crate) async fn put_webhook(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
+        if self.github_app().is_some() {
+            return Ok(());
+        }
+        let record = self.connector.state().repos.get(&id).cloned().ok_or_else(|| Error::not_found("repository", id))?;
+        let secret = self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)?;
+        // The URL has the id, so it survives a rename.
+        let hooks = self.hooks_url();
+        Ok(self.api(&self.secrets.token)?.put_webhook(repo, &format!("{hooks}{id}"), &secret, &hooks).await?)
+    }
+
+    fn hooks_url(&self) -> String {
+        format!("{}/v1/hooks/", self.connector.base_url())
+    }
+
+    /// Proposes a delivery that reads the triggers of the default branch, unless the repository is empty.
+    pub(crate) async fn read_workflows(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
+        let token = self.token_for(&repo.full_name).await?;
+        let Some(commit) = self.api(&token)?.branch_head(repo, &repo.default_branch).await? else { return Ok(()) };
+        let git_ref = format!("refs/heads/{}", repo.default_branch);
+        let command = AcceptDelivery {
+            id: DeliveryId::from_parts(now(), rand::random()),
+            repo: id,
+            key: String::new(),
+            digest: Sha256::digest(format!("{ONLY_TRIGGERS} {git_ref} {commit}")).into(),
+            event: Event { git_ref, commit, ..Event::new(EventKind::Push) },
+            only_path: ONLY_TRIGGERS.to_owned(),
+        };
+        self.connector.commit(command).await.map(drop)
+    }
+
+    /// Gives a repository the connection's current token, unless it has it already.
+    pub(crate) async fn update_access(&self, id: RepoId, record: &Repo) -> Result<(), Error> {
+        let (token, scope) = (self.token_for(record.name.as_str()).await?, record.sealing_name());
+        let stored = record.access.status.as_ref().map(|status| self.connector.open(scope, Purpose::Statuses, &status.token));
+        if matches!(stored, Some(Ok(stored)) if stored == token) {
+            return Ok(());
+        }
+        let access = Some(self.seal_access(scope, &token)?);
+        self.connector.commit(UpdateLinkedRepo { repo: id, facts: None, access, pushes_checked_until: None }).await.map(drop)
+    }
+
+    fn seal_access(&self, scope: &str, token: &str) -> Result<ForgeAccess, Error> {
+        let status = StatusApi {
+            forge: self.api(token)?.forge.as_str().to_owned(),
+            api_url: self.settings.api_url.clone(),
+            token: self.connector.seal(scope, Purpose::Statuses, token)?,
+        };
+        let clone = CloneCredential::Token(self.connector.seal(scope, Purpose::Fetching, token)?);
+        Ok(ForgeAccess { clone, status: Some(status) })
+    }
+
+    pub(crate) fn facts(&self, repo: &ForgeRepo) -> Result<ForgeFacts, Error> {
+        let invalid = |error: domain::ParseIdError| Refusal::Invalid { field: "repo".to_owned(), why: error.to_string() };
+        Ok(ForgeFacts {
+            id: repo.id,
+            owner_id: repo.owner_id,
+            name: repo.full_name.parse().map_err(invalid)?,
+            // Not the URL in the forge's answer, because the token must go only where the administrator said.
+            clone_url: format!("{}/{}.git", self.settings.url, repo.full_name),
+            is_public: repo.is_public,
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! `Server`, a connection with its secrets decrypted.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use connections::github_app::App;
+use connections::sign_in::{Provider, ProviderKind};
+use connections::{ForgeApi, ForgeClient};
+use domain::{ConnectionKind, ConnectionSettings, Refusal, Sealed, Timestamp};
+use expansion::clock::now;
+use forge::Forge;
+use serde::{Deserialize, Serialize};
+
+use crate::connector::lock;
+use crate::{Connector, Error};
+
+/// GitHub's installation tokens last an hour. They are replaced after half of that.
+const INSTALLATION_TOKEN_MILLIS: u64 = 30 * 60 * 1000;
+
+/// Each token with the time of its creation, by the connection's sealed secrets and by owner.
+pub(crate) type InstallationTokens = Mutex<HashMap<(Sealed, String), (String, Timestamp)>>;
+
+/// What a connection does not use is empty.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConnectionSecrets {
+    pub client_secret: String,
+    /// The token with which Gitea, Forgejo or GitLab is called.
+    pub token: String,
+    /// A GitHub App's key, in PEM format.
+    pub private_key: String,
+    /// The secret with which GitHub signs an App's webhooks.
+    pub webhook_secret: String,
+}
+
+/// The forge or identity provider of a connection.
+pub struct Server {
+    pub(crate) connector: Connector,
+    pub name: Arc<str>,
+    pub settings: Arc<ConnectionSettings>,
+    pub secrets: ConnectionSecrets,
+    pub(crate) client: ForgeClient,
+    pub(crate) callback_url: String,
+}
+
+/// Returns None for an identity provider.
+#[must_use]
+pub fn forge_of(kind: ConnectionKind) -> Option<Forge> {
+    match kind {
+        ConnectionKind::GitHub => Some(Forge::GitHub),
+        ConnectionKind::Gitea => Some(Forge::Gitea),
+        ConnectionKind::Forgejo => Some(Forge::Forgejo),
+        ConnectionKind::GitLab => Some(Forge::GitLab),
+        ConnectionKind::Oidc => None,
+    }
+}
+
+impl Server {
+    #[must_use]
+    pub fn provider(&self) -> Provider<'_> {
+        let settings = &*self.settings;
+        let oidc =
+            || ProviderKind::Oidc { groups_claim: settings.groups_claim.clone(), extra_scopes: settings.scopes.clone() };
+        Provider {
+            client: &self.client,
+            kind: forge_of(settings.kind).map_or_else(oidc, ProviderKind::Forge),
+            url: &settings.url,
+            api_url: &settings.api_url,
+            client_id: &settings.client_id,
+            client_secret: &self.secrets.client_secret,
+            redirect_url: &self.callback_url,
+        }
+    }
+
+    /// Fails for an identity provider.
+    pub fn api<'a>(&'a self, token: &'a str) -> Result<ForgeApi<'a>, Error> {
+        let why = format!("{} is an identity provider, which has no repositories", self.name);
+        let forge = forge_of(self.settings.kind).ok_or(Refusal::Invalid { field: "connection".to_owned(), why })?;
+        Ok(ForgeApi { client: &self.client, forge, api_url: &self.settings.api_url, token })
+    }
+
+    /// Returns None unless the forge is GitHub.
+    #[must_use]
+    pub fn github_app(&self) -> Option<App<'_>> {
+        let (api_url, client_id) = (&self.settings.api_url, &self.settings.client_id);
+        let app = App { client: &self.client, api_url, client_id, private_key: &self.secrets.private_key };
+        (self.settings.kind == ConnectionKind::GitHub).then_some(app)
+    }
+
+    /// Tries the credentials with which the cluster calls the forge. For an identity provider, checks its
+    /// configuration instead.
+    pub async fn check(&self) -> Result<(), Error> {
+        match (self.github_app(), self.settings.kind) {
+            (Some(app), _) => drop(app.check().await?),
+            (None, ConnectionKind::Oidc) => self.provider().check().await?,
+            (None, _) => drop(self.api(&self.secrets.token)?.account().await?),
+        }
+        Ok(())
+    }
+
+    /// Returns the cluster's token for an organisation, or for a repository given by its full name.
+    pub async fn token_for(&self, name: &str) -> Result<String, Error> {
+        let Some(app) = self.github_app() else { return Ok(self.secrets.token.clone()) };
+        let owner = name.split('/').next().unwrap_or(name).to_lowercase();
+        let (tokens, key) = (&self.connector.0.installation_tokens, (self.settings.secrets.clone(), owner));
+        let is_fresh = |created: Timestamp| now().millis_since(created) < INSTALLATION_TOKEN_MILLIS;
+        let known = lock(tokens).get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
+        if let Some((token, _)) = known {
+            return Ok(token);
+        }
+        let token = app.installation_token(&key.1).await?;
+        let mut tokens = lock(tokens);
+        tokens.retain(|_, (_, created)| is_fresh(*created));
+        tokens.insert(key, (token.clone(), now()));
+        Ok(token)
+    }
+
+    /// Makes the next call ask GitHub for a new token. One that is kept may have been revoked.
+    pub(crate) fn forget_installation_tokens(&self) {
+        lock(&self.connector.0.installation_tokens).retain(|(secrets, _), _| *secrets != self.settings.secrets);
+    }
+}

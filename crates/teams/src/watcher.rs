@@ -1,0 +1,241 @@
+//! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
+//! finds missed pushes and renews people who are away.
+
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connections::{ForgeRepo, MissedPush};
+use domain::{
+    ClusterState, ConnectionKind, ContactKind, DeliveryId, EventKind, Fence, Reply, RepoId, ReportConnection, Timestamp,
+    UpdateLinkedRepo,
+};
+use expansion::clock::now;
+use tokio::time::Instant;
+
+use crate::{Connector, Error, Server, accept_command};
+
+/// People who send no requests are renewed this rarely. That keeps their roles from expiring, so they can still
+/// work if they return while the forge is down.
+const IDLE_RENEWAL: Duration = Duration::from_secs(6 * 3600);
+const MAX_IDLE_RENEWALS_PER_ROUND: usize = 100;
+/// The forge gets at most one regular check of a repository in this time, to stay within its rate limit.
+const TIME_PER_REPO: Duration = Duration::from_secs(3);
+const MAX_REPOS_PER_TICK: usize = 5;
+const LOOKUP_FAILED: &str = "cannot check the repository in the forge";
+
+/// All delays are fractions of the interval between two checks of a repository, which is five minutes.
+#[derive(Clone, Copy)]
+struct Pace(Duration);
+
+impl Pace {
+    fn tick(self) -> Duration {
+        self.0 / 300
+    }
+
+    /// The time between two checks of the connection itself.
+    fn round(self) -> Duration {
+        self.0 / 5
+    }
+
+    /// How long a push's webhook may take. Also how soon a repository with a failing fetch is checked again.
+    fn grace(self) -> Duration {
+        self.0 / 20
+    }
+}
+
+struct Watcher {
+    connector: Connector,
+    name: Arc<str>,
+    version: Fence,
+    pace: Pace,
+    next_round: Instant,
+    /// When each repository was last checked, and when it is due again.
+    checked: HashMap<RepoId, (Timestamp, Instant)>,
+    /// Repositories whose webhook is missing or did not bring a push.
+    lacks_webhook: HashSet<RepoId>,
+    /// See [`connections::github_app::App::resend_missed_webhooks`].
+    resent_up_to: u64,
+}
+
+impl Connector {
+    /// Watches one version of a connection until the future is dropped. Only the leader may call it.
+    pub async fn watch(self, name: Arc<str>, version: Fence, interval: Duration) -> Infallible {
+        let (checked, lacks_webhook, pace) = (HashMap::new(), HashSet::new(), Pace(interval));
+        let next_round = Instant::now();
+        let mut watcher = Watcher { connector: self, name, version, pace, next_round, checked, lacks_webhook, resent_up_to: 0 };
+        loop {
+            watcher.tick().await;
+            tokio::time::sleep(pace.tick()).await;
+        }
+    }
+}
+
+impl Watcher {
+    async fn tick(&mut self) {
+        if self.next_round <= Instant::now() {
+            let problem = self.check_connection().await.err().map(|error| error.to_string());
+            self.next_round = Instant::now() + if problem.is_some() { self.pace.grace() } else { self.pace.round() };
+            self.report(problem).await;
+            self.renew_idle_people().await;
+        }
+        let state = self.connector.state();
+        let count = state.repos_of_connection(&self.name).count() as u32;
+        let due = state.repos_of_connection(&self.name).filter(|(_, id)| self.is_due(&state, *id));
+        for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
+            let delay = match self.check_repo(forge_id, id).await {
+                Ok(true) => self.pace.0.max(TIME_PER_REPO * (count - 1)),
+                Ok(false) => self.pace.grace(),
+                Err(error) => {
+                    let why = format!("{LOOKUP_FAILED}: {error}");
+                    self.connector.report_contact(id, ContactKind::Fetch, Some(why)).await;
+                    self.pace.0
+                }
+            };
+            self.checked.insert(id, (now(), Instant::now() + delay));
+        }
+    }
+
+    /// A failed fetch makes a repository due early, because it may have been renamed.
+    fn is_due(&self, state: &ClusterState, id: RepoId) -> bool {
+        let Some(&(last, next)) = self.checked.get(&id) else { return true };
+        let fetch = state.contacts.get(&(id, ContactKind::Fetch));
+        let has_failed = fetch.is_some_and(|fetch| fetch.error.is_some() && fetch.at > last);
+        next <= Instant::now() || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
+    }
+
+    async fn report(&self, problem: Option<String>) {
+        let known = self.connector.state().connections.get(&self.name).and_then(|known| known.problem.clone());
+        if known.as_ref().map(|(_, why)| &**why) == problem.as_deref() {
+            return;
+        }
+        let report = ReportConnection { name: Arc::clone(&self.name), version: self.version, problem };
+        if let Err(error) = self.connector.commit(report).await {
+            tracing::debug!(%error, "cannot record the state of a connection");
+        }
+    }
+
+    /// Goes on after the failure of one repository or organisation, and returns the first error.
+    async fn check_connection(&mut self) -> Result<(), Error> {
+        let server = self.connector.server(&self.name).await?;
+        server.check().await?;
+        let (state, mut result) = (self.connector.state(), Ok(()));
+        self.checked.retain(|id, _| state.repos.contains(id));
+        let mut failed_owners = HashSet::new();
+        for (_, id) in state.repos_of_connection(&self.name) {
+            let Some(record) = state.repos.get(&id) else { continue };
+            let owner = record.name.as_str().split('/').next();
+            if !failed_owners.contains(&owner)
+                && let Err(error) = server.update_access(id, record).await
+            {
+                failed_owners.insert(owner);
+                result = result.and(Err(error));
+            }
+        }
+        for organization in &server.settings.enable_all {
+            result = result.and(self.enable_organization(&server, organization).await);
+        }
+        if let Some(app) = server.github_app() {
+            (_, self.resent_up_to) = app.resend_missed_webhooks(self.resent_up_to).await?;
+        }
+        result
+    }
+
+    async fn enable_organization(&mut self, server: &Server, organization: &str) -> Result<(), Error> {
+        let mut result = Ok(());
+        for repo in server.organization_repos(organization).await? {
+            if !self.connector.state().linked_repos.contains(&(Arc::clone(&self.name), repo.id)) {
+                result = result.and(self.enable(server, &repo).await);
+            }
+        }
+        result
+    }
+
+    async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
+        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?).await? else { return Ok(()) };
+        tracing::info!(repository = repo.full_name, "enabled a repository of an organisation");
+        self.lacks_webhook.insert(id);
+        server.set_up(id, repo).await?;
+        self.lacks_webhook.remove(&id);
+        Ok(())
+    }
+
+    /// Returns false if the forge has a push that is too recent to count as missed.
+    async fn check_repo(&mut self, forge_id: u64, id: RepoId) -> Result<bool, Error> {
+        let (server, state) = (self.connector.server(&self.name).await?, self.connector.state());
+        let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else { return Ok(true) };
+        let token = server.token_for(record.name.as_str()).await?;
+        let repo = server.api(&token)?.repo_by_id(forge_id).await.inspect_err(|error| {
+            if matches!(error, connections::Error::Rejected(_)) {
+                server.forget_installation_tokens();
+            }
+        })?;
+        let facts = server.facts(&repo)?;
+        let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
+        if stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public) {
+            let update = UpdateLinkedRepo { repo: id, facts: Some(facts), access: None, pushes_checked_until: None };
+            self.connector.commit(update).await?;
+        }
+        let lookup_failed = |error: &Arc<str>| error.starts_with(LOOKUP_FAILED);
+        if state.contacts.get(&(id, ContactKind::Fetch)).and_then(|fetch| fetch.error.as_ref()).is_some_and(lookup_failed) {
+            self.connector.report_contact(id, ContactKind::Fetch, None).await;
+        }
+        if state.triggers.get(&id).is_none_or(|triggers| triggers.git_ref != format!("refs/heads/{}", repo.default_branch)) {
+            server.read_workflows(id, &repo).await?;
+        }
+        let mut is_complete = true;
+        // GitHub and GitLab can send missed webhooks again. Gitea and Forgejo only have a feed of pushes.
+        if matches!(server.settings.kind, ConnectionKind::Gitea | ConnectionKind::Forgejo) {
+            let pushes = server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
+            is_complete = self.accept_missed_pushes(id, pushes).await?;
+        }
+        if self.lacks_webhook.contains(&id) {
+            server.put_webhook(id, &repo).await?;
+            self.lacks_webhook.remove(&id);
+        }
+        Ok(is_complete)
+    }
+
+    /// Returns false if some pushes are too recent to count as missed.
+    async fn accept_missed_pushes(&mut self, id: RepoId, mut pushes: Vec<MissedPush>) -> Result<bool, Error> {
+        let (all, limit) = (pushes.len(), (now().0 / 1000).saturating_sub(self.pace.grace().as_secs()));
+        pushes.retain(|push| push.at_seconds < limit);
+        let is_complete = pushes.len() == all;
+        let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else { return Ok(is_complete) };
+        let state = self.connector.state();
+        let arrived = pushed_commits(&state, id);
+        for MissedPush { delivery, .. } in pushes {
+            if arrived.contains(&(&delivery.event.git_ref, &delivery.event.commit)) {
+                continue;
+            }
+            let why = format!("none came for a push to {}; it was found in the forge's feed", delivery.event.git_ref);
+            self.connector.commit(accept_command(DeliveryId::from_parts(now(), rand::random()), id, delivery, state.release)).await?;
+            self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
+            self.lacks_webhook.insert(id);
+        }
+        let update = UpdateLinkedRepo { repo: id, facts: None, access: None, pushes_checked_until: Some(until) };
+        self.connector.commit(update).await.map(|_| is_complete)
+    }
+
+    async fn renew_idle_people(&self) {
+        let (state, time) = (self.connector.state(), now());
+        let has_token = |id| state.tokens_of(Some(id)).any(|(_, token)| token.expires_at > Some(time));
+        let is_idle = |renewed_at| u128::from(time.millis_since(renewed_at)) >= IDLE_RENEWAL.as_millis();
+        let people = state.people.iter().filter(|(_, person)| person.connection == self.name && !person.credentials.is_empty());
+        let mut due: Vec<_> = people.filter(|(id, person)| is_idle(person.renewed_at) && has_token(**id)).map(|(id, _)| *id).collect();
+        // A random order, so that people whose renewal always fails do not take the turns of the others.
+        due.sort_by_cached_key(|_| rand::random::<u32>());
+        let deadline = Instant::now() + self.pace.grace();
+        for id in due.into_iter().take(MAX_IDLE_RENEWALS_PER_ROUND).take_while(|_| Instant::now() < deadline) {
+            self.connector.renew_if_due(id, IDLE_RENEWAL).await;
+        }
+    }
+}
+
+/// Returns the ref and commit of each push that the cluster knows of. Cost: O(deliveries).
+fn pushed_commits(state: &ClusterState, repo: RepoId) -> HashSet<(&String, &String)> {
+    let all = state.deliveries.iter().map(|(_, delivery)| delivery);
+    let pushes = all.filter(|one| one.repo == repo && one.event.kind == EventKind::Push && one.only_path.is_empty());
+    pushes.map(|push| (&push.event.git_ref, &push.event.commit)).collect()
+}
