@@ -1,0 +1,192 @@
+//! Tests the calls to GitHub, as an App and for its users.
+
+use std::collections::BTreeMap;
+
+use connections::github_app::{self, App, RerunRequest};
+use connections::{AnnotationLevel, CheckAnnotation, CheckRun, Error, ForgeApi};
+use domain::Right;
+use fixtures::mock_forge::{MockForge, Role};
+use fixtures::{CannedServer, Result};
+use forge::Forge;
+use forge::status::State;
+use serde_json::json;
+
+use super::{COMMIT, browser, client, rights};
+
+#[tokio::test]
+async fn user_has_roles_and_teams_where_the_app_is_installed() -> Result {
+    let (mock, client) = (MockForge::github()?, client()?);
+    mock.set_page_size(1);
+    mock.add_user("ann");
+    let [app, lib, _, _] =
+        ["Acme/app", "Acme/lib", "ann/own", "other/x"].map(|name| mock.add_repo(name, "http://git/x"));
+    for organization in ["Acme", "Acme/devs", "other"] {
+        mock.set_member(organization, "ann", Some(Role::Read));
+    }
+    mock.set_role(app, "ann", Some(Role::Write))?;
+    mock.change_repo(lib, |repo| repo.is_public = true)?;
+    mock.set_installed("Acme", true);
+    mock.set_installed("ann", true);
+    let token = mock.read_only_token("ann");
+    let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &mock.api_url(), token: &token };
+
+    assert_eq!(api.organizations().await?, ["acme", "acme/devs"]);
+    let repos = api.own_repos().await?;
+    let expected =
+        [("Acme/app", Some(Right::Submit)), ("Acme/lib", Some(Right::Read)), ("ann/own", Some(Right::Admin))];
+    assert_eq!(rights(&repos), expected);
+    assert_eq!((repos[0].is_public, repos[1].is_public), (false, true));
+    mock.set_head(app, "release/1", COMMIT)?;
+    assert_eq!(api.branch_head(&repos[0], "release/1").await?.as_deref(), Some(COMMIT));
+    Ok(())
+}
+
+#[tokio::test]
+async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
+    let (mock, receiver, client) = (MockForge::github()?, CannedServer::start()?, client()?);
+    receiver.set("POST /hook", 202, &[], &json!({}));
+    let hook_url = format!("{}/hook", receiver.url());
+    let manifest = github_app::manifest("ci", "http://ci", &hook_url, "http://ci/created", "http://ci/back");
+    let form = form_urlencoded::Serializer::new(String::new())
+        .append_pair("manifest", &manifest.to_string())
+        .finish();
+    let submit = browser()?.post(github_app::manifest_form_url(&mock.url(), Some("acme"), "s"));
+    let back = submit.header("content-type", "application/x-www-form-urlencoded").body(form).send().await?;
+    let location = back.headers()["location"].to_str()?;
+    let code = location
+        .strip_prefix("http://ci/created?code=")
+        .and_then(|rest| rest.strip_suffix("&state=s"))
+        .ok_or(location)?;
+    let api_url = &mock.api_url();
+    let created = github_app::convert_manifest(&client, api_url, code).await?;
+    assert_eq!(created.owner, "acme");
+    assert!(matches!(github_app::convert_manifest(&client, api_url, code).await, Err(Error::NotFound(_))));
+
+    let app =
+        App { client: &client, api_url, client_id: &created.client_id, private_key: &created.private_key };
+    assert_eq!(app.check().await?, created.html_url);
+    assert!(matches!(App { client_id: "other", ..app }.check().await, Err(Error::Rejected(_))));
+    assert!(matches!(App { private_key: "no key", ..app }.check().await, Err(Error::Invalid(_))));
+    assert!(
+        matches!(app.installation_token("acme").await, Err(Error::NotFound(why)) if why.contains("not installed"))
+    );
+    mock.add_user("ann");
+    mock.set_installed("ann", true);
+    app.installation_token("ann").await?;
+    mock.set_installed("acme", true);
+    let [id, old] = ["acme/app", "acme/old"].map(|name| mock.add_repo(name, "http://git/x"));
+    mock.change_repo(old, |repo| repo.is_archived = true)?;
+    let token = app.installation_token("acme").await?;
+    let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
+    assert_eq!(rights(&api.organization_repos("ACME").await?), [("acme/app", None)]);
+
+    // A lost webhook arrives at the next check.
+    mock.set_page_size(2);
+    mock.set_losing_webhooks(true);
+    assert_eq!(mock.push(id, "main", COMMIT, "ann")?, [0]);
+    mock.set_losing_webhooks(false);
+    assert_eq!(app.resend_missed_webhooks(0).await?, (1, 0));
+    assert_eq!(receiver.requests().len(), 1);
+    let (resent, checked_up_to) = app.resend_missed_webhooks(0).await?;
+    assert!(resent == 0 && checked_up_to > 0);
+
+    // One that never arrives is given up, and stays so although its last attempts are read again.
+    mock.set_losing_webhooks(true);
+    mock.push(id, "main", COMMIT, "ann")?;
+    let (mut position, mut counts) = (checked_up_to, Vec::new());
+    for _ in 0..6 {
+        let resent;
+        (resent, position) = app.resend_missed_webhooks(position).await?;
+        counts.push(resent);
+    }
+    assert_eq!(counts, [1, 1, 1, 1, 0, 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
+    let (mock, client) = (MockForge::github()?, client()?);
+    let stored = mock.register_application("", "")?;
+    mock.add_repo("acme/app", "http://git/x");
+    mock.set_installed("acme", true);
+    let api_url = &mock.api_url();
+    let app =
+        App { client: &client, api_url, client_id: &stored.client_id, private_key: &stored.private_key };
+    let token = app.installation_token("acme").await?;
+    let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
+    let running = CheckRun {
+        repository: "acme/app",
+        commit: COMMIT,
+        name: "troupe / CI & more",
+        external_id: "run-1",
+        state: State::Running,
+        summary: "",
+        details_url: "http://ci/runs/1",
+        annotations: &[],
+    };
+    let annotation = |line: u32| CheckAnnotation {
+        path: String::new(),
+        start_line: line,
+        end_line: 0,
+        level: AnnotationLevel::Failure,
+        title: "t".repeat(300),
+        message: if line == 0 { "ä".repeat(40_000) } else { String::new() },
+    };
+    let (annotations, summary): (Vec<_>, _) = ((0..120).map(annotation).collect(), "ä".repeat(70_000));
+    let failed = CheckRun { state: State::Failure, summary: &summary, annotations: &annotations, ..running };
+    let halfway = CheckRun { annotations: &annotations[..50], ..failed };
+    let other = CheckRun { external_id: "run-2", state: State::Cancelled, ..running };
+    for check in [running, halfway, other, failed, failed, running] {
+        api.put_check_run(&check).await?;
+    }
+    let checks = mock.check_runs();
+    let checks: Vec<_> = checks
+        .iter()
+        .map(|one| (&*one.external_id, &*one.status, &*one.conclusion, one.annotations.len()))
+        .collect();
+    let expected = [
+        ("run-1", "completed", "failure", 120),
+        ("run-2", "completed", "cancelled", 0),
+        ("run-1", "in_progress", "", 0),
+    ];
+    assert_eq!(checks, expected);
+    Ok(())
+}
+
+#[test]
+fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
+    let (repository, sender) = (json!({ "id": 7, "full_name": "acme/app" }), json!({ "login": "ann" }));
+    let check = |action: &str| {
+        let check_run = json!({ "name": "troupe / CI", "external_id": "run-1" });
+        json!({ "action": action, "check_run": check_run, "repository": repository, "sender": sender })
+    };
+    let app = github_app::manifest("ci", "", "", "", "");
+    let rerun = RerunRequest { external_id: "run-1".to_owned(), sender: "ann".to_owned() };
+    for (event, body, repository_id, request) in [
+        ("ping", json!({ "zen": "z", "hook": { "type": "App" } }), None, None),
+        (
+            "installation",
+            json!({ "action": "created", "repositories": [repository], "sender": sender }),
+            None,
+            None,
+        ),
+        ("repository", json!({ "action": "renamed", "repository": repository }), Some(7), None),
+        (
+            "check_suite",
+            json!({ "action": "completed", "check_suite": { "app": app }, "repository": repository }),
+            Some(7),
+            None,
+        ),
+        ("check_run", check("completed"), Some(7), None),
+        ("check_run", check("rerequested"), Some(7), Some(rerun)),
+    ] {
+        let body = body.to_string();
+        let signature = fixtures::mock_forge::github_signature("secret", &body)?;
+        let headers = BTreeMap::from([("x-github-event", event), ("x-hub-signature-256", &signature)]);
+        let webhook = forge::receive(&headers, body.as_bytes(), "secret", 0)?;
+        assert_eq!(webhook.deliveries().all, [], "{event}");
+        assert_eq!(github_app::repository_id(&webhook.json), repository_id);
+        assert_eq!(github_app::rerun_request(event, &webhook.json), request);
+    }
+    Ok(())
+}
