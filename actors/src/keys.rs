@@ -51,7 +51,11 @@ pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<
     }
     // A node without a key file can build public repositories whose jobs have no secrets.
     let is_needed = |purpose: Purpose<'_>| {
-        !own.is_empty() || matches!(purpose, Purpose::Jobs(_) | Purpose::Environment(..) | Purpose::Prefix(..) | Purpose::Fetching)
+        !own.is_empty()
+            || matches!(
+                purpose,
+                Purpose::Jobs(_) | Purpose::Environment(..) | Purpose::Prefix(..) | Purpose::Fetching
+            )
     };
     let mut secrets = BTreeMap::<KeyId, usize>::new();
     for one in stored_secrets(state).filter(|one| is_needed(one.purpose)) {

@@ -216,7 +216,7 @@ impl Server {
             vault: vault.clone(),
             notify: notify.clone(),
         };
-        let RunningActors { actors, storage, fitness, guard } =
+        let RunningActors { actors, storage, fitness, mirrors, guard } =
             Box::pin(wiring::start(config, &store, context, program)).await?;
         let examined = LocalNode {
             node,
@@ -244,6 +244,8 @@ impl Server {
             runners: actors.runners().clone(),
             identity: identity.clone(),
             vault,
+            connector: teams::Connector::new(Arc::new(store.clone()), notify.clone()),
+            mirrors,
             notify,
             tasks: streams.clone(),
             shutdown: shutdown.clone(),

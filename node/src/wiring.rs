@@ -85,6 +85,7 @@ pub(crate) struct RunningActors {
     pub(crate) actors: Handle,
     pub(crate) storage: ClusterStorage,
     pub(crate) fitness: Fitness,
+    pub(crate) mirrors: Mirrors,
     /// A background task that keeps the jobs' firewall rules in place. The caller must spawn it.
     pub(crate) guard: BoxFuture<'static, ()>,
 }
@@ -140,7 +141,7 @@ pub(crate) async fn start(
     let handle = root::start(ActorDependencies {
         replica: Arc::clone(&replica),
         work: Arc::new(work),
-        sources: WorkflowSources::new(mirrors, published.rules, Isolation::in_children(program)),
+        sources: WorkflowSources::new(mirrors.clone(), published.rules, Isolation::in_children(program)),
         wire: Some(gateway::PeerLinks { dialer: dialer.clone(), incoming: actors }),
         bulk: Some(bulk::child(Arc::new(storage.clone()), bulk, bulk::Options::default())),
         gateway: gateway::Options::new(node, name, boot),
@@ -167,7 +168,7 @@ pub(crate) async fn start(
         policy: Policy::default(),
     })
     .await?;
-    Ok(RunningActors { actors: handle, storage, fitness, guard: Box::pin(guard) })
+    Ok(RunningActors { actors: handle, storage, fitness, mirrors, guard: Box::pin(guard) })
 }
 
 fn cluster_storage(

@@ -17,7 +17,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::authorization::{Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, Sender, group};
+use crate::authorization::{
+    Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, Sender, group,
+};
 use crate::clock::{Clock, SharedClock};
 use crate::connection::{CallError, Connection, Connector};
 use crate::disk_space::Space;

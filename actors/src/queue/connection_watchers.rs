@@ -23,9 +23,12 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         }
         let connections = queue.replica.state().connections.clone();
         let is_current = |name: &_, version| connections.get(name).is_some_and(|one| one.version == version);
-        watchers.extract_if(|(name, version), _| !is_current(name, *version)).for_each(|(_, task)| task.abort());
+        watchers
+            .extract_if(|(name, version), _| !is_current(name, *version))
+            .for_each(|(_, task)| task.abort());
         for (name, connection) in connections.iter() {
-            let watch = || connector.clone().watch(name.clone(), connection.version, queue.options.missed_every);
+            let watch =
+                || connector.clone().watch(name.clone(), connection.version, queue.options.missed_every);
             watchers.entry((name.clone(), connection.version)).or_insert_with(|| tasks.spawn(watch()));
         }
     }

@@ -77,7 +77,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             if check.next > now {
                 continue;
             }
-            let Some(result) = stop.run_until_cancelled(resend_missed(&queue, &client, *id, repo, check)).await
+            let Some(result) =
+                stop.run_until_cancelled(resend_missed(&queue, &client, *id, repo, check)).await
             else {
                 return Ok(());
             };

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
-    HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases, missed_webhooks,
-    notifier, outbox, resealing, retention, timer,
+    HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases,
+    missed_webhooks, notifier, outbox, resealing, retention, timer,
 };
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};

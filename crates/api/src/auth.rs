@@ -1,40 +1,50 @@
 //! Checks bearer tokens, which are looked up by the hash of their secret.
 
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, Right, Timestamp, TokenId};
+use domain::{ClusterState, Denial, Permissions, PersonId, Right, Subject, TokenId};
 use expansion::clock::now;
-use raft_store::{Bearer, Store};
+use raft_store::Bearer;
 use sha2::{Digest, Sha256};
 
 use super::problem::{Code, Problem};
 use super::request::Request;
+use crate::services::Api;
+
+/// No token has this id, so it has no permissions.
+const NO_TOKEN: TokenId = TokenId(0);
+/// How often an open stream checks whether its person's roles have changed.
+const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The authenticated token of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
     pub token: TokenId,
-    pub right: Right,
-    /// True if the right applies only to the repositories of a grant.
-    pub is_limited: bool,
+    /// None for a service token.
+    pub person: Option<(PersonId, Arc<str>)>,
+    pub permissions: Permissions,
     /// The token's secret. When this node forwards a change, the leader checks it again.
     pub bearer: Bearer,
 }
 
 impl Caller {
-    /// Returns `token:ID`, which runs record as their sender.
+    /// Returns the caller of a request without a token, who sees only public repositories.
     #[must_use]
-    pub fn sender(&self) -> String {
-        format!("token:{}", self.token)
+    pub fn anonymous() -> Self {
+        Self { token: NO_TOKEN, person: None, permissions: Permissions::nothing(), bearer: Bearer::new("") }
     }
 
-    /// Fails with 403 if the token is limited to some repositories.
-    pub fn require_whole_cluster(&self) -> Result<(), Problem> {
-        if !self.is_limited {
-            return Ok(());
-        }
-        let why = "the token is limited to some repositories, but this needs one for the whole cluster";
-        Err(Problem::new(Code::Forbidden, why))
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        self.token == NO_TOKEN
+    }
+
+    /// Returns what runs record as their sender: a person's name, or `token:ID`.
+    #[must_use]
+    pub fn sender(&self) -> String {
+        self.person.as_ref().map_or_else(|| format!("token:{}", self.token), |(_, name)| name.to_string())
     }
 }
 
@@ -44,16 +54,9 @@ pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-/// Returns the secret from the request's `Authorization` header. `what` names the operation in the log.
-pub(crate) fn bearer_secret<'a>(request: &'a Request, what: &str) -> Result<&'a str, Problem> {
-    let header = request
-        .header("authorization")
-        .ok_or_else(|| unauthorized(what, "no token: send Authorization: Bearer TOKEN"))?;
-    // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
-    let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    let (_, secret) =
-        bearer.ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
-    Ok(secret)
+#[must_use]
+pub fn new_secret() -> String {
+    format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()))
 }
 
 fn unauthorized(what: &str, why: &str) -> Problem {
@@ -61,46 +64,110 @@ fn unauthorized(what: &str, why: &str) -> Problem {
     Problem::new(Code::Unauthorized, why)
 }
 
-pub(crate) fn check_secret(
-    state: &ClusterState,
-    secret: &str,
-    needed: Right,
-    what: &str,
-    now: Timestamp,
-) -> Result<Caller, Problem> {
-    let bearer = Bearer::new(secret.trim());
-    let (token, record) =
-        state.find_token(&hash(secret.trim())).ok_or_else(|| unauthorized(what, "unknown token"))?;
-    if record.expires_at.is_some_and(|end| end <= now) {
-        return Err(unauthorized(what, "the token has expired"));
-    }
-    if record.right < needed {
-        tracing::warn!(what, %token, ?needed, "refused a request that needs a higher right than its token has");
-        let (has, takes) = (record.right.as_str(), needed.as_str());
-        let detail = format!("the token has the right {has}, but this request needs {takes}");
-        return Err(Problem::new(Code::Forbidden, detail));
-    }
-    Ok(Caller { token, right: record.right, is_limited: record.grant.is_some(), bearer })
+/// Turns a denial into a 403. `subject` is what the right was needed for.
+pub(crate) fn forbidden(denial: Denial, subject: Subject) -> Problem {
+    let detail = match denial {
+        Denial::Beyond { has, needed } => {
+            format!("the token has the right {}, but this request needs {}", has.as_str(), needed.as_str())
+        }
+        Denial::OutsideGrant if matches!(subject, Subject::Cluster | Subject::Operations) => {
+            "the token is limited to some repositories, but this needs one for the whole cluster".to_owned()
+        }
+        other => other.to_string(),
+    };
+    Problem::new(Code::Forbidden, detail)
 }
 
-/// Resolves when the token is revoked or expires.
-pub async fn token_ended(store: Store, token: TokenId) {
-    let mut applied = store.applied();
-    loop {
-        applied.mark_unchanged();
-        let left = match store.state().tokens.get(&token) {
-            None => return,
-            Some(record) => record.expires_at.map(|end| end.millis_since(now())),
-        };
-        let expired = async {
-            match left {
-                Some(millis) => tokio::time::sleep(Duration::from_millis(millis)).await,
-                None => std::future::pending().await,
+impl Api {
+    /// Finds the token in the request's `Authorization` header. `what` names the operation in the log, so it must
+    /// not come from the request.
+    ///
+    /// # Errors
+    /// Fails with 401 without a valid token.
+    pub async fn authenticate(&self, request: &Request, what: &str) -> Result<Caller, Problem> {
+        let header = request
+            .header("authorization")
+            .ok_or_else(|| unauthorized(what, "no token: send Authorization: Bearer TOKEN"))?;
+        // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
+        let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let (_, secret) =
+            bearer.ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
+        self.authenticate_secret(secret, request.address, what).await
+    }
+
+    /// Like [`Self::authenticate`], for a secret that is not in the `Authorization` header. Renews a person's
+    /// roles first, if that is due.
+    pub async fn authenticate_secret(
+        &self,
+        secret: &str,
+        address: Option<IpAddr>,
+        what: &str,
+    ) -> Result<Caller, Problem> {
+        let (secret, mut state) = (secret.trim(), self.store.state());
+        let (token, record) =
+            state.find_token(&hash(secret)).ok_or_else(|| unauthorized(what, "unknown token"))?;
+        if record.expires_at.is_some_and(|end| end <= now()) {
+            return Err(unauthorized(what, "the token has expired"));
+        }
+        if let Some(person) = record.person() {
+            self.connector.renew_if_due(person, self.http.role_renewal()).await;
+            state = self.store.state();
+        }
+        let permissions =
+            state.permissions(token, now()).map_err(|denial| unauthorized(what, &denial.to_string()))?;
+        let person = state.person_of_token(token).map(|(id, person)| (id, Arc::clone(&person.profile.name)));
+        Ok(Caller {
+            token,
+            person,
+            permissions,
+            bearer: Bearer::new(secret).with_address(address, state.release),
+        })
+    }
+
+    /// Fails with 403 unless the caller has the right for the subject.
+    pub fn require(&self, caller: &Caller, needed: Right, subject: Subject) -> Result<(), Problem> {
+        self.store
+            .state()
+            .allows(&caller.permissions, needed, subject)
+            .map_err(|denial| forbidden(denial, subject))
+    }
+
+    /// Resolves when the caller may see less than at the start: the token was revoked or has expired, the person's
+    /// roles have changed, or a repository is no longer public.
+    pub(crate) fn access_changed(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
+        let (store, connector, max_age) =
+            (self.store.clone(), self.connector.clone(), self.http.role_renewal());
+        let (caller, public) = (caller.clone(), store.state().public_repos.clone());
+        let has_changed = {
+            let caller = caller.clone();
+            move |state: &ClusterState| {
+                let permissions = (!caller.is_anonymous()).then(|| state.permissions(caller.token, now()));
+                let lost_public = || public.iter().any(|(repo, ())| !state.public_repos.contains(repo));
+                permissions.is_some_and(|permissions| permissions.as_ref() != Ok(&caller.permissions))
+                    || !caller.permissions.sees_everything()
+                        && state.public_repos.content_hash() != public.content_hash()
+                        && lost_public()
             }
         };
-        tokio::select! {
-            () = expired => return,
-            changed = applied.changed() => if changed.is_err() { return },
+        async move {
+            let mut applied = store.applied();
+            loop {
+                applied.mark_unchanged();
+                if has_changed(&store.state()) {
+                    return;
+                }
+                // A person's permissions take too long to work out after every log entry.
+                if let Some((person, _)) = caller.person {
+                    tokio::time::sleep(ROLE_CHECK_INTERVAL.min(max_age)).await;
+                    connector.renew_if_due(person, max_age).await;
+                    continue;
+                }
+                let expiry = store.state().tokens.get(&caller.token).and_then(|token| token.expires_at);
+                let left = expiry.map_or(Duration::MAX, |end| Duration::from_millis(end.millis_since(now())));
+                if let Ok(Err(_closed)) = tokio::time::timeout(left, applied.changed()).await {
+                    return;
+                }
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The sections of the configuration that the API reads.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use domain::settings;
@@ -40,6 +41,13 @@ pub struct Http {
     /// Seconds for which a node without a leader still answers reads, 1 to 604800. During that time, the node
     /// cannot learn of revoked tokens. Afterwards, it answers only health requests.
     pub leaderless_reads_seconds: u64,
+    /// Seconds after which a request makes the node ask the forge or identity provider about the person again,
+    /// 1 to 3600. Somebody who is removed there keeps their access for at most this long.
+    pub role_renewal_seconds: u64,
+    /// IP addresses of the reverse proxies in front of this node. For their requests, the audit log takes the
+    /// client's address from `X-Forwarded-For`.
+    #[schemars(with = "Vec<String>")]
+    pub proxies: Vec<IpAddr>,
 }
 
 impl Http {
@@ -64,6 +72,11 @@ impl Http {
     }
 
     #[must_use]
+    pub fn role_renewal(&self) -> std::time::Duration {
+        std::time::Duration::from_secs(self.role_renewal_seconds)
+    }
+
+    #[must_use]
     pub fn body_timeout(&self) -> std::time::Duration {
         std::time::Duration::from_millis(self.body_timeout_ms)
     }
@@ -84,6 +97,8 @@ impl Default for Http {
             max_connections: 8192,
             max_connections_per_address: 1024,
             leaderless_reads_seconds: 300,
+            role_renewal_seconds: 240,
+            proxies: Vec::new(),
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use domain::{AttemptId, Command, JobId, NodeId, Reply, RepoId, RunId, Subject};
+use domain::{AttemptId, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, Subject};
 
 use crate::auth::Caller;
-use crate::problem::{Problem, expect_done};
+use crate::problem::{Code, Problem, expect_done};
 use crate::query::Queries;
 use crate::request::Request;
 use crate::services::Api;
@@ -14,6 +14,15 @@ pub(crate) struct Context<'a> {
     pub(crate) api: &'a Arc<Api>,
     pub(crate) caller: &'a Caller,
     pub(crate) request: &'a mut Request,
+    /// The right that the caller needs for the repository in the path. None if it is enough that it is public.
+    pub(crate) needed: Option<Right>,
+}
+
+/// What secrets and variables belong to.
+pub(crate) enum SettingsOwner {
+    Repo(RepoId),
+    /// All repositories whose names begin with this text.
+    Prefix(String),
 }
 
 impl Context<'_> {
@@ -45,7 +54,44 @@ impl Context<'_> {
     }
 
     pub(crate) fn path_repo(&self) -> Result<RepoId, Problem> {
-        self.queries().resolve_repo(&self.request.path_param("repo")?)
+        self.repo(&self.request.path_param("repo")?)
+    }
+
+    /// Finds a repository, and checks that the caller has the operation's right for it.
+    pub(crate) fn repo(&self, name: &RepoName) -> Result<RepoId, Problem> {
+        let id = self.queries().resolve_repo(name)?;
+        self.needed
+            .map_or(Ok(()), |needed| self.api.require(self.caller, needed, Subject::Repo(id)))
+            .map(|()| id)
+    }
+
+    /// Like [`Self::path_repo`], but also accepts a name prefix followed by `*`.
+    pub(crate) fn path_settings_owner(&self) -> Result<SettingsOwner, Problem> {
+        let Some(prefix) = self.request.path_values.get("repo").strip_suffix('*') else {
+            return self.path_repo().map(SettingsOwner::Repo);
+        };
+        if format!("{prefix}x").parse::<RepoName>().is_err() {
+            return Err(Problem::invalid(
+                "repo",
+                "expected a name such as acme/web, or a prefix such as acme/*",
+            ));
+        }
+        if self.request.param::<String>("environment")?.is_some() {
+            return Err(Problem::invalid("environment", "a name prefix has no environments"));
+        }
+        if !self.queries().has_right_for_prefix(self.needed.unwrap_or(Right::Read), prefix) {
+            let why = format!(
+                "this needs a role or token for all of {prefix}*, which only an administrator can give"
+            );
+            return Err(Problem::new(Code::Forbidden, why));
+        }
+        Ok(SettingsOwner::Prefix(prefix.to_owned()))
+    }
+
+    /// Returns the caller's person. Fails for a service token.
+    pub(crate) fn person(&self) -> Result<PersonId, Problem> {
+        let why = "this is only for people, and the token is a service token; sign in with `troupe login`";
+        self.caller.person.as_ref().map(|(id, _)| *id).ok_or_else(|| Problem::new(Code::Forbidden, why))
     }
 
     pub(crate) async fn path_run(&self) -> Result<RunId, Problem> {

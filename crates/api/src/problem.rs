@@ -237,3 +237,27 @@ impl From<notify::Error> for Problem {
         }
     }
 }
+
+impl From<teams::Error> for Problem {
+    fn from(error: teams::Error) -> Self {
+        match error {
+            teams::Error::Server(error) => error.into(),
+            teams::Error::Refused(refusal) => refusal.into(),
+            teams::Error::Propose(error) => error.into(),
+            teams::Error::Node(why) => Self::new(Code::Conflict, why),
+        }
+    }
+}
+
+impl From<connections::Error> for Problem {
+    fn from(error: connections::Error) -> Self {
+        use connections::Error::{Forbidden, Invalid, NotFound, Rejected, Unavailable};
+        // A forge's 401 or 403 is not about the caller's token for Troupe.
+        let code = match error {
+            Rejected(_) | Forbidden(_) | Invalid(_) => Code::Conflict,
+            NotFound(_) => Code::NotFound,
+            Unavailable(_) => Code::Unavailable,
+        };
+        Self::new(code, error.to_string())
+    }
+}

@@ -1,5 +1,6 @@
 //! Parses a request's path, query and headers, and reads its body within size, time and memory limits.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,8 @@ pub struct Request {
     /// The decoded query parameters, in their original order.
     pub query: Vec<(String, String)>,
     pub headers: HeaderMap,
+    /// The client's address, for the audit log.
+    pub address: Option<IpAddr>,
     body: Body,
     /// The memory budget that all request bodies share. `permit` holds this request's part until it is
     /// dropped.
@@ -89,10 +92,27 @@ impl Request {
             path_values: PathValues::default(),
             query,
             headers,
+            address: None,
             body,
             budget: None,
             permit: None,
         })
+    }
+
+    /// Sets the client's address. Behind one of `proxies`, that is the last address in `X-Forwarded-For` that is no
+    /// proxy. Earlier ones come from the client, and can be forged.
+    #[must_use]
+    pub fn with_peer(self, peer: IpAddr, proxies: &[IpAddr]) -> Self {
+        let lines = self.headers.get_all("x-forwarded-for").iter().rev();
+        let mut forwarded = lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(','));
+        let mut address = peer.to_canonical();
+        while proxies.contains(&address)
+            && let Some(earlier) = forwarded.next().and_then(|text| text.trim().parse::<IpAddr>().ok())
+        {
+            address = earlier.to_canonical();
+        }
+        drop(forwarded);
+        Self { address: Some(address), ..self }
     }
 
     /// Makes [`Request::bytes`] take one permit from `budget` for each byte.

@@ -6,8 +6,10 @@ use domain::Right;
 use warp::http::{HeaderValue, Method, header};
 use warp::reply::Response;
 
+use crate::auth::Caller;
 use crate::context::Context;
-use crate::declaration::Access;
+use crate::declaration::{Access, Declaration, TokenHandler};
+use crate::operations::audit;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
 use crate::response::{Answer, set_header};
@@ -36,20 +38,47 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             handler(api, &mut request).await
         }
         Access::Token(right, handler) => {
-            // Check the grant before the right, because a higher right would not help.
-            if !operation.accepts_limited_tokens {
-                api.authorize(&request, Right::Read, &operation.id())?.require_whole_cluster()?;
+            let is_anonymous = operation.is_public
+                && request.header("authorization").is_none()
+                && api.queries(None).has_public_repos();
+            let caller = if is_anonymous {
+                Caller::anonymous()
+            } else {
+                api.authenticate(&request, &operation.id()).await?
+            };
+            match call(api, operation, (right, handler), &caller, &mut request).await {
+                Ok(response) => Ok(disable_proxy_buffering(response)),
+                Err(problem) if is_anonymous && problem.code == Code::NotFound => Err(needs_token()),
+                Err(problem) => {
+                    if problem.code == Code::Forbidden
+                        && (request.method != Method::GET || right == Right::Admin)
+                    {
+                        audit::record_denial(api, &caller, operation, &request, &problem).await;
+                    }
+                    Err(problem)
+                }
             }
-            let caller = api.authorize(&request, right, &operation.id())?;
-            if !operation.is_about_health {
-                api.check_tokens_are_current()?;
-            }
-            request.check_query(&operation.query_names())?;
-            handler(Context { api, caller: &caller, request: &mut request })
-                .await
-                .map(disable_proxy_buffering)
         }
     }
+}
+
+async fn call(
+    api: &Arc<Api>,
+    operation: &Declaration,
+    (right, handler): (Right, TokenHandler),
+    caller: &Caller,
+    request: &mut Request,
+) -> Answer {
+    api.require(caller, right, operation.subject())?;
+    if !operation.is_about_health {
+        api.check_tokens_are_current()?;
+    }
+    request.check_query(&operation.query_names())?;
+    handler(Context { api, caller, request, needed: (!operation.is_public).then_some(right) }).await
+}
+
+pub(crate) fn needs_token() -> Problem {
+    Problem::new(Code::Unauthorized, "no token: send Authorization: Bearer TOKEN")
 }
 
 /// Tells nginx not to buffer an event stream, as it does by default.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::gateway;
-use domain::{Command, JobId, Refusal, Reply, Right, RunId, RunKey, UnavailableNodes, settings};
+use domain::{Command, JobId, Permissions, Refusal, Reply, RunId, RunKey, UnavailableNodes, settings};
 use expansion::clock::now;
 use raft_store::{Space, Store};
 use secrets::Vault;
@@ -12,12 +12,11 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::{self, Caller};
+use crate::auth::Caller;
 use crate::config;
 use crate::dto::WhyView;
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
-use crate::request::Request;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits concurrent `Absences` requests to the leader, which share the gateway's limit with heartbeats.
@@ -50,6 +49,10 @@ pub struct Api {
     pub vault: Vault,
     /// Used to validate notification targets and to send test messages.
     pub notify: notify::Settings,
+    /// Calls the connected forges and identity providers.
+    pub connector: teams::Connector,
+    /// Used to try a repository's credentials.
+    pub mirrors: git::Mirrors,
     /// Owns the background tasks that produce streamed responses.
     pub tasks: TaskTracker,
     /// Ends all streams when cancelled.
@@ -59,7 +62,8 @@ pub struct Api {
 impl Api {
     /// Returns a snapshot of the current state, as the caller may see it.
     pub fn queries(&self, caller: Option<&Caller>) -> Queries {
-        Queries::new(self.store.state(), caller.map(|caller| caller.token))
+        let permissions = caller.map_or(Permissions::EVERYTHING, |caller| caller.permissions.clone());
+        Queries::with_permissions(self.store.state(), caller.map(|caller| caller.token), permissions)
     }
 
     /// Like [`Self::queries`], but catches up with the leader if `is_present` returns false. The missing
@@ -85,30 +89,16 @@ impl Api {
         queries.find_run(key).ok_or_else(|| Problem::not_found("run", &key))
     }
 
-    /// Checks that the request's token has the needed right. `what` names the operation in the log, so it must not
-    /// come from the request.
-    ///
-    /// # Errors
-    /// Fails with 401 without a valid token, and with 403 if the token's right is too low.
-    pub fn authorize(&self, request: &Request, needed: Right, what: &str) -> Result<Caller, Problem> {
-        self.authorize_secret(auth::bearer_secret(request, what)?, needed, what)
-    }
-
-    /// Like [`Self::authorize`], for a secret that is not in the `Authorization` header.
-    pub fn authorize_secret(&self, secret: &str, needed: Right, what: &str) -> Result<Caller, Problem> {
-        auth::check_secret(&self.store.state(), secret, needed, what, now())
-    }
-
-    /// Resolves when the caller's stream must end: the node stops, the token expires or is revoked, or the
+    /// Resolves when the caller's stream must end: the node stops, the caller's access changes, or the
     /// node has had no leader for so long that it may have missed a revocation.
     pub(crate) fn stream_interrupted(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
-        let (shutdown, store, token) = (self.shutdown.clone(), self.store.clone(), caller.token);
+        let (shutdown, access_changed) = (self.shutdown.clone(), self.access_changed(caller));
         let (health, leaderless_limit) = (self.health.clone(), self.http.leaderless_reads());
         async move {
             tokio::select! {
-                        () = shutdown.cancelled() => {}
-                        () = health.until_leaderless_for(leaderless_limit) => {}
-                        () = auth::token_ended(store, token) => {}
+                () = shutdown.cancelled() => {}
+                () = health.until_leaderless_for(leaderless_limit) => {}
+                () = access_changed => {}
             }
         }
     }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Actor, AuditRecord, Authority, ClusterState, Command, Entry, Grant, LogIndex, Principal, Release, Reply, Subject,
-    TokenId, shared_str, split_rule_name,
+    Actor, AuditRecord, Authority, ClusterState, Command, Entry, Grant, LogIndex, Principal, Release, Reply,
+    Subject, TokenId, shared_str, split_rule_name,
 };
 
 /// Long enough for the names of a job's secrets.
@@ -75,7 +75,9 @@ impl ClusterState {
                 token: Some(sign_in.token),
                 address: sign_in.address,
             }),
-            Command::RecordRefusedSignIn(record) => Some(Actor { address: record.address, ..Actor::default() }),
+            Command::RecordRefusedSignIn(record) => {
+                Some(Actor { address: record.address, ..Actor::default() })
+            }
             Command::RerunFromForge(asked) => named(asked.rerun.sender.clone()),
             Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
             Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
@@ -105,14 +107,20 @@ impl ClusterState {
             C::Rerun(rerun) => ("run.rerun", rerun.of.to_string()),
             C::RerunJobs(rerun) => ("run.rerun", rerun.of.to_string()),
             C::RerunFromForge(asked) => ("run.rerun", asked.rerun.of.to_string()),
-            C::ReviewJob(review) => (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string()),
-            C::RecordJobSecrets(record) => ("job.secrets", format!("{} {}", record.attempt, record.names.join(" "))),
+            C::ReviewJob(review) => {
+                (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string())
+            }
+            C::RecordJobSecrets(record) => {
+                ("job.secrets", format!("{} {}", record.attempt, record.names.join(" ")))
+            }
             C::PutRepo(put) => ("repo.put", format!("{} docker={}", put.clone_url, *put.docker)),
             C::RemoveRepo(_) => ("repo.remove", String::new()),
             C::EnableRepo(enable) => ("repo.enable", enable.connection.to_string()),
             C::DisableRepo(_) => ("repo.disable", String::new()),
             C::UpdateLinkedRepo(update) => ("repo.update", update.facts.as_ref()?.name.to_string()),
-            C::SetPublic(set) => (if set.is_public { "repo.publish" } else { "repo.unpublish" }, String::new()),
+            C::SetPublic(set) => {
+                (if set.is_public { "repo.publish" } else { "repo.unpublish" }, String::new())
+            }
             C::PutSecret(put) => ("secret.put", put.name.clone()),
             C::PutEnvironmentSecret(put) => ("secret.put", within(&put.environment, &put.name)),
             C::PutLimitedSecret(put) => {
@@ -120,13 +128,17 @@ impl ClusterState {
             }
             C::PutPrefixSecret(put) => ("secret.put", of_prefix(&put.prefix, &put.name)),
             C::RemoveSecret(remove) => ("secret.remove", remove.name.clone()),
-            C::RemoveEnvironmentSecret(remove) => ("secret.remove", within(&remove.environment, &remove.name)),
+            C::RemoveEnvironmentSecret(remove) => {
+                ("secret.remove", within(&remove.environment, &remove.name))
+            }
             C::RemovePrefixSecret(remove) => ("secret.remove", of_prefix(&remove.prefix, &remove.name)),
             C::PutVariable(put) => ("variable.put", put.name.clone()),
             C::PutEnvironmentVariable(put) => ("variable.put", within(&put.environment, &put.name)),
             C::PutPrefixVariable(put) => ("variable.put", of_prefix(&put.prefix, &put.name)),
             C::RemoveVariable(remove) => ("variable.remove", remove.name.clone()),
-            C::RemoveEnvironmentVariable(remove) => ("variable.remove", within(&remove.environment, &remove.name)),
+            C::RemoveEnvironmentVariable(remove) => {
+                ("variable.remove", within(&remove.environment, &remove.name))
+            }
             C::RemovePrefixVariable(remove) => ("variable.remove", of_prefix(&remove.prefix, &remove.name)),
             C::PutEnvironment(put) => ("environment.put", format!("{} approval={}", put.name, put.approval)),
             C::RemoveEnvironment(remove) => ("environment.remove", remove.name.clone()),
@@ -135,27 +147,37 @@ impl ClusterState {
             C::RemoveRule(remove) => ("notification.remove", split_rule_name(&remove.name).1.to_owned()),
             C::CreateToken(create) | C::CreateOwnToken(crate::CreateOwnToken(create)) => {
                 let repos = create.grant.as_deref().map_or_else(String::new, describe_grant);
-                ("token.create", format!("{} {} right={} {repos}", create.id, create.name, create.right.as_str()))
+                (
+                    "token.create",
+                    format!("{} {} right={} {repos}", create.id, create.name, create.right.as_str()),
+                )
             }
-            C::CreateJoinToken(create) => ("token.create", format!("{} {} right=join", create.id, create.name)),
+            C::CreateJoinToken(create) => {
+                ("token.create", format!("{} {} right=join", create.id, create.name))
+            }
             C::RevokeToken(revoke) => ("token.revoke", token(revoke.id)),
             C::RevokeOwnToken(revoke) => ("token.revoke", token(revoke.id)),
             C::PutRole(put) => {
                 let (role, who) = (put.role.as_str(), self.principal_name(&put.principal));
                 ("role.put", format!("{who} {role} {}", describe_grant(&put.grant)))
             }
-            C::RemoveRole(remove) => {
-                ("role.remove", format!("{} {}", self.principal_name(&remove.principal), remove.role.as_str()))
+            C::RemoveRole(remove) => (
+                "role.remove",
+                format!("{} {}", self.principal_name(&remove.principal), remove.role.as_str()),
+            ),
+            C::RemovePerson(remove) => {
+                ("person.remove", self.principal_name(&Principal::Person(remove.person)))
             }
-            C::RemovePerson(remove) => ("person.remove", self.principal_name(&Principal::Person(remove.person))),
-            C::PutConnection(put) => {
-                ("connection.put", format!("{} {} groups={}", put.name, put.settings.url, put.settings.groups.join(",")))
-            }
+            C::PutConnection(put) => (
+                "connection.put",
+                format!("{} {} groups={}", put.name, put.settings.url, put.settings.groups.join(",")),
+            ),
             C::RemoveConnection(remove) => ("connection.remove", remove.name.to_string()),
             C::SignIn(sign_in) => ("sign_in", sign_in.connection.to_string()),
             C::RecordRefusedSignIn(record) => ("sign_in", record.connection.to_string()),
             C::OpenSession(open) => {
-                let is_of_sign_in = by.and_then(|id| self.tokens.get(&id)).is_some_and(|token| token.is_sign_in());
+                let is_of_sign_in =
+                    by.and_then(|id| self.tokens.get(&id)).is_some_and(|token| token.is_sign_in());
                 match (open.link_until, open.from) {
                     // A retry, the second half of a person's sign-in, and a page's link for a failover.
                     _ if self.sessions.contains(&open.key) => return None,

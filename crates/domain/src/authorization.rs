@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Authority, ClusterState, Command, DeliveryId, DeliveryState, Entry, NodeId, Refusal, Release, Right, Role,
-    Subject, TokenId,
+    Authority, ClusterState, Command, DeliveryId, DeliveryState, Entry, NodeId, Refusal, Release, Right,
+    Role, Subject, TokenId,
 };
 
 /// From this release on, a node that forwards a person's command also sends that person's token.

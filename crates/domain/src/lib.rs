@@ -42,8 +42,8 @@ pub use effect::Effect;
 pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, with_format_version, write_in_lowest_format};
 pub use grant::{Grant, Subject};
 pub use ids::{
-    AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, PersonId, RepoId,
-    RepoName, RunId, RunKey, Timestamp, TokenId,
+    AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, PersonId,
+    RepoId, RepoName, RunId, RunKey, Timestamp, TokenId,
 };
 pub use leases::{
     Correction, Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements, Unavailability, UnavailableNodes,

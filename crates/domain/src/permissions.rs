@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use crate::limits::ROLE_MILLIS;
-use crate::{ClusterState, Denial, Grant, Person, PersonId, Principal, Profile, Right, Role, Subject, Timestamp, TokenId};
+use crate::{
+    ClusterState, Denial, Grant, Person, PersonId, Principal, Profile, Right, Role, Subject, Timestamp,
+    TokenId,
+};
 
 /// What one token may do at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,7 +136,8 @@ impl ClusterState {
     /// Returns None for an administrator.
     fn roles_of(&self, id: PersonId, now: Timestamp) -> Result<Option<Roles>, Denial> {
         let person = self.admitted_person(id, now)?;
-        let mut roles = Roles { from_forge: Arc::clone(&person.profile), granted: Vec::new(), is_operator: false };
+        let mut roles =
+            Roles { from_forge: Arc::clone(&person.profile), granted: Vec::new(), is_operator: false };
         for (role, grant) in self.granted_roles(id, person) {
             match role.right_for_repos() {
                 Some(right) => roles.granted.push((right, Arc::clone(grant))),

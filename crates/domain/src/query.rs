@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Person, PersonId, Repo, RepoId, RepoName,
-    Resources, RunId, Token, TokenId,
+    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Person, PersonId, Repo,
+    RepoId, RepoName, Resources, RunId, Token, TokenId,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -159,9 +159,14 @@ pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret
 }
 
 fn cluster_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
-    let connections = state.connections.iter().map(|(name, one)| (Purpose::Connection(name), &one.settings.secrets));
-    let people = state.people.iter().map(|(_, one)| (Purpose::Person(&one.connection, &one.subject), &one.credentials));
-    let prefixes = state.prefix_secrets.iter().map(|((prefix, name), one)| (Purpose::Prefix(prefix, name), &one.value));
+    let connections =
+        state.connections.iter().map(|(name, one)| (Purpose::Connection(name), &one.settings.secrets));
+    let people = state
+        .people
+        .iter()
+        .map(|(_, one)| (Purpose::Person(&one.connection, &one.subject), &one.credentials));
+    let prefixes =
+        state.prefix_secrets.iter().map(|((prefix, name), one)| (Purpose::Prefix(prefix, name), &one.value));
     let all = connections.chain(people).chain(prefixes).filter(|(_, sealed)| !sealed.is_empty());
     all.map(|(purpose, sealed)| StoredSecret { repo: None, name: CLUSTER_SCOPE, purpose, sealed })
 }

@@ -295,6 +295,19 @@ impl Mirrors {
             .map_err(|error| add_context(error, repository, wanted))
     }
 
+    /// Asks a repository's server whether the stored credentials may fetch it. Fetches nothing.
+    ///
+    /// # Errors
+    /// Says what went wrong, without the credentials.
+    pub async fn try_credentials(&self, repo: &domain::Repo) -> Result<(), String> {
+        let repository = ActionRepository { url: self.clone_url(repo)?, trust: Trust::Registered };
+        match self.query_ref(&repository, HEAD, &[]).await {
+            // An empty repository has no `HEAD`.
+            Ok(_) | Err(Error::NoSuchCommit { .. }) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
     /// Asks the server for a ref's full name and commit. A short name is looked up under each of `kinds`
     /// (`heads`, `tags`) in order.
     async fn query_ref(
@@ -447,7 +460,7 @@ fn link_target(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
     Some(parts)
 }
 
-fn contains_any(stderr: &str, words: &[&str]) -> bool {
+pub(super) fn contains_any(stderr: &str, words: &[&str]) -> bool {
     words.iter().any(|words| stderr.contains(words))
 }
 

@@ -457,7 +457,7 @@ fn is_access_denied(error: &Error) -> bool {
     match error {
         Error::NoSuchCommit { .. } => true,
         Error::Failed { stderr, .. } => {
-            ["returned error: 403", "Permission denied"].iter().any(|text| stderr.contains(text))
+            crate::actions::contains_any(stderr, &["returned error: 403", "Permission denied"])
         }
         _ => false,
     }

@@ -55,7 +55,8 @@ pub(crate) async fn send(
 ) -> Result<(), Failure> {
     let key = parse_signing_key(secret).map_err(Failure::temporary)?;
     // A repository's maintainers must not reach servers of the cluster's own network.
-    let trust = if domain::split_rule_name(&message.rule).0.is_some() { Trust::Others } else { Trust::Registered };
+    let trust =
+        if domain::split_rule_name(&message.rule).0.is_some() { Trust::Others } else { Trust::Registered };
     http::check_ip_literal_for(trust, url).await.map_err(|refused| refusal(&refused))?;
     let unsent = |error: reqwest::Error| {
         let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());

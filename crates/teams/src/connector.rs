@@ -11,6 +11,7 @@ use secrets::{CLUSTER_SCOPE, Purpose};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
+use tokio_util::task::TaskTracker;
 
 use crate::people::Renewals;
 use crate::server::InstallationTokens;
@@ -27,13 +28,14 @@ pub(crate) struct Shared {
     client: OnceCell<ForgeClient>,
     pub(crate) renewals: Renewals,
     pub(crate) installation_tokens: InstallationTokens,
+    pub(crate) tasks: TaskTracker,
 }
 
 impl Connector {
     #[must_use]
     pub fn new(replica: SharedReplica, settings: notify::Settings) -> Self {
-        let (client, renewals, installation_tokens) = Default::default();
-        Self(Arc::new(Shared { replica, settings, client, renewals, installation_tokens }))
+        let (client, renewals, installation_tokens, tasks) = Default::default();
+        Self(Arc::new(Shared { replica, settings, client, renewals, installation_tokens, tasks }))
     }
 
     /// Returns the URL at which people and forges reach the cluster.
@@ -51,7 +53,10 @@ impl Connector {
     pub async fn client(&self) -> Result<ForgeClient, Error> {
         let timeout = self.0.settings.timeout;
         let create = || async {
-            tokio::task::spawn_blocking(move || ForgeClient::new(timeout)).await.map_err(Error::node)?.map_err(Error::node)
+            tokio::task::spawn_blocking(move || ForgeClient::new(timeout))
+                .await
+                .map_err(Error::node)?
+                .map_err(Error::node)
         };
         self.0.client.get_or_try_init(create).await.cloned()
     }
@@ -81,7 +86,8 @@ impl Connector {
 
     pub fn open_json<T: DeserializeOwned>(&self, purpose: Purpose<'_>, sealed: &Sealed) -> Result<T, Error> {
         // The parser's message could quote a secret.
-        serde_json::from_str(&self.open(CLUSTER_SCOPE, purpose, sealed)?).map_err(|_| Error::node("a stored secret is damaged"))
+        serde_json::from_str(&self.open(CLUSTER_SCOPE, purpose, sealed)?)
+            .map_err(|_| Error::node("a stored secret is damaged"))
     }
 
     pub(crate) fn seal(&self, scope: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Error> {

@@ -9,7 +9,8 @@ use connections::Error::Rejected;
 use connections::ForgeRepo;
 use connections::sign_in::{Challenge, Credentials, Identity};
 use domain::{
-    ConnectionKind, Digest, Fence, Person, PersonId, Profile, RenewPerson, ReplaceCredentials, Sealed, SignIn, TokenId,
+    ConnectionKind, Digest, Fence, Person, PersonId, Profile, RenewPerson, ReplaceCredentials, Sealed,
+    SignIn, TokenId,
 };
 use expansion::clock::now;
 use secrets::Purpose;
@@ -29,7 +30,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 pub(crate) type Renewals = Mutex<HashMap<PersonId, Arc<tokio::sync::Mutex<Option<Instant>>>>>;
 
 fn person_id(connection: &str, subject: &str) -> PersonId {
-    let hash: Digest = Sha256::new().chain_update(connection).chain_update([0]).chain_update(subject).finalize().into();
+    let hash: Digest =
+        Sha256::new().chain_update(connection).chain_update([0]).chain_update(subject).finalize().into();
     PersonId(hash.iter().take(16).fold(0, |id, byte| id << 8 | u128::from(*byte)))
 }
 
@@ -75,12 +77,17 @@ impl Server {
         Ok(self.fresh_credentials(id, &mut self.connector.person(id)?).await?.access_token)
     }
 
-    async fn read_profile(&self, identity: Identity, credentials: &Credentials) -> Result<(Profile, Fence), Error> {
+    async fn read_profile(
+        &self,
+        identity: Identity,
+        credentials: &Credentials,
+    ) -> Result<(Profile, Fence), Error> {
         let mut groups: Vec<_> = identity.groups.iter().map(|group| group.to_lowercase()).collect();
         groups.sort();
         groups.dedup();
         let has_roles = self.settings.kind != ConnectionKind::Oidc && self.settings.admits(&groups);
-        let repos = if has_roles { self.api(&credentials.access_token)?.own_repos().await? } else { Vec::new() };
+        let repos =
+            if has_roles { self.api(&credentials.access_token)?.own_repos().await? } else { Vec::new() };
         let state = self.connector.state();
         let role = |repo: &ForgeRepo| Some((state.linked_repo(&self.name, repo.id)?, repo.right?));
         let mut roles: Vec<_> = repos.iter().filter_map(role).collect();
@@ -112,7 +119,9 @@ impl Server {
         if credentials.refresh_token.is_none() && credentials.needs_refresh(now().0 / 1000) {
             return Ok(false);
         }
-        let Some(identity) = self.provider().identity(&credentials, &person.subject).await? else { return Ok(false) };
+        let Some(identity) = self.provider().identity(&credentials, &person.subject).await? else {
+            return Ok(false);
+        };
         let (profile, repos_version) = self.read_profile(identity, &credentials).await?;
         let profile = (profile != *person.profile).then(|| Arc::new(profile));
         self.connector.commit(RenewPerson { person: id, profile, repos_version }).await?;
@@ -127,15 +136,20 @@ impl Connector {
         if self.is_due(id, max_age) {
             // A task of its own, because a refresh token is lost if the work stops halfway.
             let connector = self.clone();
-            let renewal = tokio::spawn(async move { connector.renew_once(id, max_age).await });
+            let renewal = self.0.tasks.spawn(async move { connector.renew_once(id, max_age).await });
             drop(tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await);
         }
     }
 
     fn is_due(&self, id: PersonId, max_age: Duration) -> bool {
         let state = self.state();
-        let Some(person) = state.people.get(&id).filter(|person| !person.credentials.is_empty()) else { return false };
-        let lacks_repos = state.connections.get(&person.connection).is_some_and(|one| one.repos_version != person.repos_version);
+        let Some(person) = state.people.get(&id).filter(|person| !person.credentials.is_empty()) else {
+            return false;
+        };
+        let lacks_repos = state
+            .connections
+            .get(&person.connection)
+            .is_some_and(|one| one.repos_version != person.repos_version);
         lacks_repos || u128::from(now().millis_since(person.renewed_at)) >= max_age.as_millis()
     }
 
@@ -162,7 +176,8 @@ impl Connector {
         match self.server(&person.connection).await?.renew(id, &mut person).await {
             Err(Error::Server(Rejected(why))) => {
                 tracing::info!(person = %id, why, "the provider has ended a sign-in");
-                let command = ReplaceCredentials { person: id, old: person.credentials, new: Sealed::default() };
+                let command =
+                    ReplaceCredentials { person: id, old: person.credentials, new: Sealed::default() };
                 self.commit(command).await.map(|_| true)
             }
             other => other,

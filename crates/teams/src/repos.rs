@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use connections::ForgeRepo;
 use domain::{
-    AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess, ForgeFacts,
-    ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
+    AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess,
+    ForgeFacts, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
 };
 use expansion::clock::now;
 use secrets::Purpose;
@@ -39,7 +39,9 @@ impl Server {
         // Keep the secret of an enabled repository, so that its webhook never stops working.
         let webhook_secret = match record.filter(|_| known.is_some_and(|id| state.repo_links.contains(&id))) {
             Some(record) => record.webhook_secret.clone(),
-            None => self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?,
+            None => {
+                self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
+            }
         };
         Ok(EnableRepo {
             id: RepoId::from_parts(now(), rand::random()),
@@ -74,7 +76,13 @@ impl Server {
         if self.github_app().is_some() {
             return Ok(());
         }
-        let record = self.connector.state().repos.get(&id).cloned().ok_or_else(|| Error::not_found("repository", id))?;
+        let record = self
+            .connector
+            .state()
+            .repos
+            .get(&id)
+            .cloned()
+            .ok_or_else(|| Error::not_found("repository", id))?;
         let secret = self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)?;
         // The URL has the id, so it survives a rename.
         let hooks = self.hooks_url();
@@ -88,7 +96,9 @@ impl Server {
     /// Proposes a delivery that reads the triggers of the default branch, unless the repository is empty.
     pub(crate) async fn read_workflows(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
         let token = self.token_for(&repo.full_name).await?;
-        let Some(commit) = self.api(&token)?.branch_head(repo, &repo.default_branch).await? else { return Ok(()) };
+        let Some(commit) = self.api(&token)?.branch_head(repo, &repo.default_branch).await? else {
+            return Ok(());
+        };
         let git_ref = format!("refs/heads/{}", repo.default_branch);
         let command = AcceptDelivery {
             id: DeliveryId::from_parts(now(), rand::random()),
@@ -104,12 +114,19 @@ impl Server {
     /// Gives a repository the connection's current token, unless it has it already.
     pub(crate) async fn update_access(&self, id: RepoId, record: &Repo) -> Result<(), Error> {
         let (token, scope) = (self.token_for(record.name.as_str()).await?, record.sealing_name());
-        let stored = record.access.status.as_ref().map(|status| self.connector.open(scope, Purpose::Statuses, &status.token));
+        let stored = record
+            .access
+            .status
+            .as_ref()
+            .map(|status| self.connector.open(scope, Purpose::Statuses, &status.token));
         if matches!(stored, Some(Ok(stored)) if stored == token) {
             return Ok(());
         }
         let access = Some(self.seal_access(scope, &token)?);
-        self.connector.commit(UpdateLinkedRepo { repo: id, facts: None, access, pushes_checked_until: None }).await.map(drop)
+        self.connector
+            .commit(UpdateLinkedRepo { repo: id, facts: None, access, pushes_checked_until: None })
+            .await
+            .map(drop)
     }
 
     fn seal_access(&self, scope: &str, token: &str) -> Result<ForgeAccess, Error> {
@@ -123,13 +140,15 @@ impl Server {
     }
 
     pub(crate) fn facts(&self, repo: &ForgeRepo) -> Result<ForgeFacts, Error> {
-        let invalid = |error: domain::ParseIdError| Refusal::Invalid { field: "repo".to_owned(), why: error.to_string() };
+        let invalid = |error: domain::ParseIdError| Refusal::Invalid {
+            field: "repo".to_owned(),
+            why: error.to_string(),
+        };
         Ok(ForgeFacts {
             id: repo.id,
             owner_id: repo.owner_id,
             name: repo.full_name.parse().map_err(invalid)?,
-            // Not the URL in the forge's answer, because the token must go only where the administrator said.
-            clone_url: format!("{}/{}.git", self.settings.url, repo.full_name),
+            clone_url: repo.clone_url.clone(),
             is_public: repo.is_public,
         })
     }

@@ -59,8 +59,10 @@ impl Server {
     #[must_use]
     pub fn provider(&self) -> Provider<'_> {
         let settings = &*self.settings;
-        let oidc =
-            || ProviderKind::Oidc { groups_claim: settings.groups_claim.clone(), extra_scopes: settings.scopes.clone() };
+        let oidc = || ProviderKind::Oidc {
+            groups_claim: settings.groups_claim.clone(),
+            extra_scopes: settings.scopes.clone(),
+        };
         Provider {
             client: &self.client,
             kind: forge_of(settings.kind).map_or_else(oidc, ProviderKind::Forge),
@@ -75,7 +77,8 @@ impl Server {
     /// Fails for an identity provider.
     pub fn api<'a>(&'a self, token: &'a str) -> Result<ForgeApi<'a>, Error> {
         let why = format!("{} is an identity provider, which has no repositories", self.name);
-        let forge = forge_of(self.settings.kind).ok_or(Refusal::Invalid { field: "connection".to_owned(), why })?;
+        let forge =
+            forge_of(self.settings.kind).ok_or(Refusal::Invalid { field: "connection".to_owned(), why })?;
         Ok(ForgeApi { client: &self.client, forge, api_url: &self.settings.api_url, token })
     }
 
@@ -117,6 +120,7 @@ impl Server {
 
     /// Makes the next call ask GitHub for a new token. One that is kept may have been revoked.
     pub(crate) fn forget_installation_tokens(&self) {
-        lock(&self.connector.0.installation_tokens).retain(|(secrets, _), _| *secrets != self.settings.secrets);
+        lock(&self.connector.0.installation_tokens)
+            .retain(|(secrets, _), _| *secrets != self.settings.secrets);
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use connections::{ForgeRepo, MissedPush};
 use domain::{
-    ClusterState, ConnectionKind, ContactKind, DeliveryId, EventKind, Fence, Reply, RepoId, ReportConnection, Timestamp,
-    UpdateLinkedRepo,
+    ClusterState, ConnectionKind, ContactKind, DeliveryId, EventKind, Fence, Reply, RepoId, ReportConnection,
+    Timestamp, UpdateLinkedRepo,
 };
 use expansion::clock::now;
 use tokio::time::Instant;
@@ -64,7 +64,16 @@ impl Connector {
     pub async fn watch(self, name: Arc<str>, version: Fence, interval: Duration) -> Infallible {
         let (checked, lacks_webhook, pace) = (HashMap::new(), HashSet::new(), Pace(interval));
         let next_round = Instant::now();
-        let mut watcher = Watcher { connector: self, name, version, pace, next_round, checked, lacks_webhook, resent_up_to: 0 };
+        let mut watcher = Watcher {
+            connector: self,
+            name,
+            version,
+            pace,
+            next_round,
+            checked,
+            lacks_webhook,
+            resent_up_to: 0,
+        };
         loop {
             watcher.tick().await;
             tokio::time::sleep(pace.tick()).await;
@@ -76,7 +85,8 @@ impl Watcher {
     async fn tick(&mut self) {
         if self.next_round <= Instant::now() {
             let problem = self.check_connection().await.err().map(|error| error.to_string());
-            self.next_round = Instant::now() + if problem.is_some() { self.pace.grace() } else { self.pace.round() };
+            self.next_round =
+                Instant::now() + if problem.is_some() { self.pace.grace() } else { self.pace.round() };
             self.report(problem).await;
             self.renew_idle_people().await;
         }
@@ -102,11 +112,13 @@ impl Watcher {
         let Some(&(last, next)) = self.checked.get(&id) else { return true };
         let fetch = state.contacts.get(&(id, ContactKind::Fetch));
         let has_failed = fetch.is_some_and(|fetch| fetch.error.is_some() && fetch.at > last);
-        next <= Instant::now() || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
+        next <= Instant::now()
+            || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
     }
 
     async fn report(&self, problem: Option<String>) {
-        let known = self.connector.state().connections.get(&self.name).and_then(|known| known.problem.clone());
+        let known =
+            self.connector.state().connections.get(&self.name).and_then(|known| known.problem.clone());
         if known.as_ref().map(|(_, why)| &**why) == problem.as_deref() {
             return;
         }
@@ -153,7 +165,9 @@ impl Watcher {
     }
 
     async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
-        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?).await? else { return Ok(()) };
+        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?).await? else {
+            return Ok(());
+        };
         tracing::info!(repository = repo.full_name, "enabled a repository of an organisation");
         self.lacks_webhook.insert(id);
         server.set_up(id, repo).await?;
@@ -164,7 +178,9 @@ impl Watcher {
     /// Returns false if the forge has a push that is too recent to count as missed.
     async fn check_repo(&mut self, forge_id: u64, id: RepoId) -> Result<bool, Error> {
         let (server, state) = (self.connector.server(&self.name).await?, self.connector.state());
-        let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else { return Ok(true) };
+        let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else {
+            return Ok(true);
+        };
         let token = server.token_for(record.name.as_str()).await?;
         let repo = server.api(&token)?.repo_by_id(forge_id).await.inspect_err(|error| {
             if matches!(error, connections::Error::Rejected(_)) {
@@ -174,20 +190,31 @@ impl Watcher {
         let facts = server.facts(&repo)?;
         let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
         if stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public) {
-            let update = UpdateLinkedRepo { repo: id, facts: Some(facts), access: None, pushes_checked_until: None };
+            let update =
+                UpdateLinkedRepo { repo: id, facts: Some(facts), access: None, pushes_checked_until: None };
             self.connector.commit(update).await?;
         }
         let lookup_failed = |error: &Arc<str>| error.starts_with(LOOKUP_FAILED);
-        if state.contacts.get(&(id, ContactKind::Fetch)).and_then(|fetch| fetch.error.as_ref()).is_some_and(lookup_failed) {
+        if state
+            .contacts
+            .get(&(id, ContactKind::Fetch))
+            .and_then(|fetch| fetch.error.as_ref())
+            .is_some_and(lookup_failed)
+        {
             self.connector.report_contact(id, ContactKind::Fetch, None).await;
         }
-        if state.triggers.get(&id).is_none_or(|triggers| triggers.git_ref != format!("refs/heads/{}", repo.default_branch)) {
+        if state
+            .triggers
+            .get(&id)
+            .is_none_or(|triggers| triggers.git_ref != format!("refs/heads/{}", repo.default_branch))
+        {
             server.read_workflows(id, &repo).await?;
         }
         let mut is_complete = true;
         // GitHub and GitLab can send missed webhooks again. Gitea and Forgejo only have a feed of pushes.
         if matches!(server.settings.kind, ConnectionKind::Gitea | ConnectionKind::Forgejo) {
-            let pushes = server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
+            let pushes =
+                server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
             is_complete = self.accept_missed_pushes(id, pushes).await?;
         }
         if self.lacks_webhook.contains(&id) {
@@ -202,19 +229,32 @@ impl Watcher {
         let (all, limit) = (pushes.len(), (now().0 / 1000).saturating_sub(self.pace.grace().as_secs()));
         pushes.retain(|push| push.at_seconds < limit);
         let is_complete = pushes.len() == all;
-        let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else { return Ok(is_complete) };
+        let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else {
+            return Ok(is_complete);
+        };
         let state = self.connector.state();
         let arrived = pushed_commits(&state, id);
         for MissedPush { delivery, .. } in pushes {
             if arrived.contains(&(&delivery.event.git_ref, &delivery.event.commit)) {
                 continue;
             }
-            let why = format!("none came for a push to {}; it was found in the forge's feed", delivery.event.git_ref);
-            self.connector.commit(accept_command(DeliveryId::from_parts(now(), rand::random()), id, delivery, state.release)).await?;
+            let why = format!(
+                "none came for a push to {}; it was found in the forge's feed",
+                delivery.event.git_ref
+            );
+            self.connector
+                .commit(accept_command(
+                    DeliveryId::from_parts(now(), rand::random()),
+                    id,
+                    delivery,
+                    state.release,
+                ))
+                .await?;
             self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
             self.lacks_webhook.insert(id);
         }
-        let update = UpdateLinkedRepo { repo: id, facts: None, access: None, pushes_checked_until: Some(until) };
+        let update =
+            UpdateLinkedRepo { repo: id, facts: None, access: None, pushes_checked_until: Some(until) };
         self.connector.commit(update).await.map(|_| is_complete)
     }
 
@@ -222,12 +262,19 @@ impl Watcher {
         let (state, time) = (self.connector.state(), now());
         let has_token = |id| state.tokens_of(Some(id)).any(|(_, token)| token.expires_at > Some(time));
         let is_idle = |renewed_at| u128::from(time.millis_since(renewed_at)) >= IDLE_RENEWAL.as_millis();
-        let people = state.people.iter().filter(|(_, person)| person.connection == self.name && !person.credentials.is_empty());
-        let mut due: Vec<_> = people.filter(|(id, person)| is_idle(person.renewed_at) && has_token(**id)).map(|(id, _)| *id).collect();
+        let people = state
+            .people
+            .iter()
+            .filter(|(_, person)| person.connection == self.name && !person.credentials.is_empty());
+        let mut due: Vec<_> = people
+            .filter(|(id, person)| is_idle(person.renewed_at) && has_token(**id))
+            .map(|(id, _)| *id)
+            .collect();
         // A random order, so that people whose renewal always fails do not take the turns of the others.
         due.sort_by_cached_key(|_| rand::random::<u32>());
         let deadline = Instant::now() + self.pace.grace();
-        for id in due.into_iter().take(MAX_IDLE_RENEWALS_PER_ROUND).take_while(|_| Instant::now() < deadline) {
+        for id in due.into_iter().take(MAX_IDLE_RENEWALS_PER_ROUND).take_while(|_| Instant::now() < deadline)
+        {
             self.connector.renew_if_due(id, IDLE_RENEWAL).await;
         }
     }
@@ -236,6 +283,7 @@ impl Watcher {
 /// Returns the ref and commit of each push that the cluster knows of. Cost: O(deliveries).
 fn pushed_commits(state: &ClusterState, repo: RepoId) -> HashSet<(&String, &String)> {
     let all = state.deliveries.iter().map(|(_, delivery)| delivery);
-    let pushes = all.filter(|one| one.repo == repo && one.event.kind == EventKind::Push && one.only_path.is_empty());
+    let pushes =
+        all.filter(|one| one.repo == repo && one.event.kind == EventKind::Push && one.only_path.is_empty());
     pushes.map(|push| (&push.event.git_ref, &push.event.commit)).collect()
 }

@@ -208,6 +208,7 @@ impl Config {
             ("http.max_hook_bytes", self.http.max_hook_bytes, 1024, 64 << 20),
             ("http.header_timeout_ms", self.http.header_timeout_ms, 10, 60_000),
             ("http.body_timeout_ms", self.http.body_timeout_ms, 10, 600_000),
+            ("http.role_renewal_seconds", self.http.role_renewal_seconds, 1, 3600),
             ("http.leaderless_reads_seconds", self.http.leaderless_reads_seconds, 1, 604_800),
             ("http.max_connections", self.http.max_connections as u64, 1, 1_000_000),
             ("http.max_connections_per_address", self.http.max_connections_per_address as u64, 1, 1_000_000),

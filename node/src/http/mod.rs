@@ -58,7 +58,8 @@ impl Routes {
             .then(move |method: Method, path: FullPath, query: String, headers: HeaderMap, body| {
                 let (api, started) = (api.clone(), Instant::now());
                 let id = request_id::take_or_generate(&headers);
-                let request = Request::new(method.clone(), path.as_str(), &query, headers, boxed(body));
+                let request = Request::new(method.clone(), path.as_str(), &query, headers, boxed(body))
+                    .map(|request| request.with_peer(peer.ip(), &api.http.proxies));
                 async move {
                     // Use an error-level span, so that warnings still carry the id when `log.level` is
                     // "warn".

@@ -13,6 +13,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "actors",
             "codec",
+            "connections",
             "containers",
             "domain",
             "expansion",
@@ -23,6 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "replication",
             "secrets",
             "storage",
+            "teams",
             "transport",
             "workflow",
         ],
@@ -76,10 +78,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("crates/init", &[]),
     ("crates/job-services", &["domain", "raft-store", "replication", "storage"]),
     ("crates/notify", &["domain", "egress", "secrets"]),
-    ("crates/replication", &["domain", "raft-store", "storage", "transport"]),
+    ("crates/replication", &["codec", "domain", "raft-store", "storage", "transport"]),
     ("crates/safe-fs", &[]),
     ("crates/secrets", &["domain"]),
     ("crates/storage", &["codec", "domain", "init", "safe-fs", "workflow"]),
+    ("crates/teams", &["connections", "domain", "expansion", "forge", "notify", "raft-store", "secrets"]),
     ("crates/transport", &[]),
     ("crates/web", &["api", "codec", "domain", "storage", "workflow"]),
     ("crates/workflow", &["domain"]),
@@ -103,6 +106,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "safe-fs",
             "secrets",
             "storage",
+            "teams",
             "transport",
             "workflow",
         ],
@@ -126,6 +130,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "safe-fs",
             "secrets",
             "storage",
+            "teams",
             "transport",
             "web",
             "workflow",
@@ -166,6 +171,7 @@ const NEVER: &[(&str, &[&str])] = &[
     ("crates/git", NO_ACTORS),
     ("crates/storage", NO_ACTORS),
     ("crates/secrets", NO_ACTORS),
+    ("crates/teams", NO_ACTORS),
 ];
 
 const NO_ACTORS: &[&str] = &["openraft", "ractor", "ractor_cluster", "warp"];

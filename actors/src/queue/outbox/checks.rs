@@ -31,7 +31,7 @@ pub(super) async fn send(
             (RetryDecision::GiveUp { why }, String::new(), 403)
         }
     };
-    ForgeResponse { next, why, code, link: None }
+    ForgeResponse { next, why, code, link: None, total: None }
 }
 
 fn convert(annotation: &Annotation) -> CheckAnnotation {

@@ -2,8 +2,8 @@
 
 use common::duration;
 use domain::{
-    Annotation, ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
-    StatusApi,
+    Annotation, ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId,
+    Sealed, StatusApi,
 };
 use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
@@ -43,7 +43,8 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
     }
     let is_check = forge == Forge::GitHub && state.repo_links.contains(&run.repo?);
     // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
-    let annotations = is_check.then(|| if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() });
+    let annotations = is_check
+        .then(|| if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() });
     let ((status, description), job) = match job.map(|index| JobId { run: id, index }) {
         None => (run_status(state, id, run), None),
         Some(id) => state.jobs.get(&id).map(|job| (job_status(state, id, job), Some(job)))?,

@@ -11,7 +11,10 @@ mod message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportContact, ReportStatus, RunId};
+use domain::{
+    ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportContact,
+    ReportStatus, RunId,
+};
 use forge::Forge;
 use forge::status::{self, RetryDecision, State, Status};
 use metrics::{counter, gauge};
@@ -114,7 +117,13 @@ async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), Act
 /// checks.
 fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
     let Some(id) = state.runs.get(&run).and_then(|run| run.repo) else { return false };
-    let is = |forge: Forge| state.repos.get(&id).and_then(|repo| repo.access.status.as_ref()).is_some_and(|to| to.forge == forge.as_str());
+    let is = |forge: Forge| {
+        state
+            .repos
+            .get(&id)
+            .and_then(|repo| repo.access.status.as_ref())
+            .is_some_and(|to| to.forge == forge.as_str())
+    };
     is(Forge::GitLab) || is(Forge::GitHub) && state.repo_links.contains(&id)
 }
 
@@ -214,7 +223,8 @@ async fn send(
             });
         }
     };
-    let (page, id) = job.map_or(("runs", run.to_string()), |index| ("jobs", JobId { run, index }.to_string()));
+    let (page, id) =
+        job.map_or(("runs", run.to_string()), |index| ("jobs", JobId { run, index }.to_string()));
     let target_url = format!("{}/{page}/{id}", options.base_url);
     let status = Status {
         forge: message.forge,
@@ -271,7 +281,8 @@ async fn send(
 
 /// Shows on the repository's page why its statuses wait.
 async fn report_delay(queue: &QueueContext, repo: RepoId, why: &str) {
-    let report = ReportContact { repo, kind: ContactKind::Status, error: Some(format!("{why}; trying again")) };
+    let report =
+        ReportContact { repo, kind: ContactKind::Status, error: Some(format!("{why}; trying again")) };
     if report.is_news(&queue.replica.state(), expansion::clock::now())
         && let Err(error) = queue.replica.propose(report.into()).await
     {

@@ -11,6 +11,8 @@
 ///     PutNote: PUT "/v1/runs/{run}/note" { run: String },
 ///     access: Submit,                             // Anyone, Signature, Read, Submit or Admin
 ///     limited_tokens: true,                       // optional: see `Declaration::accepts_limited_tokens`
+///     public: true,                               // optional: see `Declaration::is_public`
+///     operators: true,                            // optional: see `Declaration::is_for_operators`
 ///     tag: "runs",
 ///     about_health: true,                         // optional
 ///     query: { force: bool = flag("...") },       // optional
@@ -34,6 +36,8 @@ macro_rules! operation {
         $name:ident: $method:ident $path:literal $({ $($segment:ident: $segment_type:ty),+ })?,
         access: $access:ident,
         $(limited_tokens: $limited_tokens:literal,)?
+        $(public: $public:literal,)?
+        $(operators: $operators:literal,)?
         tag: $tag:literal,
         $(about_health: $about_health:literal,)?
         $(query: { $($query:ident: $query_type:ty = $parameter:expr),+ $(,)? },)?
@@ -65,6 +69,8 @@ macro_rules! operation {
                     doc: &[$($doc),+],
                     access: operation!(@access $access $name $handler),
                     accepts_limited_tokens: operation!(@first $($limited_tokens,)? false,),
+                    is_public: operation!(@first $($public,)? false,),
+                    is_for_operators: operation!(@first $($operators,)? false,),
                     tag: $tag,
                     is_about_health: operation!(@first $($about_health,)? false,),
                     query: &[$($($parameter.named(stringify!($query))),+)?],

@@ -7,7 +7,7 @@ mod payload;
 
 use std::sync::Arc;
 
-use domain::Right;
+use domain::{Right, Subject};
 use futures::future::BoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use warp::http::{Method, StatusCode};
@@ -61,7 +61,7 @@ fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Answer>;
+pub(crate) type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Answer>;
 type OpenHandler = for<'a> fn(&'a Arc<Api>, &'a mut Request) -> BoxFuture<'a, Answer>;
 
 /// The authentication that an operation requires, with the operation's handler.
@@ -94,6 +94,10 @@ pub struct Declaration {
     /// True if the handler reads only through `Queries` and proposes only commands with a subject, so that it
     /// can serve a token that is limited to some repositories. Other operations refuse such tokens.
     pub(crate) accepts_limited_tokens: bool,
+    /// True if anyone may call the operation for a public repository, even without a token.
+    pub(crate) is_public: bool,
+    /// True if operators may make this change to the cluster.
+    pub(crate) is_for_operators: bool,
     pub(crate) tag: &'static str,
     /// True if a node still serves the operation after a long time without a leader.
     pub(crate) is_about_health: bool,
@@ -113,6 +117,16 @@ impl Declaration {
     pub fn id(&self) -> String {
         let (first, rest) = self.type_name.split_at(1);
         first.to_ascii_lowercase() + rest
+    }
+
+    /// Returns what the caller needs the operation's right for. If that is a repository or a run, the handler or
+    /// the leader checks it.
+    pub(crate) fn subject(&self) -> Subject {
+        match (self.accepts_limited_tokens, self.is_for_operators) {
+            (true, _) => Subject::Own,
+            (false, true) => Subject::Operations,
+            (false, false) => Subject::Cluster,
+        }
     }
 
     #[must_use]

@@ -1,6 +1,7 @@
 //! Describes API parameters, and defines the parameters that several operations share.
 
-use crate::dto::names::{JOB_KEY, REPO_NAME, RULE_NAME, RUN_KEY, ULID};
+use crate::dto::names::{CONNECTION_NAME, JOB_KEY, REPO_NAME, RULE_NAME, RUN_KEY, ULID};
+use crate::dto::{PRINCIPAL, ROLES};
 use crate::page;
 
 /// The values that a parameter accepts.
@@ -75,7 +76,8 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
         description: "Name of the repository: one to four parts separated by `/`, at most 200 characters. The `/` \
                 may be written as it is or as `%2F`. A name needs `%2F` if its last part is `caches`, \
                 `dispatch`, `events`, `secrets`, `variables` or `environments`, or if the part before the \
-                last is one of the last three.",
+                last is one of the last three. For secrets and variables, it may also be a name prefix \
+                followed by `*`.",
         values: Values::Text { pattern: REPO_NAME, example: "team/app" },
     },
     Parameter {
@@ -128,6 +130,17 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
         values: Values::Text { pattern: RULE_NAME, example: "nightly" },
     },
     Parameter {
+        name: "connection",
+        description: "Name of the connection.",
+        values: Values::Text { pattern: CONNECTION_NAME, example: "forge" },
+    },
+    Parameter { name: "role", description: "Name of the role.", values: Values::Name(ROLES) },
+    Parameter {
+        name: "who",
+        description: PRINCIPAL,
+        values: Values::Text { pattern: "^.+$", example: "group:acme" },
+    },
+    Parameter {
         name: "token",
         description: "ID of the token.",
         values: Values::Text { pattern: ULID, example: RUN },
@@ -135,7 +148,7 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
 ];
 
 /// The path parameters whose values may contain `/`.
-pub(crate) const MULTI_SEGMENT: [&str; 2] = ["repo", "path"];
+pub(crate) const MULTI_SEGMENT: [&str; 3] = ["repo", "path", "who"];
 
 pub(crate) const LIMIT: Parameter = Parameter {
     name: "limit",

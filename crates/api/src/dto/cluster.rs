@@ -314,6 +314,9 @@ pub struct TokenView {
     /// True if the token is limited, and its right also applies to ad hoc jobs.
     #[serde(default)]
     pub ad_hoc: bool,
+    /// True if the token belongs to a person's signed-in browser.
+    #[serde(default)]
+    pub is_browser: bool,
 }
 
 impl TokenView {
@@ -328,6 +331,7 @@ impl TokenView {
             used_by: None,
             repos: token.grant.as_ref().map(|grant| grant.repos.clone()),
             ad_hoc: token.grant.as_ref().is_some_and(|grant| grant.ad_hoc),
+            is_browser: token.is_sign_in(),
         }
     }
 
@@ -342,6 +346,7 @@ impl TokenView {
             used_by: token.used.as_ref().map(|used| used.node.to_string()),
             repos: None,
             ad_hoc: false,
+            is_browser: false,
         }
     }
 }

@@ -4,8 +4,10 @@
 
 mod actors;
 mod attempts;
+mod audit;
 mod caches;
 mod cluster;
+mod connections;
 mod dispatches;
 mod events;
 mod health;
@@ -13,6 +15,7 @@ mod logs;
 mod members;
 pub mod names;
 mod notifications;
+mod people;
 mod policy;
 mod queue;
 mod reasons;
@@ -30,9 +33,14 @@ mod workflows;
 pub use actors::{ActorState, ActorView};
 pub(crate) use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
+pub use audit::AuditView;
 pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
 pub use cluster::{
     ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
+};
+pub use connections::{
+    ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts, CredentialCheck,
+    ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
 pub use events::EventView;
@@ -40,6 +48,10 @@ pub use health::{FindingView, HealthView};
 pub use logs::StepEvent;
 pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
 pub use notifications::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+pub use people::{
+    MeView, NewOwnToken, PRINCIPAL, PersonRemoved, PersonView, PutRole, PutRoleReply, ROLES, RoleName,
+    RoleRemoved, RoleView,
+};
 pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };

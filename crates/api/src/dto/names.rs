@@ -19,6 +19,7 @@ pub const WAITS: &[&str] = &[
     "label",
     "expression",
     "taint",
+    "pool",
     "too_large",
     "draining",
     "limit",
@@ -43,8 +44,18 @@ pub const WAITS: &[&str] = &[
     "finished",
 ];
 /// Codes for why a node cannot take a job.
-pub const REJECTIONS: &[&str] =
-    &["lost", "label", "expression", "taint", "too_small", "draining", "full", "reserved", "unavailable"];
+pub const REJECTIONS: &[&str] = &[
+    "lost",
+    "label",
+    "expression",
+    "taint",
+    "pool",
+    "too_small",
+    "draining",
+    "full",
+    "reserved",
+    "unavailable",
+];
 pub const TRUST_LEVELS: [&str; 4] = ["fork", "outside_event", "branch", "protected_ref"];
 /// Severities of annotations.
 pub const LEVELS: [&str; 3] = ["notice", "warning", "error"];
@@ -134,6 +145,7 @@ pub const NODE_ID: &str = "^[0-9a-f]{16}$";
 pub const REPO_NAME: &str = "^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+){0,3}$";
 pub const EVENT_ID: &str = "^[0-9]{1,19}-[0-9]{1,10}$";
 pub const RULE_NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$";
+pub const CONNECTION_NAME: &str = "^[a-z][a-z0-9-]{0,29}$";
 /// Pattern of a SHA-256 digest in hexadecimal.
 pub const SHA256: &str = "^[0-9a-f]{64}$";
 

@@ -85,7 +85,7 @@ impl RuleView {
         let (last_error_at, last_error) =
             record.last_error.as_ref().map(|(at, why)| (at.0, why.to_string())).unzip();
         Self {
-            name: name.to_owned(),
+            name: domain::split_rule_name(name).1.to_owned(),
             repos: rule.repos.iter().map(ToString::to_string).collect(),
             branches: rule.branches.clone(),
             pull_requests: rule.pull_requests,

@@ -167,11 +167,15 @@ pub struct MissingLabelsPolicy {
 
 /// The settings of a pool of nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, expecting = "a table with the key `strategy`")]
+#[serde(deny_unknown_fields, expecting = "a table with the keys `strategy` and `repos`")]
 pub struct PoolPolicy {
     /// Which nodes of the pool get jobs first. Default: `spread`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub strategy: Option<PoolStrategy>,
+    /// Repository names, or name prefixes followed by `*`. If set, the pool takes no other jobs, and no ad hoc
+    /// jobs. Only an administrator can change it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repos: Option<Vec<String>>,
 }
 
 /// Which nodes of a pool get jobs first.
@@ -206,7 +210,8 @@ impl QueuePolicy {
             (name.to_string(), LabelPolicy::with(*limits, machines.labels.get(name)))
         };
         let MissingLabels { skip, fail } = (*policy.missing_labels).clone();
-        let pool = |it: &Strategy| PoolPolicy {
+        let pool = |name: &String, it: &Strategy| PoolPolicy {
+            repos: policy.pool_repos.get(name).cloned(),
             strategy: Some(match it {
                 Strategy::Spread => PoolStrategy::Spread,
                 Strategy::Pack => PoolStrategy::Pack,
@@ -226,7 +231,7 @@ impl QueuePolicy {
             groups: policy.groups.iter().map(group).collect(),
             labels: policy.labels.iter().map(label).collect(),
             missing_labels: MissingLabelsPolicy { skip, fail },
-            pools: by_name(&policy.pools, pool),
+            pools: policy.pools.iter().map(|(name, it)| (name.clone(), pool(name, it))).collect(),
         }
     }
 
@@ -273,6 +278,8 @@ impl QueuePolicy {
             Some(PoolStrategy::Spread) | None => Strategy::Spread,
             Some(PoolStrategy::Pack) => Strategy::Pack,
         });
+        *policy.pool_repos =
+            self.pools.iter().filter_map(|(name, pool)| Some((name.clone(), pool.repos.clone()?))).collect();
         policy.check().map(|()| policy)
     }
 }

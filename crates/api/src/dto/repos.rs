@@ -9,6 +9,7 @@ use git::CloneUrl;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Contacts;
 use super::names::{DELIVERY_STATES, EVENTS, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
 
 /// Maximum size of a secret's value.
@@ -201,6 +202,15 @@ pub struct RepoView {
     /// True if protected refs have their own named volumes.
     #[serde(default)]
     pub separate_volumes: bool,
+    /// Name of the connection through which the repository was enabled; null if it was registered by hand.
+    #[serde(default)]
+    pub connection: Option<String>,
+    /// True if anyone may read the repository's runs, logs and artifacts.
+    #[serde(default)]
+    pub public: bool,
+    /// The last webhook, fetch and commit status.
+    #[serde(default)]
+    pub contacts: Contacts,
     /// Labels added to every job of the repository.
     pub labels: Vec<String>,
     /// Time when the repository was registered.
@@ -219,7 +229,7 @@ pub struct StatusesView {
 
 impl RepoView {
     #[must_use]
-    pub fn from_repo(id: RepoId, repo: &Repo) -> Self {
+    pub fn from_state(state: &ClusterState, id: RepoId, repo: &Repo) -> Self {
         // Credentials cannot be removed from a URL that does not parse, so show an empty URL instead.
         let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
         let cloned_with = match repo.access.clone {
@@ -248,6 +258,9 @@ impl RepoView {
             submodules: repo.trust.submodules.clone(),
             shares_actions_with: repo.trust.action_users.clone(),
             separate_volumes: repo.trust.separates_volumes,
+            connection: state.repo_links.get(&id).map(|link| link.connection.to_string()),
+            public: state.public_repos.contains(&id),
+            contacts: Contacts::from_state(state, id),
             labels: repo.labels.iter().map(str::to_owned).collect(),
             created_at: repo.created_at.0,
         }
@@ -343,6 +356,10 @@ pub struct SecretNames {
     /// Limits of the secrets that have some, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, SecretLimitsView>,
+    /// The secrets that the repository gets from prefixes of its name, each with its prefix. Its own secrets of the
+    /// same name override them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited: BTreeMap<String, String>,
 }
 
 /// Answer to registering or changing a repository.

@@ -52,7 +52,7 @@ pub struct PutEnvironment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "bool")]
     pub approval: Option<bool>,
-    /// True if the token that started a run cannot approve its jobs.
+    /// True if whoever pushed, dispatched or reran a run cannot approve its jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prevent_self_review: Option<bool>,
     /// Branches and full refs whose runs may use the environment. Patterns may use `*`, `**` and a leading
@@ -63,6 +63,10 @@ pub struct PutEnvironment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = domain::limits::MAX_WAIT_SECONDS))]
     pub wait_seconds: Option<u32>,
+    /// Who may approve and reject the environment's jobs: names of people, `group:NAME` or `token:NAME`. Empty
+    /// allows every developer. A list turns `approval` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reviewers: Option<Vec<String>>,
 }
 
 /// An environment of a repository.
@@ -72,7 +76,7 @@ pub struct EnvironmentView {
     pub name: String,
     /// True if jobs for this environment wait for approval.
     pub approval: bool,
-    /// True if the token that started a run cannot approve its jobs.
+    /// True if whoever pushed, dispatched or reran a run cannot approve its jobs.
     #[serde(default)]
     pub prevent_self_review: bool,
     /// Patterns of the refs whose runs may use the environment; empty for all.
@@ -81,19 +85,23 @@ pub struct EnvironmentView {
     /// Seconds that the environment's jobs wait before they start.
     #[serde(default)]
     pub wait_seconds: u32,
+    /// Who may approve and reject the environment's jobs; empty for every developer.
+    #[serde(default)]
+    pub reviewers: Vec<String>,
     /// Time when the environment was registered or last changed.
     pub changed_at: u64,
 }
 
 impl EnvironmentView {
     #[must_use]
-    pub fn from_environment(environment: &Environment) -> Self {
+    pub fn from_state(state: &domain::ClusterState, environment: &Environment) -> Self {
         Self {
             name: environment.name.to_string(),
             approval: environment.approval,
             prevent_self_review: *environment.prevent_self_review,
             refs: environment.refs.to_vec(),
             wait_seconds: *environment.wait_seconds,
+            reviewers: environment.reviewers.iter().map(|one| state.principal_name(one)).collect(),
             changed_at: environment.changed_at.0,
         }
     }

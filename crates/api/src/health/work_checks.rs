@@ -1,4 +1,4 @@
-//! Health checks of blob copies, deliveries, commit statuses, repository trust and backups. Does no I/O.
+//! Health checks of blob copies, deliveries, commit statuses, connections, repository trust and backups. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,7 @@ const MAX_STATUS_AGE: u64 = 15 * MINUTE;
 /// A refused commit status is reported only for this long. Otherwise a repository without further pushes
 /// would keep the cluster unhealthy for ever.
 const MAX_REFUSAL_AGE: u64 = DAY;
+const MAX_CONNECTION_OUTAGE: u64 = MINUTE;
 const MAX_BACKUP_AGE: u64 = 7 * DAY;
 
 fn age(facts: &Facts, at: Timestamp) -> u64 {
@@ -87,6 +88,23 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
         Finding::new(Warning, problem, "check that the leader reaches the forge; its log has the error")
     });
     refusal.into_iter().chain(stuck).collect()
+}
+
+pub(super) fn connections(facts: &Facts) -> Vec<Finding> {
+    let failing =
+        facts.state.connections.iter().filter_map(|(name, one)| Some((name, one.problem.as_ref()?)));
+    let finding = |(name, (since, why)): (_, &(Timestamp, _))| {
+        let problem =
+            format!("the connection {name} began to fail {}: {why}", relative(since.0, facts.now.0));
+        let advice =
+            format!("check the server, or store new credentials with `troupe connection add {name}`");
+        Finding::new(
+            if age(facts, *since) < MAX_CONNECTION_OUTAGE { Notice } else { Warning },
+            problem,
+            advice,
+        )
+    };
+    failing.map(finding).collect()
 }
 
 /// Repositories registered before release 0.3 keep their broad access until an administrator restricts it.

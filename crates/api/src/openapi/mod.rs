@@ -15,13 +15,15 @@ use schemas::{SCHEMA_PREFIX, Schemas};
 const DESCRIPTION: &str = "Any node answers every request. A change is answered once a quorum has committed it. Reads return \
     what the node has applied so far; `X-Troupe-Index` gives the last log entry. Times are milliseconds since \
     1970-01-01 UTC. HEAD is supported wherever GET is. Parameters that are not described here are refused.";
-const TAGS: [(&str, &str); 7] = [
+const TAGS: [(&str, &str); 9] = [
     ("runs", "Runs: executions of a workflow for one event, or of an ad hoc job."),
     ("jobs", "Jobs of runs, with their attempts, output and artifacts."),
     ("queue", "The queue: its policy, its shares, and why jobs wait."),
     ("repositories", "Repositories with their settings, webhooks and deliveries."),
     ("cluster", "The cluster, its nodes and its members."),
     ("events", "Changes as a stream, and rules that tell people of failures."),
+    ("connections", "Forges and identity providers, and the repositories that can be enabled in them."),
+    ("people", "People, their roles and own tokens, and the audit log."),
     ("tokens", "Tokens, which give access to the API."),
 ];
 /// Security schemes for webhooks: the scheme's name, its header and its description.

@@ -47,6 +47,7 @@ operation! {
     ListRunArtifacts: GET "/v1/runs/{run}/artifacts" { run: String },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "jobs",
     answer: Page<RunArtifactView> {
         200 => "Those of each job's last attempt, and of each name the last upload; `next` is null.",
@@ -66,6 +67,7 @@ operation! {
     ListArtifacts: GET "/v1/attempts/{job}/{number}/artifacts" { job: String, number: u16 },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "jobs",
     query: {
         name: String = Parameter { description: "List only the files of the artifact with this name.", ..NAME },
@@ -152,6 +154,7 @@ operation! {
     ReadArtifactZip: GET "/v1/attempts/{job}/{number}/artifacts.zip" { job: String, number: u16 },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "jobs",
     query: { name: String = NAME },
     answer: Raw as [Media::Zip] {
@@ -182,6 +185,7 @@ operation! {
     ReadArtifact: GET "/v1/attempts/{job}/{number}/artifacts/{path}" { job: String, number: u16, path: String },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "jobs",
     query: { name: String = NAME },
     headers: [

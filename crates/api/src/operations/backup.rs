@@ -18,7 +18,7 @@ use warp::http::header;
 use crate::call::Call;
 use crate::declaration::parameters::flag;
 use crate::declaration::{Media, Raw, operation};
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::response::set_header;
 use crate::services::Api;
 use crate::{archive, response};
@@ -44,6 +44,14 @@ operation! {
 
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
+    let target = if blobs { "with blobs" } else { "" }.to_owned();
+    match super::audit::record(call.api, call.caller, "backup", target).await {
+        Err(problem) if problem.code != Code::NoSpace => {
+            return Err(Problem::new(Code::Unavailable, problem.detail));
+        }
+        // A full disk must not prevent a backup, which is then needed most.
+        _ => {}
+    }
     call.api.store.linearizable().await?;
     let snapshot = CapturedState::from_store(&call.api.store, now());
     let storage = blobs.then(|| call.api.storage.clone());

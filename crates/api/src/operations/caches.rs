@@ -49,7 +49,7 @@ operation! {
         scope: String = CACHE_SCOPE,
     },
     answer: Page<CacheView> { 200 => "One page of caches, by scope and key." },
-    errors: [NotFound],
+    errors: [Forbidden, NotFound],
     handler: list_caches,
 }
 

@@ -126,7 +126,7 @@ async fn accept(
         let why = format!("the whole event takes {} bytes, the limit is {max_bytes}", event.payload.len());
         return Err(Problem::invalid(field, why));
     }
-    let repo = call.queries().resolve_repo(name)?;
+    let repo = call.repo(name)?;
     call.api.admit_new_jobs()?;
     let id = DeliveryId::from_parts(now(), rand::random());
     // Include the key, or else the unique id, in the digest. Requests with equal bodies must count as

@@ -16,14 +16,14 @@ operation! {
     limited_tokens: true,
     tag: "repositories",
     answer: Page<EnvironmentView> { 200 => "All environments; `next` is null." },
-    errors: [NotFound],
+    errors: [Forbidden, NotFound],
     handler: list_environments,
 }
 
 async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<EnvironmentView>, Problem> {
     let repo = call.path_repo()?;
     let queries = call.queries();
-    let items = queries.environments(repo).map(EnvironmentView::from_environment).collect();
+    let items = queries.environments(repo).map(|environment| queries.environment_view(environment)).collect();
     Ok(Page::complete(items))
 }
 
@@ -45,12 +45,27 @@ operation! {
 async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvironmentReply, Problem> {
     let repo = call.path_repo()?;
     let name: String = call.request.path_param("environment")?;
-    let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = call.body().await?;
+    let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds, reviewers } =
+        call.body().await?;
     if approval.is_none() {
         // The stored `approval` is kept, so read its latest value: another node may just have turned it on.
         call.api.store.linearizable().await?;
     }
-    let known = call.queries().environment(repo, &name).map(|known| known.approval);
+    let queries = call.queries();
+    let stored = queries.environment(repo, &name);
+    // Keep a reviewer whose person or token was removed if the list still has them. Otherwise an edit could not
+    // save the list that it has read.
+    let resolve = |text: &String| {
+        let mut listed = stored.iter().flat_map(|stored| stored.reviewers.iter());
+        let same = listed.find(|one| queries.principal_name(one) == *text).cloned();
+        same.map_or_else(|| queries.resolve_principal("reviewers", text), Ok)
+    };
+    let reviewers: Option<Vec<_>> = reviewers.map(|all| all.iter().map(resolve).collect()).transpose()?;
+    let has_reviewers = reviewers.as_ref().is_some_and(|all| !all.is_empty());
+    if has_reviewers && approval == Some(false) {
+        return Err(Problem::invalid("reviewers", "an environment with reviewers needs approval"));
+    }
+    let (approval, known) = (approval.or(has_reviewers.then_some(true)), stored.map(|known| known.approval));
     let existed = known.is_some();
     let command = Command::from(domain::PutEnvironment {
         repo,
@@ -59,6 +74,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
         prevent_self_review: prevent_self_review.into(),
         refs: refs.into(),
         wait_seconds: wait_seconds.into(),
+        reviewers: reviewers.into(),
     });
     call.commit(command).await?;
     Ok(PutEnvironmentReply { name, existed })

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use domain::{Command, DeliveryId, EventKind, Reply, RepoId, RepoName, Timestamp};
+use domain::{ContactKind, DeliveryId, EventKind, Reply, RepoId, RepoName, Timestamp};
 use expansion::clock::now;
 use forge::{Deliveries, Delivery, Webhook, WebhookError};
 use secrets::Purpose;
-use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
 
 use crate::declaration::parameters::{Parameter, text};
@@ -52,7 +51,7 @@ impl forge::Headers for Headers<'_> {
     }
 }
 
-fn count_webhook(forge: &'static str, outcome: &'static str) {
+pub(super) fn count_webhook(forge: &'static str, outcome: &'static str) {
     metrics::counter!(WEBHOOKS, "forge" => forge, "outcome" => outcome).increment(1);
 }
 
@@ -105,32 +104,26 @@ operation! {
 
 async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = request.path_param("repo")?;
-    let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
-    let (body, _permit) =
-        request.bytes_within(limit, timeout, &api.hook_memory).await.inspect_err(|refused| {
-            if refused.code == Code::Unavailable {
-                count_webhook("unknown", "no_room");
-            }
-        })?;
-    let known = api.queries(None).find_repo(&name).map(|(id, record)| (id, record.clone()));
-    // Check an unknown repository against a random secret, so that the answer does not reveal which
-    // repositories exist.
-    let secret = match &known {
-        Some((_, record)) => webhook_secret(api, record)?,
-        None => hex::encode(rand::random::<[u8; 32]>()),
-    };
-    let seconds = now().0 / 1000;
-    let headers = std::mem::take(&mut request.headers);
-    let (received, reported) = verify_and_parse(api, headers, body, secret, seconds)
-        .await?
-        .inspect_err(|why| {
+    let (body, _permit) = read_body(api, request).await?;
+    let queries = api.queries(None);
+    // The webhook of an enabled repository has the repository's id in its URL.
+    let enabled = name.as_str().parse().ok().filter(|id| queries.repo_link(*id).is_some());
+    let known = enabled.and_then(|id| Some((id, queries.repo(id)?))).or_else(|| queries.find_repo(&name));
+    let known = known.map(|(id, record)| (id, record.clone()));
+    drop(queries);
+    let secret = known.as_ref().map(|(_, record)| webhook_secret(api, record)).transpose()?;
+    let (received, reported, ()) =
+        verify_and_parse(api, request, body, secret, |_| ()).await?.map_err(|why| {
             tracing::info!(repository = %name, is_registered = known.is_some(), %why, "rejected a webhook");
-            count_webhook("unknown", "rejected");
-        })
-        .map_err(rejection_problem)?;
+            if let Some((repo, _)) = &known {
+                report_in_background(api, *repo, Some(rejection_for_owners(&why)));
+            }
+            rejection_problem(why)
+        })?;
     let Some((repo, record)) = known else { return Err(bad_signature()) };
     let forge = received.forge.as_str();
-    if !is_for_repo(&received.repository, &record) {
+    // Only its own webhook has the secret of an enabled repository, whatever its name is by now.
+    if enabled.is_none() && !is_for_repo(&received.repository, &record) {
         count_webhook(forge, "wrong_repository");
         let about = &received.repository.name;
         tracing::info!(repository = %name, "rejected a webhook whose payload is for another repository");
@@ -138,11 +131,58 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
             "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
         );
         let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
+        report_in_background(api, repo, Some(detail.clone()));
         return Err(Problem::new(Code::Forbidden, detail));
     }
+    accept_all(api, forge, repo, reported).await
+}
+
+pub(super) async fn read_body(
+    api: &Api,
+    request: &mut Request,
+) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
+    let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
+    request.bytes_within(limit, timeout, &api.hook_memory).await.inspect_err(|refused| {
+        if refused.code == Code::Unavailable {
+            count_webhook("unknown", "no_room");
+        }
+    })
+}
+
+/// Shows a webhook that started no delivery on the repository's page. The answer does not wait for that, because
+/// its delay would reveal which repositories exist.
+fn report_in_background(api: &Api, repo: RepoId, error: Option<String>) {
+    /// Limits the reports in flight. Anyone can send bad webhooks.
+    static PERMITS: Semaphore = Semaphore::const_new(8);
+    let (connector, Ok(permit)) = (api.connector.clone(), PERMITS.try_acquire()) else { return };
+    api.tasks.spawn(api.shutdown.clone().run_until_cancelled_owned(async move {
+        connector.report_contact(repo, ContactKind::Webhook, error).await;
+        drop(permit);
+    }));
+}
+
+/// Says why a webhook was rejected, without any text from a sender who has not proved anything.
+fn rejection_for_owners(why: &WebhookError) -> String {
+    match why {
+        WebhookError::UnknownForge => "it had the headers of no known forge".to_owned(),
+        WebhookError::Unauthorized { .. } => {
+            "its signature was missing or wrong; compare the secrets".to_owned()
+        }
+        WebhookError::Malformed { .. } => why.to_string(),
+    }
+}
+
+/// Commits the deliveries of a verified webhook.
+pub(super) async fn accept_all(
+    api: &Api,
+    forge: &'static str,
+    repo: RepoId,
+    reported: Deliveries,
+) -> Result<DeliveryReceipt, Problem> {
     let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
     if deliveries.is_empty() {
         count_webhook(forge, "no_run");
+        report_in_background(api, repo, None);
         let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
         return Ok(answer);
     }
@@ -162,24 +202,29 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
     Ok(DeliveryReceipt { delivery: first, duplicate, reason, more: ids })
 }
 
-/// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while.
-async fn verify_and_parse(
+/// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while. `inspect` can read
+/// more from the body, which is not kept.
+pub(super) async fn verify_and_parse<T: Send + 'static>(
     api: &Api,
-    headers: HeaderMap,
+    request: &mut Request,
     body: Vec<u8>,
-    secret: String,
-    seconds: u64,
-) -> Result<Result<(Webhook, Deliveries), WebhookError>, Problem> {
+    secret: Option<String>,
+    inspect: fn(&Webhook) -> T,
+) -> Result<Result<(Webhook, Deliveries, T), WebhookError>, Problem> {
+    // Without a secret, check against a random one, so that the answer does not reveal which names exist.
+    let secret = secret.unwrap_or_else(|| hex::encode(rand::random::<[u8; 32]>()));
+    let (headers, seconds) = (std::mem::take(&mut request.headers), now().0 / 1000);
     let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
     let read = storage::traced::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
         let _reader = reader;
         let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
-        let reported = received.deliveries();
+        let (reported, found) = (received.deliveries(), inspect(&received));
         received.json = Vec::new();
-        Ok((received, reported))
+        Ok((received, reported, found))
     });
-    read.await.map_err(|_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log"))
+    let failed = |_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log");
+    Ok(read.await.map_err(failed)?.inspect_err(|_| count_webhook("unknown", "rejected")))
 }
 
 /// Drops the events that no workflow listens for, so that they never reach the Raft log: forges send a
@@ -236,23 +281,13 @@ async fn accept(
     api.admit_new_jobs().inspect_err(|refused| {
         count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
     })?;
-    // The forge's digest covers only the event and the body. Add the repository to keep repositories apart.
-    let mut digest = Sha256::new();
-    digest.update(repo.to_string());
-    digest.update(delivery.digest);
-    let command = Command::from(domain::AcceptDelivery {
-        id,
-        repo,
-        key: delivery.key.clone(),
-        digest: digest.finalize().into(),
-        event: delivery.event.for_release(api.queries(None).release()),
-        only_path: String::new(),
-    });
+    let key = delivery.key.clone();
+    let command = teams::accept_command(id, repo, delivery, api.queries(None).release()).into();
     let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
     match committed.reply {
         Reply::Delivery { id, duplicate } => {
             count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });
-            tracing::info!(delivery = %id, key = ?delivery.key, duplicate, "accepted a delivery");
+            tracing::info!(delivery = %id, ?key, duplicate, "accepted a delivery");
             Ok((id.to_string(), duplicate))
         }
         other => {
@@ -266,7 +301,7 @@ async fn accept(
 /// authenticated yet.
 fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
     let name = record.name.as_str();
-    api.vault.open(name, Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
+    api.vault.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
         tracing::warn!(repository = name, %why, "cannot open the webhook secret of a repository");
         count_webhook("unknown", "sealed");
         Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
@@ -278,7 +313,7 @@ fn bad_signature() -> Problem {
     Problem::new(Code::Unauthorized, detail)
 }
 
-fn rejection_problem(why: WebhookError) -> Problem {
+pub(super) fn rejection_problem(why: WebhookError) -> Problem {
     let detail = why.to_string();
     match why {
         WebhookError::UnknownForge => Problem::invalid("headers", detail),

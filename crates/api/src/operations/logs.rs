@@ -77,6 +77,7 @@ operation! {
     ReadLog: GET "/v1/attempts/{job}/{number}/log" { job: String, number: u16 },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "jobs",
     query: {
         from: u64 = Parameter::new("Offset in bytes to start from.", OFFSET),

@@ -37,6 +37,7 @@ operation! {
     /// nodes. If the node is running, it stops. The request is refused if no safe majority would be left.
     RemoveMember: DELETE "/v1/cluster/members/{member}" { member: String },
     access: Admin,
+    operators: true,
     tag: "cluster",
     answer: MemberRemoved {
         202 => "The member is removed. If it votes, another member replaces it as a voter first.",
@@ -56,6 +57,7 @@ operation! {
     /// Make another voter the leader
     TransferLeader: POST "/v1/cluster/transfer-leader",
     access: Admin,
+    operators: true,
     tag: "cluster",
     body: dto::TransferLeader,
     answer: NewLeader { 200 => "The member that leads now." },
@@ -69,6 +71,8 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
         Some(name) => Some(find_member(call, &name).await?.id),
         None => None,
     };
+    let target = to.map(|id| id.to_string()).unwrap_or_default();
+    super::audit::record(call.api, call.caller, "leader.transfer", target).await?;
     let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await?;
     let members = call.api.store.members().await;
     let name = members.into_iter().find(|member| member.id == leader).map(|member| member.name);

@@ -1,19 +1,26 @@
 //! The operations of the API, one file for each subject. Each operation is declared at its handler.
 
+pub mod account;
 pub mod artifacts;
+pub mod audit;
 pub mod backup;
 pub mod caches;
+pub mod connections;
+pub mod credential_checks;
 pub mod deliveries;
 pub mod describe;
 pub mod dispatches;
 pub mod environments;
 pub mod events;
+pub mod forge_repos;
+pub mod github_hooks;
 pub mod hooks;
 pub mod jobs;
 pub mod logs;
 pub mod members;
 pub mod nodes;
 pub mod notifications;
+pub mod people;
 pub mod policy;
 pub mod probes;
 pub mod queue;
@@ -23,6 +30,7 @@ pub mod run_list;
 pub mod runs;
 pub mod secrets;
 pub mod sessions;
+pub mod sign_in;
 pub mod storage;
 pub mod tokens;
 pub mod variables;
@@ -52,7 +60,26 @@ pub(crate) const ALL: &[&Declaration] = &[
     tokens::CreateToken::DECLARATION,
     sessions::CreateSignInLink::DECLARATION,
     tokens::RevokeToken::DECLARATION,
+    account::GetMe::DECLARATION,
+    account::ListOwnTokens::DECLARATION,
+    account::CreateOwnToken::DECLARATION,
+    account::RevokeOwnToken::DECLARATION,
+    people::ListPeople::DECLARATION,
+    people::RemovePerson::DECLARATION,
+    people::ListRoles::DECLARATION,
+    people::PutRole::DECLARATION,
+    people::RemoveRole::DECLARATION,
+    audit::ListAudit::DECLARATION,
+    connections::ListConnections::DECLARATION,
+    connections::PutConnection::DECLARATION,
+    connections::RemoveConnection::DECLARATION,
+    forge_repos::ListForgeRepos::DECLARATION,
+    forge_repos::EnableRepo::DECLARATION,
+    forge_repos::DisableRepo::DECLARATION,
+    github_hooks::ReceiveAppWebhook::DECLARATION,
     repos::ListRepos::DECLARATION,
+    repos::PutVisibility::DECLARATION,
+    credential_checks::CheckCredentials::DECLARATION,
     repos::GetRepo::DECLARATION,
     repos::PutRepo::DECLARATION,
     repos::RemoveRepo::DECLARATION,

@@ -60,6 +60,7 @@ operation! {
     /// the deadline.
     DrainNode: POST "/v1/nodes/{node}/drain" { node: String },
     access: Admin,
+    operators: true,
     tag: "cluster",
     body: Drain,
     answer: Drain { 200 => "The new setting." },

@@ -2,33 +2,64 @@
 
 use std::sync::Arc;
 
-use domain::{NotificationRule, NotificationTarget, RemoveRule};
+use domain::{
+    NotificationRule, NotificationTarget, RemoveRule, RepoId, Right, Subject, repo_rule_name, split_rule_name,
+};
 use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
 
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
+use crate::declaration::parameters::{Parameter, text};
 use crate::dto::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
 use crate::page::Page;
 use crate::problem::Problem;
+
+const REPO: Parameter = text(
+    "Select the rules that belong to this repository, which its maintainers manage. They send webhooks only to \
+     public addresses. Default: the rules of the cluster.",
+    crate::dto::names::REPO_NAME,
+    "team/app",
+);
 
 operation! {
     /// List notification rules by name, without secrets
     ListNotificationRules: GET "/v1/notifications",
     access: Admin,
+    limited_tokens: true,
     tag: "events",
+    query: { repo: String = REPO },
     answer: Page<RuleView> { 200 => "All rules." },
+    errors: [NotFound],
     handler: list_notification_rules,
 }
 
 async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Result<Page<RuleView>, Problem> {
-    Ok(Page::complete(call.queries().rule_views()))
+    Ok(Page::complete(call.queries().rule_views(owner(call)?)))
+}
+
+/// Returns the repository whose own rules the request is about, or None for the cluster's rules. Checks the
+/// caller's right.
+fn owner(call: &Context<'_>) -> Result<Option<RepoId>, Problem> {
+    match call.request.param("repo")? {
+        Some(name) => call.repo(&name).map(Some),
+        None => call.api.require(call.caller, Right::Admin, Subject::Cluster).map(|()| None),
+    }
+}
+
+/// Returns the stored name of the rule in the path.
+fn stored_name(call: &Context<'_>) -> Result<Arc<str>, Problem> {
+    let name = call.request.path_values.get("name");
+    if split_rule_name(name).0.is_some() {
+        return Err(Problem::invalid("name", "expected characters of A-Z a-z 0-9 . _ -"));
+    }
+    Ok(owner(call)?.map_or_else(|| name.into(), |repo| repo_rule_name(repo, name)))
 }
 
 /// Returns the rule name from the path, and the rule's target if the rule exists. Catches up with the leader
 /// first, because another node may just have stored the rule.
 async fn find_rule(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
-    let name: Arc<str> = call.request.path_values.get("name").into();
+    let name = stored_name(call)?;
     call.api.store.linearizable().await?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
     Ok((name, target))
@@ -38,19 +69,24 @@ operation! {
     /// Add or replace a notification rule
     PutNotificationRule: PUT "/v1/notifications/{name}" { name: String },
     access: Admin,
+    limited_tokens: true,
     tag: "events",
+    query: { repo: String = REPO },
     body: PutRule,
     answer: PutRuleReply {
         201 => "The rule was added.",
         200 if |put| put.existed => "The rule was replaced. Its pending messages go to the new receiver.",
     },
-    errors: [Conflict],
+    errors: [NotFound, Conflict],
     handler: put_notification_rule,
 }
 
 async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
-    let input = call.body().await?;
     let (name, before) = find_rule(call).await?;
+    let mut input: PutRule = call.body().await?;
+    if input.repos.is_empty() {
+        input.repos.extend(call.request.param::<String>("repo")?);
+    }
     let existed = before.is_some();
     if input.url.is_some() {
         call.api.check_can_seal()?;
@@ -67,7 +103,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         target,
     };
     call.commit(domain::PutRule { name: Arc::clone(&name), rule }.into()).await?;
-    Ok(PutRuleReply { name: name.to_string(), existed, secret })
+    Ok(PutRuleReply { name: split_rule_name(&name).1.to_owned(), existed, secret })
 }
 
 /// Builds the rule's target. Also returns the signing secret if this call generated it.
@@ -114,16 +150,17 @@ operation! {
     /// Remove a notification rule and its pending messages
     RemoveNotificationRule: DELETE "/v1/notifications/{name}" { name: String },
     access: Admin,
+    limited_tokens: true,
     tag: "events",
+    query: { repo: String = REPO },
     answer: RuleRemoved { 200 => "The rule was removed." },
     errors: [NotFound],
     handler: remove_notification_rule,
 }
 
 async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Result<RuleRemoved, Problem> {
-    let name = call.request.path_values.get("name");
-    call.commit(RemoveRule { name: name.into() }.into()).await?;
-    Ok(RuleRemoved { removed: name.to_owned() })
+    call.commit(RemoveRule { name: stored_name(call)? }.into()).await?;
+    Ok(RuleRemoved { removed: call.request.path_values.get("name").to_owned() })
 }
 
 operation! {
@@ -132,7 +169,9 @@ operation! {
     /// The answering node sends the message once, and waits up to 15 seconds for the receiver.
     TestNotificationRule: POST "/v1/notifications/{name}/test" { name: String },
     access: Admin,
+    limited_tokens: true,
     tag: "events",
+    query: { repo: String = REPO },
     answer: RuleTestResult { 200 => "The result, also if the receiver did not accept the message." },
     errors: [NotFound],
     handler: test_notification_rule,
@@ -140,7 +179,7 @@ operation! {
 
 async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
     let (name, target) = find_rule(call).await?;
-    let target = target.ok_or_else(|| Problem::not_found("notification rule", &name))?;
+    let target = target.ok_or_else(|| Problem::not_found("notification rule", &split_rule_name(&name).1))?;
     let notify = call.queries().notify_settings(&call.api.notify);
     let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());
     Ok(RuleTestResult { sent: error.is_none(), error })

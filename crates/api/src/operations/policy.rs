@@ -30,6 +30,7 @@ operation! {
     /// Lowering a limit does not stop running jobs. New jobs wait until enough jobs have ended.
     PutQueuePolicy: PUT "/v1/queue/policy",
     access: Admin,
+    operators: true,
     tag: "queue",
     body: QueuePolicy,
     answer: PutPolicyReply { 200 => "The policy was committed by a quorum." },
@@ -70,6 +71,11 @@ fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
     }
     for label in policy.labels.keys().filter(|label| !labels.contains(&***label)) {
         warnings.push(format!("labels: no node has the label {label:?}"));
+    }
+    for (pool, repos) in policy.pool_repos.iter() {
+        warnings.extend(
+            queries.unmatched_patterns(repos).iter().map(|warning| format!("pools.{pool}.repos: {warning}")),
+        );
     }
     for pool in policy.pools.keys().filter(|pool| !pools.contains(pool)) {
         warnings.push(format!("pools: no node is in the pool {pool:?}"));

@@ -37,7 +37,9 @@ pub(super) fn merge(
     before: Option<&Repo>,
 ) -> Result<CheckedRegistration, Problem> {
     let url = CloneUrl::parse(&input.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
-    let seal = |purpose: Purpose<'_>, text: &str| seal(api, name.as_str(), purpose, text);
+    let seal = |purpose: Purpose<'_>, text: &str| {
+        seal(api, before.map_or(name.as_str(), Repo::sealing_name), purpose, text)
+    };
     let webhook_secret = match (&input.webhook_secret, before) {
         (Some(secret), _) => {
             let bytes = secret.len();
@@ -71,15 +73,18 @@ pub(super) fn merge(
         input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
     let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
     let is_third = api.queries(None).release() >= Release::THIRD;
-    let new =
-        CheckSettings { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
+    // Earlier releases cannot read the recommended and the strict settings.
+    let new = if is_third { CheckSettings::RECOMMENDED } else { CheckSettings::default() };
     let known = before.map_or(new, |repo| *repo.checks);
     let checks = CheckSettings {
         builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
         shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
     };
-    let mut trust = same.map_or_else(|| strict_trust(is_third), |repo| (*repo.trust).clone());
+    let mut trust = same.map_or_else(
+        || if is_third { TrustSettings::strict() } else { TrustSettings::default() },
+        |repo| (*repo.trust).clone(),
+    );
     if is_third && shares_actions && !same.is_some_and(|repo| *repo.shares_actions) {
         let owner = name.as_str().rsplit_once('/').map(|(owner, _)| format!("{owner}/*"));
         trust.action_users.get_or_insert_with(|| owner.into_iter().collect());
@@ -95,16 +100,6 @@ pub(super) fn merge(
         public_badges,
         checks,
     })
-}
-
-/// Returns the trust settings for a new repository. They are strict only if the cluster has release 0.3
-/// (`is_third`), because earlier releases cannot read the strict settings.
-fn strict_trust(is_third: bool) -> TrustSettings {
-    TrustSettings {
-        submodules: is_third.then(Vec::new),
-        separates_volumes: is_third,
-        ..TrustSettings::default()
-    }
 }
 
 fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
@@ -205,16 +200,7 @@ fn status_api(input: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) ->
         let why = format!("expected one of {}", STATUS_FORGES.join(", "));
         return Err(Problem::invalid("statuses.forge", why));
     }
-    let parsed = url::Url::parse(&api_url).ok().filter(|url| {
-        let web = matches!(url.scheme(), "https" | "http") && url.has_host();
-        let plain = url.username().is_empty() && url.password().is_none();
-        web && plain && url.query().is_none() && url.fragment().is_none()
-    });
-    let api_url = parsed.filter(|_| api_url.len() <= 1024).ok_or_else(|| {
-        let why = "expected an http or https URL of at most 1024 bytes, without user, password, ? and #";
-        Problem::invalid("statuses.api_url", why)
-    })?;
-    let api_url = api_url.as_str().trim_end_matches('/').to_owned();
+    let api_url = parse_base_url("statuses.api_url", &api_url)?;
     let token = match (token, before) {
         (Some(token), _) => {
             check_token("statuses.token", &token)?;
@@ -230,7 +216,19 @@ fn status_api(input: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) ->
     Ok(StatusApi { forge, api_url, token })
 }
 
-fn check_token(field: &'static str, token: &str) -> Result<(), Problem> {
+/// Returns the URL without a `/` at its end.
+pub(super) fn parse_base_url(field: &str, text: &str) -> Result<String, Problem> {
+    let parsed = url::Url::parse(text).ok().filter(|url| {
+        let web = matches!(url.scheme(), "https" | "http") && url.has_host();
+        let plain = url.username().is_empty() && url.password().is_none();
+        web && plain && url.query().is_none() && url.fragment().is_none()
+    });
+    let why = "expected an http or https URL of at most 1024 bytes, without user, password, ? and #";
+    let url = parsed.filter(|_| text.len() <= 1024).ok_or_else(|| Problem::invalid(field, why))?;
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+pub(super) fn check_token(field: &'static str, token: &str) -> Result<(), Problem> {
     let is_allowed = |c: char| !c.is_control() && !c.is_whitespace();
     if !(1..=MAX_TOKEN_BYTES).contains(&token.len()) || !token.chars().all(is_allowed) {
         let why = format!("expected 1 to {MAX_TOKEN_BYTES} bytes without spaces or control characters");

@@ -12,9 +12,9 @@ use crate::declaration::operation;
 use crate::declaration::parameters::{LIMIT, REPO_CURSOR};
 use crate::dto;
 use crate::dto::names::check_labels;
-use crate::dto::{PutRepoReply, RepoRemoved, RepoView, WorkflowView};
+use crate::dto::{PutRepoReply, RepoRemoved, RepoView, Visibility, WorkflowView};
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -35,7 +35,7 @@ async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Proble
     let entries = queries
         .repo_names()
         .filter(|(name, _)| input.cursor.as_ref().is_none_or(|cursor| *name > cursor))
-        .filter_map(|(name, id)| Some((name, RepoView::from_repo(*id, queries.repo(*id)?))));
+        .filter_map(|(name, id)| Some((name, queries.view_of_repo(*id, queries.repo(*id)?))));
     Ok(Page::take(input.limit, entries))
 }
 
@@ -44,6 +44,7 @@ operation! {
     GetRepo: GET "/v1/repos/{repo}" { repo: String },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "repositories",
     answer: RepoView { 200 => "The repository." },
     errors: [NotFound],
@@ -62,6 +63,7 @@ operation! {
     ListWorkflows: GET "/v1/repos/{repo}/workflows" { repo: String },
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "repositories",
     answer: Page<WorkflowView> { 200 => "All workflows, with their schedules and inputs." },
     errors: [NotFound],
@@ -95,7 +97,7 @@ operation! {
 
 async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
-    let input = call.body().await?;
+    let mut input: dto::PutRepo = call.body().await?;
     check_labels(input.labels.as_deref().unwrap_or_default())
         .map_err(|why| Problem::invalid("labels", why))?;
     // Catch up first, so that omitted fields keep their latest values. The command is refused if the
@@ -108,6 +110,16 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
             "renamed",
             format!("there is no repository {name}; give its present name in Troupe"),
         ));
+    }
+    let has_credentials = input.token.is_some() || input.ssh_key.is_some() || input.statuses.is_some();
+    if let Some(link) = old_id.and_then(|id| call.queries().repo_link(id).cloned()) {
+        let is_other_url = before.as_ref().is_some_and(|before| before.clone_url != input.clone_url);
+        if has_credentials || is_other_url {
+            let why = format!("{name} gets its URL and credentials from the connection {}", link.connection);
+            return Err(Problem::new(Code::Conflict, why));
+        }
+        // The forge has the secret that the connection chose. The command line sends one with every change.
+        input.webhook_secret = None;
     }
     let renamed = input.renamed.into();
     let old_secrets = secret_names(call, &name);
@@ -149,7 +161,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
 
 /// Waits briefly until a new cluster has agreed on its release, which happens just after it becomes ready. A
 /// repository registered before that would keep the permissive defaults of release 0.1.
-async fn wait_for_agreed_release(call: &Context<'_>) {
+pub(super) async fn wait_for_agreed_release(call: &Context<'_>) {
     let is_about_to_agree = || {
         let queries = call.queries();
         let is_current =
@@ -187,6 +199,34 @@ operation! {
 async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let repo = call.queries().resolve_repo(&name)?;
+    let link = call.queries().repo_link(repo).cloned();
     call.commit(Command::from(domain::RemoveRepo { id: repo })).await?;
+    if let Some(link) = link
+        && let Some(warning) = super::forge_repos::remove_webhook(call, &link.connection, name.as_str()).await
+    {
+        tracing::warn!(repository = %name, warning, "removed a repository, but not its webhook");
+    }
     Ok(RepoRemoved { removed: name.to_string() })
+}
+
+operation! {
+    /// Let anyone read a repository's runs, logs and artifacts, or stop that
+    ///
+    /// A repository that was enabled through a connection must be public in its forge. Only an administrator of the
+    /// cluster can publish any other.
+    PutVisibility: PUT "/v1/visibility/{repo}" { repo: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "repositories",
+    body: Visibility,
+    answer: Visibility { 200 => "The setting applies from now on." },
+    errors: [NotFound, Conflict],
+    handler: put_visibility,
+}
+
+async fn put_visibility(call: &mut Call<'_, PutVisibility>) -> Result<Visibility, Problem> {
+    let repo = call.path_repo()?;
+    let visibility: Visibility = call.body().await?;
+    call.commit(domain::SetPublic { repo, is_public: visibility.public }.into()).await?;
+    Ok(visibility)
 }

@@ -24,6 +24,7 @@ operation! {
     ListRuns: GET "/v1/runs",
     access: Read,
     limited_tokens: true,
+    public: true,
     tag: "runs",
     query: {
         limit: usize = LIMIT,
@@ -68,6 +69,10 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
     let queries = call.queries();
     let filter = RunFilter::from_request(&queries, call.request)?;
+    // A list of only the public runs would puzzle somebody who has forgotten their token.
+    if call.caller.is_anonymous() && filter.repo.flatten().is_none() {
+        return Err(crate::routes::needs_token());
+    }
     let id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
     let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());

@@ -1,11 +1,15 @@
-//! Lists, stores and removes the secrets of repositories and environments. Values are stored encrypted, and
-//! are never returned.
+//! Lists, stores and removes the secrets of repositories, environments and name prefixes. Values are stored
+//! encrypted, and are never returned.
 
-use domain::{Command, PutEnvironmentSecret, PutLimitedSecret, RemoveEnvironmentSecret, RepoName};
-use secrets::Purpose;
+use domain::{
+    Command, PutEnvironmentSecret, PutLimitedSecret, PutPrefixSecret, RemoveEnvironmentSecret,
+    RemovePrefixSecret,
+};
+use secrets::{CLUSTER_SCOPE, Purpose};
 
 use super::registration;
 use crate::call::Call;
+use crate::context::SettingsOwner;
 use crate::declaration::operation;
 use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
@@ -34,9 +38,11 @@ operation! {
 }
 
 async fn list_secrets(call: &Call<'_, ListSecrets>) -> Result<SecretNames, Problem> {
-    let repo = call.path_repo()?;
     let environment = call.request.param::<String>("environment")?;
-    call.queries().secrets_view(repo, environment.as_deref())
+    match call.path_settings_owner()? {
+        SettingsOwner::Repo(repo) => call.queries().secrets_view(repo, environment.as_deref()),
+        SettingsOwner::Prefix(prefix) => Ok(call.queries().prefix_secrets_view(&prefix)),
+    }
 }
 
 operation! {
@@ -56,7 +62,6 @@ operation! {
 }
 
 async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Problem> {
-    let repo: RepoName = call.request.path_param("repo")?;
     let (name, environment) =
         (setting_name(call.request, "secret")?, call.request.param::<String>("environment")?);
     let dto::PutSecret { value, limits } = call.body().await?;
@@ -68,23 +73,37 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     }
     let limits = limits.map(SecretLimitsView::parse).transpose();
     let limits = limits.map_err(|why| Problem::invalid("limits.events", why))?;
-    let id = call.queries().resolve_repo(&repo)?;
+    if value.is_none() && limits.is_none() {
+        return Err(Problem::invalid("value", "required, unless the request has limits"));
+    }
+    let id = match call.path_settings_owner()? {
+        SettingsOwner::Repo(id) => id,
+        SettingsOwner::Prefix(prefix) => {
+            let existed = call.queries().prefix_secrets_view(&prefix).names.contains(&name);
+            let seal = |value: String| {
+                registration::seal(call.api, CLUSTER_SCOPE, Purpose::Prefix(&prefix, &name), &value)
+            };
+            let value = value.map(seal).transpose()?;
+            call.commit(PutPrefixSecret { prefix, name: name.clone(), value, limits }.into()).await?;
+            return Ok(PutSecretReply { name, existed });
+        }
+    };
+    let scope = call.queries().repo(id).map(|repo| repo.sealing_name().to_owned()).unwrap_or_default();
     call.queries().require_environment(id, environment.as_deref())?;
     let existed = call.queries().secret_names(id, environment.as_deref()).contains(&name);
     let lower = environment.as_deref().map(str::to_lowercase);
     let purpose =
         lower.as_deref().map_or(Purpose::Jobs(&name), |environment| Purpose::Environment(environment, &name));
-    let value =
-        value.map(|value| registration::seal(call.api, repo.as_str(), purpose, &value)).transpose()?;
+    let value = value.map(|value| registration::seal(call.api, &scope, purpose, &value)).transpose()?;
     let command = match (value, limits, environment) {
-        (value, Some(limits), environment) => {
-            PutLimitedSecret { repo: id, environment, name: name.clone(), value, limits }.into()
-        }
         (Some(value), None, None) => Command::from(domain::PutSecret { repo: id, name: name.clone(), value }),
         (Some(value), None, Some(environment)) => {
             PutEnvironmentSecret { repo: id, environment, name: name.clone(), value }.into()
         }
-        (None, None, _) => return Err(Problem::invalid("value", "required, unless the request has limits")),
+        (value, limits, environment) => {
+            let limits = limits.unwrap_or_default();
+            PutLimitedSecret { repo: id, environment, name: name.clone(), value, limits }.into()
+        }
     };
     call.commit(command).await?;
     Ok(PutSecretReply { name, existed })
@@ -103,11 +122,14 @@ operation! {
 }
 
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
-    let repo = call.path_repo()?;
+    let owner = call.path_settings_owner()?;
     let name = setting_name(call.request, "secret")?;
-    let command = match call.request.param::<String>("environment")? {
-        None => Command::from(domain::RemoveSecret { repo, name: name.clone() }),
-        Some(environment) => RemoveEnvironmentSecret { repo, environment, name: name.clone() }.into(),
+    let command = match (owner, call.request.param::<String>("environment")?) {
+        (SettingsOwner::Prefix(prefix), _) => RemovePrefixSecret { prefix, name: name.clone() }.into(),
+        (SettingsOwner::Repo(repo), None) => Command::from(domain::RemoveSecret { repo, name: name.clone() }),
+        (SettingsOwner::Repo(repo), Some(environment)) => {
+            RemoveEnvironmentSecret { repo, environment, name: name.clone() }.into()
+        }
     };
     call.commit(command).await?;
     Ok(SecretRemoved { removed: name })

@@ -1,8 +1,10 @@
 //! Creates and looks up browser sessions and one-time sign-in links (docs/adr/0026).
 
+use std::net::IpAddr;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use domain::{CloseSession, ClusterState, Digest, OpenSession, Right, Session, Timestamp};
+use domain::{CloseSession, Digest, OpenSession, Session, Timestamp};
 use expansion::clock::now;
 
 use crate::auth;
@@ -28,19 +30,19 @@ fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
 }
 
 /// Finds the session or sign-in link for the code that a browser has sent.
-pub async fn find(api: &Api, code: &str) -> Result<Option<SignedIn>, Problem> {
+pub async fn find(api: &Api, code: &str, address: Option<IpAddr>) -> Result<Option<SignedIn>, Problem> {
     let key = auth::hash(code);
     // Another node may have created the session a moment ago.
     if !api.store.state().sessions.contains(&key) {
         api.store.linearizable().await?;
     }
-    Ok(authenticate(&api.store.state(), key, code))
+    Ok(authenticate(api, key, code, address).await)
 }
 
-fn authenticate(state: &ClusterState, key: Digest, code: &str) -> Option<SignedIn> {
-    let session = state.sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
+async fn authenticate(api: &Api, key: Digest, code: &str, address: Option<IpAddr>) -> Option<SignedIn> {
+    let session = api.store.state().sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
     let secret = String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok()?;
-    let caller = auth::check_secret(state, &secret, Right::Read, "session", now()).ok()?;
+    let caller = api.authenticate_secret(&secret, address, "session").await.ok()?;
     Some(SignedIn { key, session, caller })
 }
 

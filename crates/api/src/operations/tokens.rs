@@ -10,7 +10,7 @@ use crate::auth;
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
-use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenView};
+use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenRight, TokenView};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -18,7 +18,7 @@ use crate::problem::Problem;
 const JOIN_TOKEN_SECONDS: u64 = 3600;
 
 operation! {
-    /// List the tokens, without their secrets
+    /// List the service tokens and join tokens, without their secrets
     ListTokens: GET "/v1/tokens",
     access: Admin,
     tag: "tokens",
@@ -45,7 +45,16 @@ operation! {
 }
 
 async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, Problem> {
-    let input = call.body().await?;
+    let input: NewToken = call.body().await?;
+    if input.right == TokenRight::Join {
+        return create_join(call, input).await;
+    }
+    let (command, created) = new_api_token(call, input)?;
+    call.commit(command.into()).await?;
+    Ok(created)
+}
+
+fn check(input: &NewToken) -> Result<(), Problem> {
     if input.expires_in_seconds == Some(0) {
         return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
     }
@@ -53,35 +62,41 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
     if input.name.contains(char::is_control) {
         return Err(Problem::invalid("name", "control characters are not allowed"));
     }
+    Ok(())
+}
+
+/// Generates a secret. Returns the command that stores its token, and the answer for when that has succeeded.
+pub(super) fn new_api_token(
+    call: &Context<'_>,
+    input: NewToken,
+) -> Result<(domain::CreateToken, CreatedToken), Problem> {
+    check(&input)?;
+    let right =
+        input.right.api_right().ok_or_else(|| Problem::invalid("right", "expected read, submit or admin"))?;
     let is_limited = input.repos.is_some() || input.ad_hoc;
-    let Some(right) = input.right.api_right() else {
-        if is_limited {
-            return Err(Problem::invalid(
-                "repos",
-                "a join token cannot be limited to repositories or ad hoc jobs",
-            ));
-        }
-        return create_join(call, input).await;
-    };
-    let (repos, queries) = (input.repos.unwrap_or_default(), call.queries());
-    let unmatched = repos.iter().filter(|pattern| !queries.has_repo_matching(pattern));
-    let warnings = unmatched.map(|pattern| format!("no repository matches {pattern:?}")).collect();
-    let secret = format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()));
-    let id = TokenId::from_parts(now(), rand::random());
-    let command = Command::from(domain::CreateToken {
+    let repos = input.repos.unwrap_or_default();
+    let warnings = call.queries().unmatched_patterns(&repos);
+    let (id, secret) = (TokenId::from_parts(now(), rand::random()), auth::new_secret());
+    let command = domain::CreateToken {
         id,
         name: input.name,
         hash: auth::hash(&secret),
         right,
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
         grant: is_limited.then(|| Arc::new(Grant { repos, ad_hoc: input.ad_hoc })).into(),
-    });
-    call.commit(command).await?;
-    Ok(CreatedToken { id: id.to_string(), token: secret, warnings })
+    };
+    Ok((command, CreatedToken { id: id.to_string(), token: secret, warnings }))
 }
 
 /// Creates a token that lets one node join the cluster.
 async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken, Problem> {
+    check(&input)?;
+    if input.repos.is_some() || input.ad_hoc {
+        return Err(Problem::invalid(
+            "repos",
+            "a join token cannot be limited to repositories or ad hoc jobs",
+        ));
+    }
     let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
     // A node that joins contacts one of these addresses. The leader comes first.
     let members = call.api.store.members().await;

@@ -1,10 +1,13 @@
-//! Lists, stores and removes the variables of repositories and environments. Workflows read them as `vars`.
-//! They are not secret.
+//! Lists, stores and removes the variables of repositories, environments and name prefixes. Workflows read them
+//! as `vars`. They are not secret.
 
-use domain::{Command, PutEnvironmentVariable, RemoveEnvironmentVariable};
+use domain::{
+    Command, PutEnvironmentVariable, PutPrefixVariable, RemoveEnvironmentVariable, RemovePrefixVariable,
+};
 
 use super::secrets::setting_name;
 use crate::call::Call;
+use crate::context::{Context, SettingsOwner};
 use crate::declaration::operation;
 use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
@@ -26,15 +29,20 @@ operation! {
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     answer: Page<VariableView> { 200 => "All variables; `next` is null." },
-    errors: [NotFound],
+    errors: [Forbidden, NotFound],
     handler: list_variables,
 }
 
 async fn list_variables(call: &Call<'_, ListVariables>) -> Result<Page<VariableView>, Problem> {
-    let repo = call.path_repo()?;
-    Ok(Page::complete(
-        call.queries().variable_views(repo, call.request.param::<String>("environment")?.as_deref())?,
-    ))
+    Ok(Page::complete(stored_variables(call, &call.path_settings_owner()?)?))
+}
+
+fn stored_variables(call: &Context<'_>, owner: &SettingsOwner) -> Result<Vec<VariableView>, Problem> {
+    let environment = call.request.param::<String>("environment")?;
+    match owner {
+        SettingsOwner::Repo(repo) => call.queries().variable_views(*repo, environment.as_deref()),
+        SettingsOwner::Prefix(prefix) => Ok(call.queries().prefix_variable_views(prefix)),
+    }
 }
 
 operation! {
@@ -54,15 +62,19 @@ operation! {
 }
 
 async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableReply, Problem> {
-    let repo = call.path_repo()?;
+    let owner = call.path_settings_owner()?;
     let (name, environment) =
         (setting_name(call.request, "variable")?, call.request.param::<String>("environment")?);
     let dto::PutVariable { value } = call.body().await?;
-    let existed =
-        call.queries().variable_views(repo, environment.as_deref())?.iter().any(|known| known.name == name);
-    let command = match environment {
-        None => Command::from(domain::PutVariable { repo, name: name.clone(), value }),
-        Some(environment) => PutEnvironmentVariable { repo, environment, name: name.clone(), value }.into(),
+    let existed = stored_variables(call, &owner)?.iter().any(|known| known.name == name);
+    let command = match (owner, environment) {
+        (SettingsOwner::Prefix(prefix), _) => PutPrefixVariable { prefix, name: name.clone(), value }.into(),
+        (SettingsOwner::Repo(repo), None) => {
+            Command::from(domain::PutVariable { repo, name: name.clone(), value })
+        }
+        (SettingsOwner::Repo(repo), Some(environment)) => {
+            PutEnvironmentVariable { repo, environment, name: name.clone(), value }.into()
+        }
     };
     call.commit(command).await?;
     Ok(PutVariableReply { name, existed })
@@ -81,11 +93,16 @@ operation! {
 }
 
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
-    let repo = call.path_repo()?;
+    let owner = call.path_settings_owner()?;
     let name = setting_name(call.request, "variable")?;
-    let command = match call.request.param::<String>("environment")? {
-        None => Command::from(domain::RemoveVariable { repo, name: name.clone() }),
-        Some(environment) => RemoveEnvironmentVariable { repo, environment, name: name.clone() }.into(),
+    let command = match (owner, call.request.param::<String>("environment")?) {
+        (SettingsOwner::Prefix(prefix), _) => RemovePrefixVariable { prefix, name: name.clone() }.into(),
+        (SettingsOwner::Repo(repo), None) => {
+            Command::from(domain::RemoveVariable { repo, name: name.clone() })
+        }
+        (SettingsOwner::Repo(repo), Some(environment)) => {
+            RemoveEnvironmentVariable { repo, environment, name: name.clone() }.into()
+        }
     };
     call.commit(command).await?;
     Ok(VariableRemoved { removed: name })

@@ -5,11 +5,13 @@
 //! see. Queries for details, such as a repository's variables, take an id or a record that one of those returned.
 
 mod records;
+mod teams;
 mod views;
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Grant, RunId, Subject, TokenId};
+use domain::{ClusterState, Permissions, Right, RunId, Subject, TokenId};
+use expansion::clock::now;
 use tokio::sync::Semaphore;
 
 use crate::problem::Problem;
@@ -20,21 +22,43 @@ pub struct Queries {
     state: Arc<ClusterState>,
     /// The caller's token. `None` for a request without a token, such as a webhook.
     viewer: Option<TokenId>,
-    /// `None` if the caller sees everything.
-    grant: Option<Arc<Grant>>,
+    permissions: Permissions,
 }
 
 impl Queries {
+    /// Takes the token's permissions from `state`. Streams call this for each state that they read.
     pub(crate) fn new(state: Arc<ClusterState>, viewer: Option<TokenId>) -> Self {
-        // A token that was revoked during its request sees nothing.
-        let grant = viewer
-            .and_then(|id| state.tokens.get(&id).map_or(Some(Arc::default()), |token| token.grant.0.clone()));
-        Self { state, viewer, grant }
+        // A token that was revoked during its request sees only what is public.
+        let of_token = |id| state.permissions(id, now()).unwrap_or_else(|_| Permissions::nothing());
+        let permissions = viewer.map_or(Permissions::EVERYTHING, of_token);
+        Self { state, viewer, permissions }
+    }
+
+    pub(crate) fn with_permissions(
+        state: Arc<ClusterState>,
+        viewer: Option<TokenId>,
+        permissions: Permissions,
+    ) -> Self {
+        Self { state, viewer, permissions }
     }
 
     /// Returns whether the caller may see a subject. Every query about a repository's data must ask this.
     pub fn can_see(&self, subject: Subject) -> bool {
-        self.grant.as_ref().is_none_or(|grant| self.state.covers(grant, subject))
+        self.has_right(Right::Read, subject) || self.state.is_public(subject)
+    }
+
+    /// Returns whether the caller's token or roles give a right. That a repository is public gives none.
+    pub fn has_right(&self, right: Right, subject: Subject) -> bool {
+        self.state.right_for(&self.permissions, subject) >= Some(right)
+    }
+
+    /// Returns whether the caller has a right for all repositories whose names begin with `prefix`.
+    pub fn has_right_for_prefix(&self, right: Right, prefix: &str) -> bool {
+        self.permissions.right_for_prefix(prefix) >= Some(right)
+    }
+
+    pub fn sees_everything(&self) -> bool {
+        self.permissions.sees_everything()
     }
 
     fn can_see_run(&self, run: RunId) -> bool {

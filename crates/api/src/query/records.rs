@@ -27,9 +27,10 @@ impl Queries {
         self.state.release
     }
 
-    /// Returns the name of the caller's token.
+    /// Returns the name of the caller's person, or else of the token.
     pub fn viewer_name(&self) -> Option<&str> {
-        Some(&self.state.tokens.get(&self.viewer?)?.name)
+        let person = self.state.person_of_token(self.viewer?).map(|(_, person)| &*person.profile.name);
+        person.or(Some(&self.state.tokens.get(&self.viewer?)?.name))
     }
 
     /// Returns the token's name if `sender` is a known `token:ID`. Otherwise returns `sender` unchanged.
@@ -37,8 +38,9 @@ impl Queries {
         self.state.token_of_sender(sender).map_or(sender, |token| &token.name)
     }
 
-    pub(crate) fn tokens(&self) -> impl Iterator<Item = (&TokenId, &Token)> {
-        self.state.tokens.iter()
+    /// Returns the service tokens.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = (TokenId, &Token)> {
+        self.state.tokens_of(None)
     }
 
     pub(crate) fn rule(&self, name: &str) -> Option<&NotificationRule> {
@@ -106,6 +108,12 @@ impl Queries {
         self.repo_names().any(|(name, _)| domain::names::matches(pattern, name.as_str()))
     }
 
+    /// Returns a warning for each pattern that matches no repository, and may be misspelled.
+    pub(crate) fn unmatched_patterns(&self, patterns: &[String]) -> Vec<String> {
+        let unmatched = patterns.iter().filter(|pattern| !self.has_repo_matching(pattern));
+        unmatched.map(|pattern| format!("no repository matches {pattern:?}")).collect()
+    }
+
     pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
         self.state.find_repo(name).filter(|(id, _)| self.can_see(Subject::Repo(*id)))
     }
@@ -129,7 +137,7 @@ impl Queries {
     }
 
     /// Finds an environment by name, ignoring case.
-    pub(crate) fn environment(&self, repo: RepoId, name: &str) -> Option<&Environment> {
+    pub fn environment(&self, repo: RepoId, name: &str) -> Option<&Environment> {
         self.environments(repo).find(|known| known.name.to_lowercase() == name.to_lowercase())
     }
 
@@ -179,7 +187,7 @@ impl Queries {
     }
 
     pub fn pending_delivery_count(&self) -> usize {
-        if self.grant.is_none() {
+        if self.sees_everything() {
             self.state.pending_deliveries.len()
         } else {
             self.pending_deliveries().count()
@@ -267,7 +275,7 @@ impl Queries {
 
     /// Cost: O(queued jobs) for a limited token.
     pub fn queue_length(&self) -> usize {
-        if self.grant.is_none() {
+        if self.sees_everything() {
             self.state.queue.len()
         } else {
             self.state.queue.iter().filter(|(key, ())| self.can_see_run(key.job.run)).count()

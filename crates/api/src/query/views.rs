@@ -1,12 +1,13 @@
 //! Queries that return the JSON types of the API.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use domain::{
-    Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Job, JobId, NewJob, Node, NodeId, RepoId,
-    RepoName, Run, RunId, Scope, Subject, Timestamp, UnavailableNodes, WaitExplainer,
+    Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Environment, Job, JobId, NewJob, Node,
+    NodeId, Repo, RepoId, RepoName, Right, Run, RunId, Scope, SecretLimits, Subject, Timestamp,
+    UnavailableNodes, WaitExplainer,
 };
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
@@ -14,13 +15,18 @@ use storage::artifacts::catalog;
 
 use super::Queries;
 use crate::dto::{
-    AttemptView, CacheView, ClusterView, DeliveryView, EventView, JobView, LostOutputView, NodeStorageView,
-    NodeView, PlanView, QueuePolicy, QueueView, RepoView, RuleView, RunArtifactView, RunView,
-    SecretLimitsView, SecretNames, StorageView, TokenView, TurnView, VariableView, WhyView,
+    AttemptView, CacheView, ClusterView, Contacts, DeliveryView, EnvironmentView, EventView, JobView,
+    LostOutputView, NodeStorageView, NodeView, PlanView, QueuePolicy, QueueView, RepoView, RuleView,
+    RunArtifactView, RunView, SecretLimitsView, SecretNames, StorageView, TokenView, TurnView, VariableView,
+    WhyView,
 };
 use crate::health::Condition;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
+
+fn variable_view((name, value): (&str, &str)) -> VariableView {
+    VariableView { name: name.to_owned(), value: value.to_owned() }
+}
 
 impl Queries {
     pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
@@ -29,13 +35,13 @@ impl Queries {
 
     pub(crate) fn token_views(&self) -> Vec<TokenView> {
         let join = self.state.join_tokens.iter().map(|(id, token)| TokenView::from_join_token(*id, token));
-        self.tokens().map(|(id, token)| TokenView::from_token(*id, token)).chain(join).collect()
+        self.tokens().map(|(id, token)| TokenView::from_token(id, token)).chain(join).collect()
     }
 
-    pub(crate) fn rule_views(&self) -> Vec<RuleView> {
+    /// Returns the rules that belong to a repository, or those that belong to none.
+    pub(crate) fn rule_views(&self, owner: Option<RepoId>) -> Vec<RuleView> {
         self.state
-            .rules
-            .iter()
+            .rules_of(owner)
             .map(|(name, record)| RuleView::from_state(&self.state, name, record))
             .collect()
     }
@@ -67,7 +73,20 @@ impl Queries {
 
     pub fn repo_view(&self, name: &RepoName) -> Result<RepoView, Problem> {
         let (id, repo) = self.find_repo(name).ok_or_else(|| Problem::not_found("repository", name))?;
-        Ok(RepoView::from_repo(id, repo))
+        Ok(self.view_of_repo(id, repo))
+    }
+
+    pub fn view_of_repo(&self, id: RepoId, repo: &Repo) -> RepoView {
+        let mut view = RepoView::from_state(&self.state, id, repo);
+        // Errors can name servers and accounts, so they are not for the public.
+        if !self.has_right(Right::Read, Subject::Repo(id)) {
+            view.contacts = Contacts::default();
+        }
+        view
+    }
+
+    pub fn environment_view(&self, environment: &Environment) -> EnvironmentView {
+        EnvironmentView::from_state(&self.state, environment)
     }
 
     pub(crate) fn secrets_view(
@@ -81,7 +100,37 @@ impl Queries {
             let limits = self.state.limits_of_secret(repo, environment, name)?;
             Some((name.clone(), SecretLimitsView::from_limits(limits)))
         });
-        Ok(SecretNames { limits: limits.collect(), names })
+        let of_prefix = |prefix| {
+            self.state.secrets_of_prefix(prefix).map(move |(name, _)| (name.to_owned(), format!("{prefix}*")))
+        };
+        let repo = self.state.repos.get(&repo).filter(|_| environment.is_none());
+        let inherited =
+            repo.iter().flat_map(|repo| self.state.prefixes_of(&repo.name)).flat_map(of_prefix).collect();
+        Ok(SecretNames { limits: limits.collect(), names, inherited })
+    }
+
+    pub(crate) fn prefix_secrets_view(&self, prefix: &str) -> SecretNames {
+        let all = || self.state.secrets_of_prefix(prefix);
+        let limited = all().filter(|(_, secret)| secret.limits != SecretLimits::default());
+        SecretNames {
+            names: all().map(|(name, _)| name.to_owned()).collect(),
+            limits: limited
+                .map(|(name, secret)| (name.to_owned(), SecretLimitsView::from_limits(&secret.limits)))
+                .collect(),
+            inherited: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn prefix_variable_views(&self, prefix: &str) -> Vec<VariableView> {
+        self.state.variables_of_prefix(prefix).map(variable_view).collect()
+    }
+
+    /// Returns the variables that a repository gets from the prefixes of its name, each with its prefix and a `*`.
+    pub fn inherited_variables(&self, repo: &RepoName) -> Vec<(VariableView, String)> {
+        let of_prefix = |prefix| {
+            self.prefix_variable_views(prefix).into_iter().map(move |one| (one, format!("{prefix}*")))
+        };
+        self.state.prefixes_of(repo).flat_map(of_prefix).collect()
     }
 
     /// Returns an environment's variables, or the repository's own variables if `environment` is `None`.
@@ -91,11 +140,11 @@ impl Queries {
         environment: Option<&str>,
     ) -> Result<Vec<VariableView>, Problem> {
         self.require_environment(repo, environment)?;
-        let view =
-            |(name, value): (&str, &str)| VariableView { name: name.to_owned(), value: value.to_owned() };
         Ok(match environment {
-            None => self.state.variables_of(repo).map(view).collect(),
-            Some(environment) => self.state.variables_of_environment(repo, environment).map(view).collect(),
+            None => self.state.variables_of(repo).map(variable_view).collect(),
+            Some(environment) => {
+                self.state.variables_of_environment(repo, environment).map(variable_view).collect()
+            }
         })
     }
 
@@ -171,7 +220,7 @@ impl Queries {
         let is_visible = |scope: &Scope| match scope {
             Scope::Cluster | Scope::Label(_) => true,
             Scope::Group(_) => self.can_see(Subject::Cluster) || shares.contains(scope),
-            Scope::Repo(repo) => self.can_see(Subject::owner(*repo)),
+            Scope::Repo(repo) => self.can_see(Subject::Cluster) || self.can_see(Subject::owner(*repo)),
         };
         QueueView::from_state(
             &self.state,

@@ -17,10 +17,10 @@ use workflow::steps;
 
 use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
 use super::plan;
+use super::secret_mentions::SecretMentions;
 use super::size::JobSize;
 use super::tokens::Tokens;
 use super::workspace::{GITHUB_HOME, GITHUB_WORKSPACE, Workspace};
-use super::secret_mentions::SecretMentions;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
 use crate::node::services::NodeServices;
 
@@ -146,7 +146,8 @@ impl JobInputs {
             (Variables::new(), Vec::new())
         };
         let has_secrets = !secrets.is_empty() || !job_secrets.excluded.is_empty();
-        let mentions = if has_secrets { SecretMentions::of_job(&state, attempt.job) } else { SecretMentions::default() };
+        let mentions =
+            if has_secrets { SecretMentions::of_job(&state, attempt.job) } else { SecretMentions::default() };
         let mut inputs = Self {
             env: environment::job_environment(&spec, facts),
             image: String::new(),
@@ -157,7 +158,12 @@ impl JobInputs {
                 .as_ref()
                 .map(|(id, _)| *id)
                 .filter(|_| run.event.may_use(Resource::InstalledTools)),
-            restriction_notices: job_secrets.excluded.iter().filter(|name| mentions.names(name)).map(excluded_notice).collect(),
+            restriction_notices: job_secrets
+                .excluded
+                .iter()
+                .filter(|name| mentions.names(name))
+                .map(excluded_notice)
+                .collect(),
             used_secrets: job_secrets.all().into_keys().filter(|name| mentions.may_read(name)).collect(),
             event: Arc::clone(&run.event),
             repo: repo.clone(),

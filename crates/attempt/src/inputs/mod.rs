@@ -4,7 +4,7 @@ pub(crate) mod containers;
 mod folders;
 pub(crate) mod job;
 pub(crate) mod plan;
-pub(crate) mod size;
 mod secret_mentions;
+pub(crate) mod size;
 pub(crate) mod tokens;
 pub(crate) mod workspace;

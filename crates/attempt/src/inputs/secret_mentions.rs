@@ -22,7 +22,9 @@ impl SecretMentions {
 
     /// Also true if an expression takes the secrets as a whole or by index, as `toJSON(secrets)` does.
     pub(super) fn may_read(&self, secret: &str) -> bool {
-        let takes_any = |rest: &str| rest.starts_with(".*") || rest.trim_start().starts_with(['[', ')', '}', ',', '|', '&']);
+        let takes_any = |rest: &str| {
+            rest.starts_with(".*") || rest.trim_start().starts_with(['[', ')', '}', ',', '|', '&'])
+        };
         self.names(secret) || self.after_each_mention().any(takes_any)
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use common::duration;
 use containers::{Error, Lease, Mount};
-use domain::{AttemptId, JobState, RecordJobSecrets, Release};
 use domain::{Action, Artifact, Outcome, Runtime};
+use domain::{AttemptId, JobState, RecordJobSecrets, Release};
 use expansion::contexts::needs;
 use storage::logs;
 use storage::traced::spawn_blocking;
@@ -57,7 +57,11 @@ pub(super) fn container_lease(task: &Task) -> Lease {
 
 /// Writes the names of a job's secrets to the audit log, before the job starts. An attempt that a restarted node
 /// takes over has its record already, and must not wait for a leader.
-async fn record_secrets(node: &NodeServices, attempt: AttemptId, names: &[String]) -> Result<(), AttemptResult> {
+async fn record_secrets(
+    node: &NodeServices,
+    attempt: AttemptId,
+    names: &[String],
+) -> Result<(), AttemptResult> {
     let state = node.replica.state();
     let is_new = state.jobs.get(&attempt.job).is_some_and(|job| job.state == JobState::Placed);
     if names.is_empty() || !is_new || state.release < Release::THIRD {

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::limits::MAX_AUDIT_ARCHIVES;
-use crate::{AttemptId, AuditArchive, Authority, Blob, CopyLocation, LogIndex, NodeId, Refusal, Reply, Right, Subject};
+use crate::{
+    AttemptId, AuditArchive, Authority, Blob, CopyLocation, LogIndex, NodeId, Refusal, Reply, Right, Subject,
+};
 
 /// Records something that a person did, or was refused, without another log entry, such as a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

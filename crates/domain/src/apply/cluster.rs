@@ -32,8 +32,15 @@ impl ApplyCommand for InitCluster {
         context.state.cluster = Some(cluster);
         let name = "bootstrap".to_owned();
         let created_at = context.state.now;
-        let bootstrap =
-            Token { name, hash, right: Right::Admin, created_at, expires_at: None, grant: None.into(), owner: None.into() };
+        let bootstrap = Token {
+            name,
+            hash,
+            right: Right::Admin,
+            created_at,
+            expires_at: None,
+            grant: None.into(),
+            owner: None.into(),
+        };
         context.state.insert_token(token, bootstrap);
         Ok(Reply::Done)
     }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::limits::{MAX_CONNECTIONS, MAX_NAME_BYTES, MAX_SEALED_BYTES, check_list};
 use crate::{
-    Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal, Reply, Right,
-    Subject,
+    Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal, Reply,
+    Right, Subject,
 };
 
 /// Adds a connection, or changes the one with this name.
@@ -30,12 +30,19 @@ impl ApplyCommand for PutConnection {
         self.settings.check()?;
         let known = context.state.connections.get(&self.name);
         if known.map(|known| known.version) != self.expected_version {
-            return Err(wrong_state(format!("connection {}", self.name), "changed meanwhile", "this; ask again"));
+            return Err(wrong_state(
+                format!("connection {}", self.name),
+                "changed meanwhile",
+                "this; ask again",
+            ));
         }
         if let Some(known) = known {
             known.settings.check_same_server(&self.settings)?;
         } else if context.state.connections.len() >= MAX_CONNECTIONS {
-            return Err(invalid("name", format!("there are {MAX_CONNECTIONS} connections, which is the limit")));
+            return Err(invalid(
+                "name",
+                format!("there are {MAX_CONNECTIONS} connections, which is the limit"),
+            ));
         }
         let connection = Connection {
             settings: Arc::clone(&self.settings),
@@ -64,7 +71,9 @@ impl ConnectionSettings {
     /// Checks everything that does not need the server.
     pub fn check(&self) -> Result<(), Refusal> {
         let is_bad = |text: &String| text.len() > MAX_NAME_BYTES || text.contains(char::is_control);
-        for (field, list) in [("groups", &self.groups), ("enable_all", &self.enable_all), ("scopes", &self.scopes)] {
+        for (field, list) in
+            [("groups", &self.groups), ("enable_all", &self.enable_all), ("scopes", &self.scopes)]
+        {
             check_list(list).map_err(|why| invalid(field, why))?;
             if list.iter().any(|entry| entry.is_empty() || is_bad(entry)) {
                 return Err(invalid(field, format!("expected 1 to {MAX_NAME_BYTES} bytes in each entry")));
@@ -76,7 +85,10 @@ impl ConnectionSettings {
             return Err(invalid(field, format!("expected one line of at most {MAX_NAME_BYTES} bytes")));
         }
         if self.groups.is_empty() {
-            return Err(invalid("groups", "name at least one organisation or group whose members may sign in"));
+            return Err(invalid(
+                "groups",
+                "name at least one organisation or group whose members may sign in",
+            ));
         }
         if self.kind == ConnectionKind::Oidc && !self.enable_all.is_empty() {
             return Err(invalid("enable_all", "an identity provider has no repositories"));

@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::limits::MAX_UNSENT_STATUSES;
-use crate::{Authority, ClusterState, Contact, ContactKind, DeliveryState, Effect, Reply, RepoId, RunId, Timestamp};
+use crate::{
+    Authority, ClusterState, Contact, ContactKind, DeliveryState, Effect, Reply, RepoId, RunId, Timestamp,
+};
 
 /// Reports of the same kind and result are stored at most this often.
 const REPORT_INTERVAL_MILLIS: u64 = 60_000;
@@ -35,9 +37,11 @@ impl ReportContact {
     #[must_use]
     pub fn is_news(&self, state: &ClusterState, now: Timestamp) -> bool {
         let is_outdated = |known: &Contact| {
-            known.error.is_some() != self.error.is_some() || now.millis_since(known.at) >= REPORT_INTERVAL_MILLIS
+            known.error.is_some() != self.error.is_some()
+                || now.millis_since(known.at) >= REPORT_INTERVAL_MILLIS
         };
-        state.release >= crate::Release::THIRD && state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
+        state.release >= crate::Release::THIRD
+            && state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
     }
 }
 

@@ -1,6 +1,9 @@
 //! The trait that every command implements, and the context in which commands are applied.
 
-use crate::{Authority, Change, ClusterState, Effect, Fence, JobId, Permissions, Refusal, Release, Reply, Right, RunId, Subject, TokenId};
+use crate::{
+    Authority, Change, ClusterState, Effect, Fence, JobId, Permissions, Refusal, Release, Reply, Right,
+    RunId, Subject, TokenId,
+};
 
 /// The context in which one entry is applied.
 pub(crate) struct ApplyContext<'a> {
@@ -51,7 +54,9 @@ impl ApplyContext<'_> {
     /// leader itself.
     pub(super) fn permissions(&self) -> Permissions {
         let of_token = |token| self.state.permissions(token, self.state.now);
-        self.token.map_or(Permissions::EVERYTHING, |token| of_token(token).unwrap_or_else(|_| Permissions::nothing()))
+        self.token.map_or(Permissions::EVERYTHING, |token| {
+            of_token(token).unwrap_or_else(|_| Permissions::nothing())
+        })
     }
 
     pub(super) fn is_by_administrator(&self) -> bool {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
-    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
-    Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
+    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget,
+    Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
 };
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Authority, ClusterState, Environment, Job, Principal, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
-    Subject, limits, shared_str,
+    Authority, ClusterState, Environment, Job, Principal, Refusal, Release, Reply, RepoId, Right, Run,
+    SinceFormat, Subject, limits, shared_str,
 };
 
 /// Registers an environment, or changes the one with this name.
@@ -55,7 +55,8 @@ impl ApplyCommand for PutEnvironment {
         if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
             return Err(invalid("wait_seconds", "the limit is 30 days"));
         }
-        limits::check_list(self.reviewers.as_deref().unwrap_or_default()).map_err(|why| invalid("reviewers", why))?;
+        limits::check_list(self.reviewers.as_deref().unwrap_or_default())
+            .map_err(|why| invalid("reviewers", why))?;
         let id = environment_key(repo, name);
         let count = context.state.environments_of(repo).count();
         if count >= limits::MAX_ENVIRONMENTS && !context.state.environments.contains(&id) {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::runs::RunOrigin;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{
-    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
-    Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
+    Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge,
+    NewRun, NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
 };
 
 /// Assigns a pending delivery to a node for expansion. The entry's log index becomes the fence.

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, PutRepo, invalid, is_same_source, not_found, wrong_state};
+use super::{
+    ApplyCommand, ApplyContext, ApplyResult, PutRepo, invalid, is_same_source, not_found, wrong_state,
+};
 use crate::{
-    Authority, CheckSettings, ClusterState, Fence, ForgeAccess, PersonId, Refusal, Reply, RepoId, RepoLink, RepoName,
-    Right, Sealed, Subject, Timestamp, TrustSettings,
+    Authority, CheckSettings, ClusterState, Fence, ForgeAccess, PersonId, Refusal, Reply, RepoId, RepoLink,
+    RepoName, Right, Sealed, Subject, Timestamp, TrustSettings,
 };
 
 /// What the forge says about a repository.
@@ -47,24 +49,37 @@ impl ApplyCommand for EnableRepo {
         let Self { connection, facts, .. } = self;
         let person = if context.is_by_administrator() { None } else { Some(self.check_person(context)?) };
         let known = context.state.repo_to_enable(connection, facts)?;
-        if known.and_then(|id| context.state.repos.get(&id)).map(|repo| repo.version) != self.expected_version {
-            return Err(wrong_state(format!("repository {}", facts.name), "changed meanwhile", "this; ask again"));
+        if known.and_then(|id| context.state.repos.get(&id)).map(|repo| repo.version) != self.expected_version
+        {
+            return Err(wrong_state(
+                format!("repository {}", facts.name),
+                "changed meanwhile",
+                "this; ask again",
+            ));
         }
         let key = (Arc::clone(connection), facts.id);
         if context.token.is_none() && context.state.linked_repos.get(&key) == Some(&None) {
-            return Err(wrong_state(format!("repository {}", facts.name), "disabled", "enabling it by a rule"));
+            return Err(wrong_state(
+                format!("repository {}", facts.name),
+                "disabled",
+                "enabling it by a rule",
+            ));
         }
         let id = known.unwrap_or(self.id);
         if known.is_none() {
             self.registration().apply(context)?;
         }
         let (now, fence) = (context.state.now, context.fence);
-        let pushes_checked_until = context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
+        let pushes_checked_until =
+            context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
         let (forge_id, is_public) = (facts.id, facts.is_public);
         let link = RepoLink { connection: Arc::clone(connection), forge_id, is_public, pushes_checked_until };
         context.state.repo_links.insert(id, link);
         context.state.linked_repos.insert(key, Some(id));
-        context.state.repos.update(&id, |repo| (repo.webhook_secret, repo.version) = (self.webhook_secret.clone(), fence));
+        context
+            .state
+            .repos
+            .update(&id, |repo| (repo.webhook_secret, repo.version) = (self.webhook_secret.clone(), fence));
         context.follow_forge(id, facts);
         context.replace_access(id, &self.access);
         context.state.connections.update(connection, |connection| connection.repos_version = fence);
@@ -78,7 +93,8 @@ impl ApplyCommand for EnableRepo {
 impl EnableRepo {
     fn check_person(&self, context: &ApplyContext<'_>) -> Result<PersonId, Refusal> {
         let (id, token) = context.asking_person()?;
-        let is_of_connection = context.state.people.get(&id).is_some_and(|person| person.connection == self.connection);
+        let is_of_connection =
+            context.state.people.get(&id).is_some_and(|person| person.connection == self.connection);
         let connection = context.state.connections.get(&self.connection).filter(|_| is_of_connection);
         let is_listed = connection.is_some_and(|one| one.settings.lists_owner_of(self.facts.name.as_str()));
         if !is_listed || token.grant.is_some() {
@@ -102,7 +118,11 @@ impl EnableRepo {
 impl ClusterState {
     /// Returns the registered repository that enabling would change, or None if it would add one. Fails if the
     /// name belongs to a different repository.
-    pub fn repo_to_enable(&self, connection: &Arc<str>, facts: &ForgeFacts) -> Result<Option<RepoId>, Refusal> {
+    pub fn repo_to_enable(
+        &self,
+        connection: &Arc<str>,
+        facts: &ForgeFacts,
+    ) -> Result<Option<RepoId>, Refusal> {
         if !self.connections.contains(connection) {
             return Err(not_found("connection", connection));
         }
@@ -167,7 +187,8 @@ impl ApplyCommand for UpdateLinkedRepo {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let link = context.state.repo_links.get(&self.repo).ok_or_else(|| not_found("repository", self.repo))?;
+        let link =
+            context.state.repo_links.get(&self.repo).ok_or_else(|| not_found("repository", self.repo))?;
         if let Some(facts) = self.facts.as_ref().filter(|facts| facts.id == link.forge_id) {
             if context.state.repo_names.get(&facts.name).is_some_and(|other| *other != self.repo) {
                 return Err(name_taken(&facts.name));
@@ -206,10 +227,14 @@ impl ApplyCommand for SetPublic {
             return Ok(Reply::Done);
         }
         match context.state.repo_links.get(&self.repo) {
-            Some(link) if !link.is_public => Err(wrong_state("the repository", "private in its forge", "publishing its runs")),
-            None if !context.is_by_administrator() => {
-                Err(wrong_state("the repository", "registered by an administrator", "others to publish its runs"))
+            Some(link) if !link.is_public => {
+                Err(wrong_state("the repository", "private in its forge", "publishing its runs"))
             }
+            None if !context.is_by_administrator() => Err(wrong_state(
+                "the repository",
+                "registered by an administrator",
+                "others to publish its runs",
+            )),
             _ => {
                 context.state.public_repos.insert(self.repo, ());
                 Ok(Reply::Done)

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_RULES_PER_REPO, MAX_SEALED_BYTES};
 use crate::{
-    Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord,
-    Subject, branches, repo_rule_name, split_rule_name,
+    Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId,
+    Right, RuleRecord, Subject, branches, repo_rule_name, split_rule_name,
 };
 
 /// Adds or replaces a notification rule. A replaced rule's pending notifications go to the new target.

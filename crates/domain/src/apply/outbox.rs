@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
-use crate::{Authority, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId};
+use crate::{
+    Authority, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId,
+};
 
 /// Maximum stored length of a forge's error message.
 const MAX_REASON_CHARS: usize = 300;

@@ -29,14 +29,20 @@ impl ApplyCommand for CreateOwnToken {
             return Err(invalid("expires_in_seconds", "a person's token must expire within a year"));
         }
         // Otherwise a stolen token could renew or widen itself.
-        if !asking.is_sign_in() && (asking.grant.is_some() || right > asking.right || expires_at > asking.expires_at) {
-            let why = "the new token would allow more or last longer than this one; create it on the page /account";
+        if !asking.is_sign_in()
+            && (asking.grant.is_some() || right > asking.right || expires_at > asking.expires_at)
+        {
+            let why =
+                "the new token would allow more or last longer than this one; create it on the page /account";
             return Err(invalid("token", why));
         }
         context.forget_expired_tokens();
         let count = context.state.tokens_of(Some(person)).filter(|(_, token)| !token.is_sign_in()).count();
         if count >= MAX_TOKENS_PER_PERSON {
-            return Err(invalid("tokens", format!("you have {count}, which is the limit; revoke some first")));
+            return Err(invalid(
+                "tokens",
+                format!("you have {count}, which is the limit; revoke some first"),
+            ));
         }
         context.state.insert_token(id, token);
         Ok(Reply::Done)

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::limits::{MAX_GROUPS, MAX_NAME_BYTES, MAX_PEOPLE, MAX_SEALED_BYTES, MAX_TOKENS_PER_PERSON, SESSION_MILLIS};
+use crate::limits::{
+    MAX_GROUPS, MAX_NAME_BYTES, MAX_PEOPLE, MAX_SEALED_BYTES, MAX_TOKENS_PER_PERSON, SESSION_MILLIS,
+};
 use crate::{
-    Authority, Denial, Digest, Fence, Person, PersonId, Principal, Profile, Refusal, Reply, Right, Sealed, Subject,
-    Token, TokenId, TokenOwner,
+    Authority, Denial, Digest, Fence, Person, PersonId, Principal, Profile, Refusal, Reply, Right, Sealed,
+    Subject, Token, TokenId, TokenOwner,
 };
 
 /// Stores a person whom the provider has just identified, and creates the token for their browser.
@@ -36,13 +38,16 @@ impl ApplyCommand for SignIn {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let (state, now) = (&*context.state, context.state.now);
-        let connection =
-            state.connections.get(&self.connection).ok_or_else(|| not_found("connection", &self.connection))?;
+        let connection = state
+            .connections
+            .get(&self.connection)
+            .ok_or_else(|| not_found("connection", &self.connection))?;
         self.profile.check()?;
         if !connection.settings.admits(&self.profile.groups) {
             return Err(invalid("sign-in", Denial::NotAdmitted(Arc::clone(&self.connection)).to_string()));
         }
-        if self.subject.len() > MAX_NAME_BYTES || !(1..=MAX_SEALED_BYTES).contains(&self.credentials.0.len()) {
+        if self.subject.len() > MAX_NAME_BYTES || !(1..=MAX_SEALED_BYTES).contains(&self.credentials.0.len())
+        {
             return Err(invalid("sign-in", "the provider's id or tokens are too long"));
         }
         if state.people.len() >= MAX_PEOPLE && !state.people.contains(&self.person) {
@@ -171,11 +176,16 @@ impl ApplyContext<'_> {
 impl Profile {
     fn check(&self) -> Result<(), Refusal> {
         // Names with a colon could pass for `token:NAME` in runs and in the audit log.
-        if !(1..=MAX_NAME_BYTES).contains(&self.name.len()) || self.name.contains(|c: char| c == ':' || c.is_control()) {
+        if !(1..=MAX_NAME_BYTES).contains(&self.name.len())
+            || self.name.contains(|c: char| c == ':' || c.is_control())
+        {
             return Err(invalid("name", format!("expected 1 to {MAX_NAME_BYTES} bytes without a colon")));
         }
         if self.groups.len() > MAX_GROUPS {
-            return Err(invalid("groups", format!("there are {}, the limit is {MAX_GROUPS}", self.groups.len())));
+            return Err(invalid(
+                "groups",
+                format!("there are {}, the limit is {MAX_GROUPS}", self.groups.len()),
+            ));
         }
         if !self.roles.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(invalid("roles", "they are not sorted"));

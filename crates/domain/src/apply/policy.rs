@@ -19,7 +19,9 @@ pub struct PutPolicy {
 impl ApplyCommand for PutPolicy {
     fn since(&self) -> Release {
         let Policy { machines, missing_labels, pool_repos, .. } = &*self.policy;
-        let is_plain = *machines == SinceFormat::default() && *missing_labels == SinceFormat::default() && pool_repos.is_empty();
+        let is_plain = *machines == SinceFormat::default()
+            && *missing_labels == SinceFormat::default()
+            && pool_repos.is_empty();
         if is_plain { Release::SECOND } else { Release::THIRD }
     }
 
@@ -31,7 +33,10 @@ impl ApplyCommand for PutPolicy {
         self.policy.check().map_err(|why| invalid("policy", why))?;
         let changes_pools = context.state.policy().pool_repos != self.policy.pool_repos;
         if changes_pools && !context.is_by_administrator() {
-            return Err(invalid("pool_repos", "only an administrator can change which repositories a pool serves"));
+            return Err(invalid(
+                "pools",
+                "only an administrator can change which repositories a pool serves",
+            ));
         }
         let state = &mut *context.state;
         if *state.policy() != *self.policy {

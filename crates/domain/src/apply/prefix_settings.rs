@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, secrets, variables};
 use crate::limits::{MAX_PREFIX_SETTINGS, MAX_SEALED_BYTES, MAX_SECRETS};
 use crate::{
-    Authority, ClusterState, PrefixSecret, Refusal, Reply, RepoName, Right, Sealed, SecretLimits, Subject, Table,
-    names, shared_str,
+    Authority, ClusterState, PrefixSecret, Refusal, Reply, RepoName, Right, Sealed, SecretLimits, Subject,
+    Table, names, shared_str,
 };
 
 type Key = (Arc<str>, Arc<str>);
@@ -64,7 +64,12 @@ impl ApplyCommand for RemovePrefixSecret {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let key = context.prefix_key(&self.prefix, &self.name)?;
-        context.state.prefix_secrets.remove(&key).map(|_| Reply::Done).ok_or_else(|| not_found("secret", &self.name))
+        context
+            .state
+            .prefix_secrets
+            .remove(&key)
+            .map(|_| Reply::Done)
+            .ok_or_else(|| not_found("secret", &self.name))
     }
 }
 
@@ -136,7 +141,10 @@ fn of_prefix<'a, V: Clone + std::hash::Hash>(
 }
 
 impl ClusterState {
-    pub fn secrets_of_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a PrefixSecret)> {
+    pub fn secrets_of_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a PrefixSecret)> {
         of_prefix(&self.prefix_secrets, prefix)
     }
 
@@ -147,9 +155,11 @@ impl ClusterState {
     /// Returns the prefixes of a name that have secrets or variables, shortest first. Later ones override earlier
     /// ones.
     pub fn prefixes_of<'a>(&'a self, repo: &'a RepoName) -> impl Iterator<Item = &'a str> {
-        let (name, has_any) = (repo.as_str(), !self.prefix_secrets.is_empty() || !self.prefix_variables.is_empty());
+        let (name, has_any) =
+            (repo.as_str(), !self.prefix_secrets.is_empty() || !self.prefix_variables.is_empty());
         let is_used = |prefix: &&'a str| {
-            self.secrets_of_prefix(prefix).next().is_some() || self.variables_of_prefix(prefix).next().is_some()
+            self.secrets_of_prefix(prefix).next().is_some()
+                || self.variables_of_prefix(prefix).next().is_some()
         };
         (0..=name.len()).take_while(move |_| has_any).map(|end| &name[..end]).filter(is_used)
     }

@@ -10,7 +10,9 @@ impl ApplyContext<'_> {
     /// The new name must be free. Cost: O(tokens + roles + rules + repositories).
     pub(super) fn rename_repo(&mut self, id: RepoId, new: &RepoName) {
         let before = self.state.clone();
-        let Some(old) = before.repos.get(&id).map(|repo| &repo.name).filter(|old| *old != new) else { return };
+        let Some(old) = before.repos.get(&id).map(|repo| &repo.name).filter(|old| *old != new) else {
+            return;
+        };
         let state = &mut *self.state;
         state.repo_names.remove(old);
         state.repo_names.insert(new.clone(), id);
@@ -35,7 +37,9 @@ impl ApplyContext<'_> {
         }
         for (id, repo) in before.repos.iter() {
             if repo.trust.action_users.as_deref().is_some_and(names_it) {
-                state.repos.update(id, |repo| repo.trust.action_users.as_mut().map(|users| replace(users, old, new)));
+                state.repos.update(id, |repo| {
+                    repo.trust.action_users.as_mut().map(|users| replace(users, old, new))
+                });
             }
         }
         state.stored_policy.update(&(), |policy| Arc::make_mut(policy).rename_repo(old, new));

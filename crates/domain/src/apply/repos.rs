@@ -109,7 +109,11 @@ impl ApplyCommand for PutRepo {
             public_badges: self.public_badges,
             checks: self.checks,
             trust: self.trust.clone(),
-            first_name: context.state.find_repo(&self.name).and_then(|(_, known)| known.first_name.0.clone()).into(),
+            first_name: context
+                .state
+                .find_repo(&self.name)
+                .and_then(|(_, known)| known.first_name.0.clone())
+                .into(),
         };
         context.put_repo(self.id, repo, self.expected_version, *self.renamed)
     }

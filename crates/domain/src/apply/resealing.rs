@@ -66,7 +66,8 @@ impl ApplyCommand for ResealShared {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let (Self { old, new }, before, state) = (self, context.state.clone(), &mut *context.state);
         for (name, record) in before.rules.iter() {
-            if matches!(&record.rule.target, NotificationTarget::Webhook { url, secret, .. } if url == old || secret == old) {
+            if matches!(&record.rule.target, NotificationTarget::Webhook { url, secret, .. } if url == old || secret == old)
+            {
                 state.rules.update(name, |record| {
                     if let NotificationTarget::Webhook { url, secret, .. } = &mut record.rule.target {
                         let sealed = if url == old { url } else { secret };

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::permissions::principals_of;
 use crate::{
-    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Principal, Refusal, Reply,
-    RepoId, Review, Right, Run, RunId, Subject, TokenId, shared_str,
+    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Principal,
+    Refusal, Reply, RepoId, Review, Right, Run, RunId, Subject, TokenId, shared_str,
 };
 
 /// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
@@ -145,7 +145,8 @@ impl ClusterState {
         }
         if approve && *environment.prevent_self_review && self.has_started_run(by, id.run, run) {
             let state = "for an environment that wants somebody else than whoever asked for its run";
-            let wanted = if person.is_some() { "approving it yourself" } else { "approving it with the same token" };
+            let wanted =
+                if person.is_some() { "approving it yourself" } else { "approving it with the same token" };
             return Err(wrong_state(format!("job {id}"), state, wanted));
         }
         Ok(())

@@ -30,7 +30,10 @@ impl ApplyCommand for PutRole {
         if self.role.right_for_repos().is_some() {
             self.grant.check().map_err(|why| invalid("repos", why))?;
         } else if *self.grant != Grant::default() {
-            return Err(invalid("repos", format!("the role {} is for the whole cluster", self.role.as_str())));
+            return Err(invalid(
+                "repos",
+                format!("the role {} is for the whole cluster", self.role.as_str()),
+            ));
         }
         let key = (self.principal.clone(), self.role);
         if context.state.roles.len() >= MAX_ROLES && !context.state.roles.contains(&key) {
@@ -54,8 +57,8 @@ impl ApplyCommand for RemoveRole {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let removed = context.state.roles.remove(&(self.principal.clone(), self.role));
-        let what = || format!("role {} for anybody", self.role.as_str());
-        removed.map(|_| Reply::Done).ok_or_else(|| not_found(&what(), context.state.principal_name(&self.principal)))
+        let who = || context.state.principal_name(&self.principal);
+        removed.map(|_| Reply::Done).ok_or_else(|| not_found(self.role.as_str(), who()))
     }
 }
 

@@ -12,7 +12,9 @@ pub(super) fn people_and_links_are_consistent(state: &ClusterState) -> Check {
     if let Some(person) = owners.find(|person| !state.people.contains(person)) {
         return violation("P-1", format!("a token belongs to the unknown person {person}"));
     }
-    if let Some((id, _)) = state.people.iter().find(|(_, person)| !state.connections.contains(&person.connection)) {
+    if let Some((id, _)) =
+        state.people.iter().find(|(_, person)| !state.connections.contains(&person.connection))
+    {
         return violation("P-1", format!("person {id} has no connection"));
     }
     for (id, link) in state.repo_links.iter() {
@@ -36,5 +38,6 @@ pub(super) fn audit_records_never_change(before: &ClusterState, after: &ClusterS
             changed = Some(*index);
         }
     });
-    changed.map_or(Ok(()), |index| violation("P-2", format!("the audit record {index} was changed or removed")))
+    changed
+        .map_or(Ok(()), |index| violation("P-2", format!("the audit record {index} was changed or removed")))
 }

@@ -78,7 +78,10 @@ impl Role {
 pub enum Principal {
     Person(PersonId),
     /// The members of an organisation, team or group. `name` is in lower case.
-    Group { connection: Arc<str>, name: String },
+    Group {
+        connection: Arc<str>,
+        name: String,
+    },
     /// A service token.
     Token(TokenId),
 }

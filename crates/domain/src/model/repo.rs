@@ -56,7 +56,8 @@ pub struct CheckSettings {
 
 impl CheckSettings {
     /// The settings of a new repository.
-    pub const RECOMMENDED: Self = Self { builds_merge: true, shares_status_names: true, has_job_statuses: false };
+    pub const RECOMMENDED: Self =
+        Self { builds_merge: true, shares_status_names: true, has_job_statuses: false };
 }
 
 impl std::fmt::Debug for Repo {

@@ -113,7 +113,7 @@ impl Policy {
         check_range("aging_seconds", Some(self.aging_seconds), 1, MAX_AGING_SECONDS)?;
         check_range("preemptions_per_hour", Some(self.preemptions_per_hour), 0, MAX_RATE)?;
         let patterns: usize = self.groups.values().map(|group| group.repos.len().max(1)).sum();
-        let items = self.repos.len() + patterns + self.labels.len() + self.pools.len() + self.pool_repos.len();
+        let items = self.repos.len() + patterns + self.labels.len() + self.pools.len();
         check_count("repositories, labels and pools", items, MAX_POLICY_ITEMS)?;
         self.cluster.check("cluster")?;
         self.defaults.check("defaults")?;
@@ -136,7 +136,7 @@ impl Policy {
         self.pools.keys().try_for_each(|pool| check_identifier("pool", pool))?;
         for (pool, repos) in self.pool_repos.iter() {
             check_identifier("pool", pool)?;
-            crate::names::check_patterns(repos).map_err(|why| format!("pool_repos.{pool}: {why}"))?;
+            crate::names::check_patterns(repos).map_err(|why| format!("pools.{pool}.repos: {why}"))?;
         }
         self.machines.check()?;
         self.missing_labels.check()?;
@@ -169,7 +169,9 @@ impl Policy {
     /// Returns the pools that do not serve a repository, or ad hoc jobs. None if all pools do.
     pub(crate) fn closed_pools(&self, repo: Option<&RepoName>) -> Option<Arc<[String]>> {
         let serves = |patterns: &[String]| {
-            repo.is_some_and(|repo| patterns.iter().any(|pattern| crate::names::matches(pattern, repo.as_str())))
+            repo.is_some_and(|repo| {
+                patterns.iter().any(|pattern| crate::names::matches(pattern, repo.as_str()))
+            })
         };
         let closed = self.pool_repos.iter().filter(|(_, patterns)| !serves(patterns));
         let closed: Vec<_> = closed.map(|(pool, _)| pool.clone()).collect();

@@ -74,7 +74,10 @@ impl fmt::Display for WaitReason {
                 write!(f, "all matching nodes have a taint that it does not tolerate, such as {taint:?}")
             }
             Self::ClosedPool { pool } => {
-                write!(f, "all matching nodes are in pools that serve only other repositories, such as {pool}")
+                write!(
+                    f,
+                    "all matching nodes are in pools that serve only other repositories, such as {pool}"
+                )
             }
             Self::TooLarge { wanted } => {
                 let (cpu, memory) = (wanted.cpu_millis, wanted.memory_mib);

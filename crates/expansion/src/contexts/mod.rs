@@ -45,7 +45,13 @@ pub struct JobFacts<'a> {
 }
 
 /// Collects a run's facts from the replicated state, so the result is the same on every node.
-pub fn run_facts(state: &ClusterState, repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::RunFacts {
+pub fn run_facts(
+    state: &ClusterState,
+    repo: Option<&Repo>,
+    id: RunId,
+    run: &Run,
+    first: Option<&FirstRun>,
+) -> contexts::RunFacts {
     contexts::RunFacts {
         workflow: run.name.to_string(),
         run_id: run.github_id(id, first),

@@ -42,9 +42,11 @@ enum Outputs {
 /// Returns the names and values of a repository's variables. They override those of the prefixes of its name.
 #[must_use]
 pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, String)> {
-    let prefixes = repo.and_then(|id| state.repos.get(&id)).into_iter().flat_map(|repo| state.prefixes_of(&repo.name));
+    let prefixes =
+        repo.and_then(|id| state.repos.get(&id)).into_iter().flat_map(|repo| state.prefixes_of(&repo.name));
     let inherited = prefixes.flat_map(|prefix| state.variables_of_prefix(prefix));
-    let all: BTreeMap<_, _> = inherited.chain(repo.into_iter().flat_map(|repo| state.variables_of(repo))).collect();
+    let all: BTreeMap<_, _> =
+        inherited.chain(repo.into_iter().flat_map(|repo| state.variables_of(repo))).collect();
     all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 

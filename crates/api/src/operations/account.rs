@@ -1,0 +1,103 @@
+//! Tells callers who they are, and lets people manage their own tokens.
+
+use domain::{CreateOwnToken as Create, TokenId};
+
+use super::tokens;
+use crate::auth;
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto::{CreatedToken, MeView, NewOwnToken, NewToken, TokenRevoked, TokenView};
+use crate::page::Page;
+use crate::problem::{Code, Problem};
+
+/// Default lifetime of a person's token: 90 days.
+const DEFAULT_SECONDS: u64 = 90 * 24 * 3600;
+
+operation! {
+    /// Get the caller's token and person
+    GetMe: GET "/v1/me",
+    access: Read,
+    limited_tokens: true,
+    tag: "people",
+    answer: MeView { 200 => "The caller." },
+    handler: get_me,
+}
+
+async fn get_me(call: &Call<'_, GetMe>) -> Result<MeView, Problem> {
+    call.queries().me_view().ok_or_else(|| Problem::new(Code::Unauthorized, "the token was revoked"))
+}
+
+operation! {
+    /// List the caller's own tokens and signed-in browsers
+    ListOwnTokens: GET "/v1/me/tokens",
+    access: Read,
+    limited_tokens: true,
+    tag: "people",
+    answer: Page<TokenView> { 200 => "All of them; `next` is null." },
+    errors: [Forbidden],
+    handler: list_own_tokens,
+}
+
+async fn list_own_tokens(call: &Call<'_, ListOwnTokens>) -> Result<Page<TokenView>, Problem> {
+    Ok(Page::complete(call.queries().own_token_views(call.person()?)))
+}
+
+operation! {
+    /// Create a token for the caller's person
+    ///
+    /// The token never allows more than the person's roles, and ends when the person loses access. Unless the
+    /// request comes from a signed-in browser, the new token cannot allow more or last longer than the caller's.
+    CreateOwnToken: POST "/v1/me/tokens",
+    access: Read,
+    limited_tokens: true,
+    tag: "people",
+    body: NewOwnToken,
+    answer: CreatedToken { 201 => "The token was created. Its secret is shown only in this answer." },
+    errors: [Forbidden, Conflict],
+    handler: create_own_token,
+}
+
+async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<CreatedToken, Problem> {
+    call.person()?;
+    let NewOwnToken { name, right, expires_in_seconds, repos, ad_hoc, secret_sha256 } = call.body().await?;
+    let input = NewToken {
+        name,
+        right,
+        expires_in_seconds: expires_in_seconds.or(Some(DEFAULT_SECONDS)),
+        repos,
+        ad_hoc,
+    };
+    let (mut command, mut created) = tokens::new_api_token(call, input)?;
+    let own = call.queries().me_view().map(|me| me.token).filter(|token| !token.is_browser);
+    if let Some(end) = own.and_then(|token| token.expires_at).filter(|_| expires_in_seconds.is_none()) {
+        command.expires_at = command.expires_at.min(Some(domain::Timestamp(end)));
+    }
+    if let Some(text) = secret_sha256 {
+        hex::decode_to_slice(text, &mut command.hash)
+            .map_err(|_| Problem::invalid("secret_sha256", "expected 64 hexadecimal digits"))?;
+        if command.hash == auth::hash("") {
+            return Err(Problem::invalid("secret_sha256", "the secret must not be empty"));
+        }
+        created.token.clear();
+    }
+    call.commit(Create(command).into()).await?;
+    Ok(created)
+}
+
+operation! {
+    /// Revoke one of the caller's own tokens, or sign a browser out
+    RevokeOwnToken: DELETE "/v1/me/tokens/{token}" { token: String },
+    access: Read,
+    limited_tokens: true,
+    tag: "people",
+    answer: TokenRevoked { 200 => "The token no longer gives access." },
+    errors: [Forbidden, NotFound],
+    handler: revoke_own_token,
+}
+
+async fn revoke_own_token(call: &Call<'_, RevokeOwnToken>) -> Result<TokenRevoked, Problem> {
+    call.person()?;
+    let id: TokenId = call.request.path_param("token")?;
+    call.commit(domain::RevokeOwnToken { id }.into()).await?;
+    Ok(TokenRevoked { revoked: id.to_string() })
+}

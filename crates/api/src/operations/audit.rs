@@ -1,0 +1,161 @@
+//! Reads the audit log, and adds the records of what changes nothing in the state.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use domain::{AuditRecord, LogIndex, RecordAction, RecordRefusedSignIn, Release, Timestamp};
+use expansion::clock::now;
+
+use crate::auth::Caller;
+use crate::call::Call;
+use crate::declaration::parameters::{LIMIT, Parameter, Values, any_text, cursor};
+use crate::declaration::{Declaration, operation};
+use crate::dto::AuditView;
+use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
+use crate::request::Request;
+use crate::services::Api;
+
+/// A request that finds nothing returns an empty page after this many archives, with a cursor to go on.
+const MAX_ARCHIVES_PER_PAGE: usize = 4;
+/// Anyone can fail to sign in. A node records this many failures a minute, and only logs the others.
+const MAX_REFUSED_SIGN_INS_PER_MINUTE: u64 = 60;
+
+const SINCE: Parameter = Parameter::new(
+    "Only records from this time on, in milliseconds since 1970.",
+    Values::Integer { min: 0, max: (1 << 53) - 1, default: None },
+);
+
+operation! {
+    /// List audit records, newest first
+    ///
+    /// Each change, sign-in and backup has one record. A page may have fewer records than `limit`, or none, although
+    /// more follow: go on until `next` is null.
+    ListAudit: GET "/v1/audit",
+    access: Admin,
+    tag: "people",
+    query: {
+        limit: usize = LIMIT,
+        cursor: String = cursor("^[0-9]{1,19}$", "1024"),
+        actor: String = any_text("Only records of this person, or of `token:NAME`. Case does not matter.", "ada"),
+        repo: String = any_text("Only records of this repository, or of a prefix followed by `*`.", "team/app"),
+        action: String = any_text("Only actions that begin with this text.", "secret."),
+        since: u64 = SINCE,
+    },
+    answer: Page<AuditView> { 200 => "One page of records." },
+    errors: [OutputUnavailable],
+    handler: list_audit,
+}
+
+struct Filter {
+    actor: Option<String>,
+    repo: Option<String>,
+    action: String,
+    since: Timestamp,
+}
+
+impl Filter {
+    fn passes(&self, record: &AuditRecord) -> bool {
+        let is_of = |pattern: &String| {
+            record.repo.as_ref().is_some_and(|repo| domain::names::matches(pattern, repo.as_str()))
+        };
+        record.at >= self.since
+            && record.action.starts_with(&self.action)
+            && self.actor.as_ref().is_none_or(|actor| actor.eq_ignore_ascii_case(&record.actor.name))
+            && self.repo.as_ref().is_none_or(is_of)
+    }
+}
+
+async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Problem> {
+    let PageRequest { limit, cursor } = PageRequest::<LogIndex>::from_request(call.request)?;
+    let filter = Filter {
+        actor: call.request.param("actor")?,
+        repo: call.request.param("repo")?,
+        action: call.request.param("action")?.unwrap_or_default(),
+        since: Timestamp(call.request.param("since")?.unwrap_or(0)),
+    };
+    call.api.store.linearizable().await?;
+    let (queries, before) = (call.queries(), cursor.unwrap_or(LogIndex::MAX));
+    let view = |(index, record): (LogIndex, &AuditRecord)| {
+        (index < before && filter.passes(record)).then(|| (index, AuditView::from_record(index, record)))
+    };
+    // Collect one record beyond the limit to find out whether there is a next page.
+    let mut found: Vec<_> = queries.audit_before(before).filter_map(view).take(limit + 1).collect();
+    let archives =
+        queries.audit_archives_before(before).take_while(|(_, archive)| archive.until >= filter.since);
+    for (number, (last, archive)) in
+        Vec::from_iter(archives.take(MAX_ARCHIVES_PER_PAGE + 1)).into_iter().enumerate()
+    {
+        if found.len() > limit {
+            break;
+        }
+        let read = match number < MAX_ARCHIVES_PER_PAGE {
+            true => Some(call.api.storage.read_audit_archive(archive.blob).await),
+            false => None,
+        };
+        match read {
+            Some(Ok(records)) => {
+                let matching = records.iter().rev().filter_map(|(index, record)| view((*index, record)));
+                found.extend(matching.take(limit + 1 - found.len()));
+            }
+            Some(Err(error)) if found.is_empty() => {
+                let why = format!("cannot read the audit records up to {last}: {error}");
+                return Err(Problem::new(crate::Code::OutputUnavailable, why));
+            }
+            // Return what was found. If the archive is unreadable, the next page says so.
+            _ => {
+                return Ok(Page {
+                    next: Some((last + 1).to_string()),
+                    ..Page::take(limit, found.into_iter())
+                });
+            }
+        }
+    }
+    Ok(Page::take(limit, found.into_iter()))
+}
+
+/// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
+pub(crate) async fn record(api: &Api, caller: &Caller, action: &str, target: String) -> Result<(), Problem> {
+    propose(api, caller, RecordAction { action: action.to_owned(), target, refusal: None }).await
+}
+
+/// Records a request that was answered with 403.
+pub(crate) async fn record_denial(
+    api: &Api,
+    caller: &Caller,
+    operation: &Declaration,
+    request: &Request,
+    problem: &Problem,
+) {
+    // Leave out the id of a token, because people paste secrets there by mistake.
+    let values = request.path_values.0.iter().filter(|(name, _)| *name != "token");
+    let values = values.map(|(_, value)| common::text::shorten(value, 200).to_string());
+    let target = Vec::from_iter([operation.id()].into_iter().chain(values)).join(" ");
+    let command = RecordAction { action: "denied".to_owned(), target, refusal: Some(problem.detail.clone()) };
+    tracing::warn!(what = operation.id(), token = %caller.token, why = problem.detail, "refused a request");
+    if let Err(error) = propose(api, caller, command).await {
+        tracing::info!(%error, "cannot write a refused request to the audit log");
+    }
+}
+
+async fn propose(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
+    if api.store.state().release >= Release::THIRD {
+        api.store.on_behalf_of(&caller.bearer).propose(command.into()).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn record_anonymous(api: &Api, command: RecordRefusedSignIn) {
+    /// The current minute times 1000, plus the number of records in it.
+    static RECORDED: AtomicU64 = AtomicU64::new(0);
+    tracing::info!(address = ?command.address, why = command.refusal, "refused a sign-in");
+    let minute = now().0 / 60_000 * 1000;
+    let count = |known: u64| {
+        Some(known.max(minute) + 1).filter(|next| next - minute <= MAX_REFUSED_SIGN_INS_PER_MINUTE)
+    };
+    if api.store.state().release >= Release::THIRD
+        && RECORDED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).is_ok()
+        && let Err(error) = api.store.propose(command.into()).await
+    {
+        tracing::info!(%error, "cannot write a refused sign-in to the audit log");
+    }
+}

@@ -1,0 +1,256 @@
+//! Lists, adds, changes and removes the connections to forges and identity providers.
+
+use std::sync::Arc;
+
+use connections::{ForgeApi, default_api_url, github_app};
+use domain::{ConnectionKind, ConnectionSettings, Sealed};
+use secrets::Purpose;
+use teams::{ConnectionSecrets, forge_of};
+
+use super::registration::{check_token, parse_base_url};
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto::{self, ConnectionRemoved, ConnectionView, PutConnectionReply};
+use crate::page::Page;
+use crate::problem::{Code, Problem};
+use crate::services::Api;
+
+const GITHUB_URL: &str = "https://github.com";
+
+operation! {
+    /// List the connections to forges and identity providers, without their secrets
+    ListConnections: GET "/v1/connections",
+    access: Read,
+    tag: "connections",
+    answer: Page<ConnectionView> { 200 => "All connections; `next` is null." },
+    handler: list_connections,
+}
+
+async fn list_connections(call: &Call<'_, ListConnections>) -> Result<Page<ConnectionView>, Problem> {
+    Ok(Page::complete(call.queries().connection_views()))
+}
+
+operation! {
+    /// Connect a forge or an identity provider, or change the connection
+    ///
+    /// The credentials are tried first. If the server refuses them, nothing is stored.
+    PutConnection: PUT "/v1/connections/{connection}" { connection: String },
+    access: Admin,
+    tag: "connections",
+    body: dto::PutConnection,
+    answer: PutConnectionReply {
+        201 => "The connection was added.",
+        200 if |put| put.existed => "The connection existed and was changed.",
+    },
+    errors: [NotFound, Conflict],
+    handler: put_connection,
+}
+
+async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnectionReply, Problem> {
+    let name: Arc<str> = call.request.path_values.get("connection").into();
+    domain::check_connection_name(&name)?;
+    let input = call.body().await?;
+    let (api, connector) = (&**call.api, &call.api.connector);
+    api.check_can_seal()?;
+    api.store.linearizable().await?;
+    super::repos::wait_for_agreed_release(call).await;
+    let before = call.queries().connection(&name).cloned();
+    let mut settings = merge_settings(&input, before.as_ref().map(|before| &*before.settings))?;
+    // Lost secrets can be replaced, so do not fail if the old ones cannot be opened.
+    let mut secrets = connector.server(&name).await.map(|server| server.secrets).unwrap_or_default();
+    // Fail now if the node has no key. The next step may create an application in the forge.
+    connector.seal_json(Purpose::Connection(&name), &secrets)?;
+    complete_credentials(api, &name, input, &mut settings, &mut secrets).await?;
+    settings.secrets = connector.seal_json(Purpose::Connection(&name), &secrets)?;
+    let server = connector.server_with(&name, Arc::new(settings.clone()), secrets).await?;
+    match server.github_app() {
+        Some(app) => settings.app_url = app.check().await?,
+        None if settings.kind == ConnectionKind::Oidc => {}
+        None => server.check().await?,
+    }
+    server.provider().check().await?;
+    let (app_url, expected_version) =
+        (settings.app_url.clone(), before.as_ref().map(|before| before.version));
+    call.commit(
+        domain::PutConnection { name: Arc::clone(&name), settings: Arc::new(settings), expected_version }
+            .into(),
+    )
+    .await?;
+    Ok(PutConnectionReply {
+        name: name.to_string(),
+        existed: before.is_some(),
+        callback_url: connector.callback_url(&name),
+        install_url: (!app_url.is_empty()).then(|| format!("{app_url}/installations/new")),
+        warnings: public_url_warning(api).into_iter().collect(),
+    })
+}
+
+/// Webhooks and sign-ins use one URL. Without `http.public_url`, each node would give its own.
+fn public_url_warning(api: &Api) -> Option<String> {
+    let url = api.connector.base_url();
+    api.http.public_url.is_empty().then(|| {
+        format!("http.public_url is not set, so the forge and browsers must reach this node at {url}; set it on all nodes")
+    })
+}
+
+/// Combines the request with the existing settings, and checks the result. Leaves the credentials out.
+fn merge_settings(
+    input: &dto::PutConnection,
+    before: Option<&ConnectionSettings>,
+) -> Result<ConnectionSettings, Problem> {
+    let required = |field| Problem::invalid(field, "required for a new connection");
+    let kind = input
+        .kind
+        .map(ConnectionKind::from)
+        .or(before.map(|before| before.kind))
+        .ok_or_else(|| required("kind"))?;
+    let given = |field, text: &Option<String>| {
+        text.as_deref().map(|text| parse_base_url(field, text.trim())).transpose()
+    };
+    let default_url = (kind == ConnectionKind::GitHub).then(|| GITHUB_URL.to_owned());
+    let url = given("url", &input.url)?
+        .or(before.map(|before| before.url.clone()))
+        .or(default_url)
+        .ok_or_else(|| required("url"))?;
+    let api_url = given("api_url", &input.api_url)?.or(before.map(|before| before.api_url.clone()));
+    let api_url = forge_of(kind)
+        .map(|forge| api_url.unwrap_or_else(|| default_api_url(forge, &url)))
+        .unwrap_or_default();
+    let list = |given: &Option<Vec<String>>, known: Option<&Vec<String>>| {
+        let names = given.as_ref().or(known).into_iter().flatten();
+        Vec::from_iter(names.map(|name| name.trim().trim_start_matches('@').to_lowercase()))
+    };
+    let settings = ConnectionSettings {
+        kind,
+        url,
+        api_url,
+        client_id: before.map(|before| before.client_id.clone()).unwrap_or_default(),
+        secrets: Sealed::default(),
+        groups: list(&input.groups, before.map(|before| &before.groups)),
+        enable_all: list(&input.enable_all, before.map(|before| &before.enable_all)),
+        groups_claim: input
+            .groups_claim
+            .clone()
+            .or(before.map(|before| before.groups_claim.clone()))
+            .unwrap_or_else(|| "groups".to_owned()),
+        scopes: input.scopes.clone().or(before.map(|before| before.scopes.clone())).unwrap_or_default(),
+        app_url: String::new(),
+    };
+    settings.check()?;
+    before.map(|before| before.check_same_server(&settings)).transpose()?;
+    Ok(settings)
+}
+
+/// Adds the request's credentials. Gets those from the forge that it can create: a GitHub App from its manifest, and
+/// an OAuth application with the token.
+async fn complete_credentials(
+    api: &Api,
+    name: &str,
+    input: dto::PutConnection,
+    settings: &mut ConnectionSettings,
+    secrets: &mut ConnectionSecrets,
+) -> Result<(), Problem> {
+    let client = api.connector.client().await?;
+    let is_github = settings.kind == ConnectionKind::GitHub;
+    let has_token = !is_github && settings.kind != ConnectionKind::Oidc;
+    if let Some(code) = &input.manifest_code {
+        if !is_github {
+            return Err(Problem::invalid("manifest_code", "only GitHub has manifests"));
+        }
+        let app = github_app::convert_manifest(&client, &settings.api_url, code).await?;
+        (settings.client_id, secrets.client_secret) = (app.client_id, app.client_secret);
+        (secrets.private_key, secrets.webhook_secret) = (app.private_key, app.webhook_secret);
+    }
+    let can_create_application = has_token && input.client_id.is_none() && settings.client_id.is_empty();
+    for (field, given, stored, is_used, is_required) in [
+        ("token", input.token, &mut secrets.token, has_token, has_token),
+        ("client_id", input.client_id, &mut settings.client_id, true, !can_create_application),
+        (
+            "client_secret",
+            input.client_secret,
+            &mut secrets.client_secret,
+            !can_create_application,
+            !can_create_application,
+        ),
+        ("private_key", input.private_key, &mut secrets.private_key, is_github, is_github),
+        ("webhook_secret", input.webhook_secret, &mut secrets.webhook_secret, is_github, is_github),
+    ] {
+        match given.as_deref().map(str::trim) {
+            Some(_) if !is_used && field == "client_secret" => {
+                return Err(Problem::invalid("client_id", "required with client_secret"));
+            }
+            Some(_) if !is_used => return Err(Problem::invalid(field, "this kind of connection has none")),
+            Some(text) if field == "private_key" => text.clone_into(stored),
+            Some(text) => check_token(field, text).map(|()| text.clone_into(stored))?,
+            None if is_required && stored.is_empty() => {
+                return Err(Problem::invalid(field, "required for this connection"));
+            }
+            None => {}
+        }
+    }
+    if let Some(forge) = forge_of(settings.kind).filter(|_| can_create_application) {
+        let forge = ForgeApi { client: &client, forge, api_url: &settings.api_url, token: &secrets.token };
+        // Try the token first, so that a wrong one is not blamed on the application.
+        forge.account().await?;
+        let callback = api.connector.callback_url(name);
+        (settings.client_id, secrets.client_secret) =
+            forge.create_oauth_application("Troupe", &callback).await.map_err(|error| {
+                let how = format!(
+                    "or create one with the redirect URL {callback}, and give its client id and secret"
+                );
+                Problem::new(
+                    Code::Conflict,
+                    format!("cannot create the OAuth application: {error}; mend that, {how}"),
+                )
+            })?;
+    }
+    Ok(())
+}
+
+/// The form that a browser posts to GitHub to create the App for a new connection.
+pub struct ManifestForm {
+    pub action: String,
+    /// The value of the field `manifest`.
+    pub manifest: String,
+}
+
+/// Checks the settings of a GitHub connection, and builds the form that creates its App. GitHub then sends the
+/// browser to `redirect_path` with `state` and a code. Pass that code to [`PutConnection`].
+pub fn manifest_form(
+    api: &Api,
+    name: &str,
+    input: &dto::PutConnection,
+    organization: Option<&str>,
+    (redirect_path, state): (&str, &str),
+) -> Result<ManifestForm, Problem> {
+    domain::check_connection_name(name)?;
+    let (settings, base) = (merge_settings(input, None)?, api.connector.base_url());
+    let title =
+        organization.map_or_else(|| "Troupe".to_owned(), |organization| format!("Troupe {organization}"));
+    let (webhook, redirect) =
+        (format!("{base}/v1/connections/{name}/webhook"), format!("{base}{redirect_path}"));
+    let manifest =
+        github_app::manifest(&title, &base, &webhook, &redirect, &api.connector.callback_url(name));
+    Ok(ManifestForm {
+        action: github_app::manifest_form_url(&settings.url, organization, state),
+        manifest: manifest.to_string(),
+    })
+}
+
+operation! {
+    /// Remove a connection with its people, their tokens and their roles
+    ///
+    /// Its repositories stay registered, but can no longer be fetched with its credentials.
+    RemoveConnection: DELETE "/v1/connections/{connection}" { connection: String },
+    access: Admin,
+    tag: "connections",
+    answer: ConnectionRemoved { 200 => "The connection was removed." },
+    errors: [NotFound],
+    handler: remove_connection,
+}
+
+async fn remove_connection(call: &Call<'_, RemoveConnection>) -> Result<ConnectionRemoved, Problem> {
+    let name = call.request.path_values.get("connection");
+    call.commit(domain::RemoveConnection { name: name.into() }.into()).await?;
+    Ok(ConnectionRemoved { removed: name.to_owned() })
+}

@@ -1,0 +1,60 @@
+//! Tries a repository's stored credentials, so that a wrong token shows before the next push.
+
+use std::time::Duration;
+
+use connections::ForgeApi;
+use domain::{ContactKind, Repo, StatusApi};
+use expansion::contexts::urls::name_at_forge;
+use forge::Forge;
+use secrets::Purpose;
+
+use crate::call::Call;
+use crate::declaration::operation;
+use crate::dto::CredentialCheck;
+use crate::problem::Problem;
+use crate::services::Api;
+
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+
+operation! {
+    /// Try a repository's credentials for fetching and for commit statuses
+    ///
+    /// Fetches nothing and sets no status. Errors also show in the repository's `contacts`.
+    CheckCredentials: POST "/v1/credential-checks/{repo}" { repo: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "repositories",
+    answer: CredentialCheck { 200 => "The result, also if a server refused." },
+    errors: [NotFound],
+    handler: check_credentials,
+}
+
+async fn check_credentials(call: &Call<'_, CheckCredentials>) -> Result<CredentialCheck, Problem> {
+    call.api.store.linearizable().await?;
+    let (id, queries) = (call.path_repo()?, call.queries());
+    let repo = queries.repo(id).ok_or_else(|| Problem::not_found("repository", &id))?;
+    let fetch = async {
+        let answer = tokio::time::timeout(FETCH_TIMEOUT, call.api.mirrors.try_credentials(repo)).await;
+        answer.unwrap_or_else(|_| Err("the git server did not answer in time".to_owned())).err()
+    };
+    let status = async { try_status_token(call.api, repo, repo.access.status.as_ref()?).await.err() };
+    let (fetch_error, status_error) = tokio::join!(Box::pin(fetch), status);
+    call.api.connector.report_contact(id, ContactKind::Fetch, fetch_error.clone()).await;
+    if repo.access.status.is_some() {
+        call.api.connector.report_contact(id, ContactKind::Status, status_error.clone()).await;
+    }
+    Ok(CredentialCheck { fetch_error, status_error })
+}
+
+async fn try_status_token(api: &Api, repo: &Repo, status: &StatusApi) -> Result<(), String> {
+    let Some(forge) = Forge::ALL.into_iter().find(|known| known.as_str() == status.forge) else {
+        return Ok(());
+    };
+    let token = api
+        .vault
+        .open(repo.sealing_name(), Purpose::Statuses, &status.token.0)
+        .map_err(|why| why.to_string())?;
+    let client = api.connector.client().await.map_err(|error| error.to_string())?;
+    let api = ForgeApi { client: &client, forge, api_url: &status.api_url, token: &token };
+    api.check_status_token(&name_at_forge(repo, forge)).await.map_err(|error| error.to_string())
+}

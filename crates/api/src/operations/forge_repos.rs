@@ -1,0 +1,181 @@
+//! Lists, enables and disables the repositories of a connected forge.
+
+use std::collections::BTreeSet;
+
+use connections::ForgeRepo;
+use domain::{PersonId, Reply, RepoName, Right, Subject};
+use teams::Server;
+
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::operation;
+use crate::dto::{ForgeRepoView, RepoDisabled, RepoEnabled};
+use crate::page::Page;
+use crate::problem::{Code, Problem};
+
+/// Who asks about a forge's repositories.
+enum Asker {
+    /// The forge is asked with the connection's token.
+    Administrator,
+    /// The forge is asked with this person's token.
+    Person(PersonId),
+}
+
+async fn open(call: &Context<'_>) -> Result<(Server, Asker), Problem> {
+    let (name, queries) = (call.request.path_values.get("connection"), call.queries());
+    let asker = if queries.has_right(Right::Admin, Subject::Cluster) {
+        Asker::Administrator
+    } else {
+        Asker::Person(call.person()?)
+    };
+    if queries.me_view().is_some_and(|me| me.token.repos.is_some()) {
+        return Err(Problem::new(
+            Code::Forbidden,
+            "a token that is limited to some repositories cannot enable any",
+        ));
+    }
+    if !queries.own_forges().contains(&name) {
+        return Err(Problem::new(
+            Code::NotFound,
+            format!("you have no connection to a forge named {name:.40?}"),
+        ));
+    }
+    Ok((call.api.connector.server(name).await?, asker))
+}
+
+operation! {
+    /// List the repositories of a forge that the caller can enable
+    ///
+    /// For a person, these are the repositories that they administer in the connection's organisations. An
+    /// administrator of the cluster gets all repositories of these organisations.
+    ListForgeRepos: GET "/v1/connections/{connection}/repos" { connection: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "connections",
+    answer: Page<ForgeRepoView> { 200 => "All of them, by name; `next` is null." },
+    errors: [NotFound, Conflict],
+    handler: list_forge_repos,
+}
+
+async fn list_forge_repos(call: &Call<'_, ListForgeRepos>) -> Result<Page<ForgeRepoView>, Problem> {
+    let (server, asker) = open(call).await?;
+    let mut repos = match asker {
+        Asker::Administrator => repos_of_organizations(&server).await?,
+        Asker::Person(person) => {
+            server.repos_of(person).await?.into_iter().filter(|repo| may_enable(&server, repo)).collect()
+        }
+    };
+    repos.sort_by_cached_key(|repo| repo.full_name.to_lowercase());
+    let queries = call.queries();
+    let view = |repo: ForgeRepo| ForgeRepoView {
+        enabled: queries.linked_repo(&server.name, repo.id).is_some(),
+        name: repo.full_name,
+        public: repo.is_public,
+    };
+    Ok(Page::complete(repos.into_iter().map(view).collect()))
+}
+
+fn may_enable(server: &Server, repo: &ForgeRepo) -> bool {
+    repo.right == Some(Right::Admin) && server.settings.lists_owner_of(&repo.full_name)
+}
+
+/// Leaves out an organisation that the connection cannot see, unless it sees none.
+async fn repos_of_organizations(server: &Server) -> Result<Vec<ForgeRepo>, Problem> {
+    let organizations: BTreeSet<_> =
+        server.settings.groups.iter().filter_map(|group| group.split('/').next()).collect();
+    let (mut repos, mut missing) = (Vec::new(), None);
+    for organization in organizations {
+        match server.organization_repos(organization).await {
+            Err(error @ teams::Error::Server(connections::Error::NotFound(_))) => missing = Some(error),
+            found => repos.extend(found?),
+        }
+    }
+    missing.filter(|_| repos.is_empty()).map_or(Ok(repos), |error| Err(error.into()))
+}
+
+operation! {
+    /// Enable a repository of a forge
+    ///
+    /// Registers the repository under its name in the forge, creates its webhook and reads its workflows. The caller
+    /// must administer it in the forge, or administer the cluster. For a repository that is enabled already, this
+    /// creates the webhook again.
+    EnableRepo: PUT "/v1/connections/{connection}/repos/{repo}" { connection: String, repo: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "connections",
+    answer: RepoEnabled {
+        201 => "The repository was enabled.",
+        200 if |put| put.existed => "The repository was registered before. It keeps its settings.",
+    },
+    errors: [NotFound, Conflict],
+    handler: enable_repo,
+}
+
+async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem> {
+    let name: RepoName = call.request.path_param("repo")?;
+    let (server, asker) = open(call).await?;
+    let seen = match asker {
+        Asker::Person(person) => Some(server.repo_as_seen_by(person, name.as_str()).await?),
+        Asker::Administrator => None,
+    };
+    if seen.as_ref().is_some_and(|repo| !may_enable(&server, repo)) {
+        let why = format!(
+            "you can enable only repositories that you administer, in the organisations of {}",
+            server.name
+        );
+        return Err(Problem::new(Code::Forbidden, why));
+    }
+    call.api.check_can_seal()?;
+    let repo = server.repo(name.as_str()).await.map_err(|error| match error {
+        teams::Error::Server(connections::Error::NotFound(why)) if seen.is_some() => {
+            Problem::new(Code::Conflict, format!("the connection {} cannot see {name}: {why}", server.name))
+        }
+        other => other.into(),
+    })?;
+    if seen.is_some_and(|seen| seen.id != repo.id) {
+        return Err(Problem::new(Code::Conflict, "the repository was renamed a moment ago; try again"));
+    }
+    call.api.store.linearizable().await?;
+    let (id, existed) = match call.propose_and_apply(server.enable_command(&repo).await?.into()).await? {
+        Reply::Repo { id, existed } => (id, existed),
+        other => return Err(Problem::unexpected_reply(other)),
+    };
+    let warning = server
+        .set_up(id, &repo)
+        .await
+        .err()
+        .map(|error| format!("it is not set up completely; enable it again: {error}"));
+    Ok(RepoEnabled { name: repo.full_name, existed, warnings: warning.into_iter().collect() })
+}
+
+operation! {
+    /// Disable a repository of a forge
+    ///
+    /// Removes the repository with its secrets, variables, environments, caches and webhook. No rule enables it again.
+    DisableRepo: DELETE "/v1/connections/{connection}/repos/{repo}" { connection: String, repo: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "connections",
+    answer: RepoDisabled { 200 => "The repository was removed." },
+    errors: [NotFound, Conflict],
+    handler: disable_repo,
+}
+
+async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Problem> {
+    let (repo, values) = (call.path_repo()?, &call.request.path_values);
+    let (connection, name) = (values.get("connection"), values.get("repo"));
+    if call.queries().repo_link(repo).is_none_or(|link| &*link.connection != connection) {
+        return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
+    }
+    call.commit(domain::DisableRepo { repo }.into()).await?;
+    Ok(RepoDisabled {
+        removed: name.to_owned(),
+        warnings: remove_webhook(call, connection, name).await.into_iter().collect(),
+    })
+}
+
+/// Returns a warning if the webhook is still there.
+pub(super) async fn remove_webhook(call: &Context<'_>, connection: &str, repo: &str) -> Option<String> {
+    let removal = async { call.api.connector.server(connection).await?.remove_webhook(repo).await };
+    removal.await.err().map(|error| format!("remove its webhook in the forge yourself: {error}"))
+}

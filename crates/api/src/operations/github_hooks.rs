@@ -1,0 +1,85 @@
+//! Receives the one webhook that a GitHub App has for all its repositories.
+
+use connections::github_app::{self, RerunRequest};
+use domain::{ConnectionKind, JobId, Reply, RepoId, Rerun, RerunFromForge, RerunScope, RunId};
+use expansion::clock::now;
+use forge::{Forge, Webhook};
+
+use super::hooks;
+use crate::declaration::parameters::text;
+use crate::declaration::{Media, Raw, any_object, operation};
+use crate::dto::DeliveryReceipt;
+use crate::problem::{Code, Problem};
+use crate::request::Request;
+use crate::services::Api;
+
+operation! {
+    /// Receive a webhook of a GitHub App
+    ///
+    /// Works like `receiveWebhook`, for every repository that is enabled through the connection. The signature is
+    /// keyed with the App's webhook secret. A request to run a check again reruns its run or job.
+    ReceiveAppWebhook: POST "/v1/connections/{connection}/webhook" { connection: String },
+    access: Signature,
+    tag: "connections",
+    headers: [text("Type of the event.", "^[ -~]+$", "push").named("X-GitHub-Event")],
+    body: Raw as [Media::Json(any_object)],
+    answer: DeliveryReceipt {
+        202 => "The delivery was committed by a quorum.",
+        200 if |webhook| webhook.delivery.is_none() => "No delivery follows; `reason` says why.",
+    },
+    errors: [Unauthorized, QueueFull, Conflict],
+    handler: receive_app_webhook,
+}
+
+async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
+    let name = request.path_values.get("connection").to_owned();
+    let (body, _permit) = hooks::read_body(api, request).await?;
+    let is_app =
+        api.queries(None).connection(&name).is_some_and(|one| one.settings.kind == ConnectionKind::GitHub);
+    let secret = if is_app { Some(webhook_secret(api, &name).await?) } else { None };
+    let inspect = |webhook: &Webhook| {
+        (
+            github_app::repository_id(&webhook.json),
+            github_app::rerun_request(&webhook.event_name, &webhook.json),
+        )
+    };
+    let verified = hooks::verify_and_parse(api, request, body, secret, inspect).await?;
+    let (received, reported, (forge_id, rerun)) = verified.map_err(hooks::rejection_problem)?;
+    let (name, forge) = (name.into(), Forge::GitHub.as_str());
+    let find = || api.queries(None).linked_repo(&name, forge_id?);
+    if forge_id.is_some() && find().is_none() {
+        // The repository may have been enabled through another node a moment ago.
+        api.store.linearizable().await?;
+    }
+    let reason = match (find(), rerun) {
+        (Some(repo), None) => return hooks::accept_all(api, forge, repo, reported).await,
+        (Some(repo), Some(rerun)) => run_again(api, repo, rerun, received.key).await?,
+        (None, _) => "the event is about no repository that is enabled".to_owned(),
+    };
+    hooks::count_webhook(forge, "no_run");
+    Ok(DeliveryReceipt { delivery: None, duplicate: false, reason: Some(reason), more: Vec::new() })
+}
+
+async fn webhook_secret(api: &Api, connection: &str) -> Result<String, Problem> {
+    let server = api.connector.server(connection).await.map_err(|why| {
+        tracing::warn!(connection, %why, "cannot open the webhook secret of a connection");
+        Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
+    })?;
+    Ok(server.secrets.webhook_secret)
+}
+
+/// Reruns the run or job that a check stands for. Returns what happened, for GitHub's list of deliveries.
+async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) -> Result<String, Problem> {
+    let job = request.external_id.parse::<JobId>().ok();
+    let run = job.map(|job| job.run).or_else(|| request.external_id.parse().ok());
+    let Some(of) = run.filter(|run| api.queries(None).run_repo(*run) == Some(repo)) else {
+        return Ok("the check's run is no longer kept".to_owned());
+    };
+    api.admit_new_jobs()?;
+    let rerun = Rerun { id: RunId::from_parts(now(), rand::random()), of, sender: request.sender, key };
+    let command = RerunFromForge { rerun, scope: job.map(|job| RerunScope::Job(job.index)) };
+    match api.store.propose(command.into()).await?.reply {
+        Reply::Run { id, .. } => Ok(format!("it started the run {id}")),
+        other => Err(Problem::unexpected_reply(other)),
+    }
+}

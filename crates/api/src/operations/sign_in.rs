@@ -1,0 +1,105 @@
+//! Signs people in through a connection (docs/adr/0038). Only the pages call this, because it needs a browser.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use connections::sign_in::Challenge;
+use domain::Digest;
+
+use super::{audit, sessions};
+use crate::auth;
+use crate::problem::{Code, Problem, expect_done};
+use crate::request::Request;
+use crate::services::Api;
+
+/// The first half of a sign-in.
+pub struct Redirect {
+    /// Where to send the browser.
+    pub url: String,
+    /// The browser must keep this secret in a cookie, and bring it back to [`finish`].
+    pub challenge: String,
+}
+
+pub async fn begin(api: &Api, connection: &str) -> Result<Redirect, Problem> {
+    let (server, challenge) = (api.connector.server(connection).await?, Challenge::random());
+    let url = server.provider().authorize_url(&challenge).await?;
+    let json = serde_json::to_vec(&(connection, challenge)).map_err(Problem::internal)?;
+    Ok(Redirect { url, challenge: URL_SAFE_NO_PAD.encode(json) })
+}
+
+/// Verifies the provider's answer in the request's query. Returns the code of a new session.
+pub async fn finish(
+    api: &Api,
+    connection: &str,
+    challenge: &str,
+    request: &Request,
+) -> Result<String, Problem> {
+    let secret = auth::new_secret();
+    let command = match verify(api, connection, challenge, request, auth::hash(&secret)).await {
+        Ok(command) => command,
+        Err(problem) => {
+            let known = api.queries(None).connection(connection).map(|_| Arc::from(connection));
+            record_refusal(api, known.unwrap_or_default(), request.address, &problem).await;
+            return Err(problem);
+        }
+    };
+    expect_done(api.store.propose(command.into()).await?.reply).map_err(|problem| match problem.code {
+        Code::Invalid => {
+            Problem::new(Code::Forbidden, problem.detail.trim_start_matches("sign-in is not acceptable: "))
+        }
+        _ => problem,
+    })?;
+    api.store.linearizable().await?;
+    let caller = api.authenticate_secret(&secret, request.address, "sign-in").await?;
+    sessions::open(api, &caller, None, None).await
+}
+
+async fn verify(
+    api: &Api,
+    connection: &str,
+    challenge: &str,
+    request: &Request,
+    hash: Digest,
+) -> Result<domain::SignIn, Problem> {
+    let parsed = URL_SAFE_NO_PAD.decode(challenge).ok().and_then(|json| serde_json::from_slice(&json).ok());
+    // One provider's code must never be sent to another.
+    let Some((_, challenge)): Option<(String, Challenge)> =
+        parsed.filter(|(begun, _): &(String, _)| begun == connection)
+    else {
+        return Err(Problem::new(
+            Code::Forbidden,
+            "this browser did not begin the sign-in, or took too long; try again",
+        ));
+    };
+    api.check_can_seal()?;
+    let server = api.connector.server(connection).await?;
+    server.sign_in(&challenge, &request.query, hash, request.address).await.map_err(|error| match error {
+        teams::Error::Server(connections::Error::Rejected(why) | connections::Error::Forbidden(why)) => {
+            Problem::new(Code::Forbidden, why)
+        }
+        other => other.into(),
+    })
+}
+
+/// Writes a failed sign-in to the audit log. `connection` is empty for a sign-in with a token.
+pub async fn record_refusal(api: &Api, connection: Arc<str>, address: Option<IpAddr>, problem: &Problem) {
+    audit::record_anonymous(
+        api,
+        domain::RecordRefusedSignIn { connection, address, refusal: problem.detail.clone() },
+    )
+    .await;
+}
+
+/// Returns the code that `troupe login` shows for the hash of its new token. Typing it on the page proves that the
+/// person sits at that terminal, and has not just followed a link.
+#[must_use]
+pub fn login_code(token_hash: &Digest) -> String {
+    // Without vowels, so that the code spells no word and has no O or I that look like digits.
+    const LETTERS: &[u8] = b"BCDFGHJKLMNPQRSTVWXZ";
+    let digest = auth::hash(&format!("login {}", hex::encode(token_hash)));
+    let letters: String =
+        digest[..8].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect();
+    format!("{}-{}", &letters[..4], &letters[4..])
+}
