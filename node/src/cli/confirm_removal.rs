@@ -1,4 +1,4 @@
-//! Asks for confirmation before removing a repository or a cluster member, and lists what would be lost.
+//! Asks for confirmation before removing something, and says what would be lost.
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -78,6 +78,15 @@ pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool
         return Ok(true);
     };
     output::notice(&describe_loss(member, &only));
+    confirm()
+}
+
+/// Says what would be lost and asks the user to confirm. Returns true without asking if there is no terminal.
+pub(super) fn confirm_loss(loss: &str) -> Result<bool, Failure> {
+    if !is_interactive() {
+        return Ok(true);
+    }
+    output::notice(loss);
     confirm()
 }
 

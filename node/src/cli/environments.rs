@@ -11,6 +11,7 @@ use api::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvi
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create or change an environment of a repository.
+    #[command(group = clap::ArgGroup::new("with_approval").multiple(true).args(["approval", "reviewers"]))]
     Set {
         /// Name of the repository.
         repo: RepoName,
@@ -22,8 +23,15 @@ pub enum Command {
         /// Stop requiring approval. This is the default if no option is given.
         #[arg(long, conflicts_with = "approval")]
         no_approval: bool,
-        /// Refuse approval with the token that started the run; unchanged if omitted.
-        #[arg(long, requires = "approval", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+        /// Person, group:NAME or token:NAME that may approve its jobs; implies --approval, can be repeated, and
+        /// replaces the list.
+        #[arg(long = "reviewer", value_name = "WHO", conflicts_with = "no_approval")]
+        reviewers: Vec<String>,
+        /// Let every developer approve its jobs, which is the default for a new one.
+        #[arg(long, conflicts_with = "reviewers")]
+        no_reviewer: bool,
+        /// Refuse approval by whoever pushed, dispatched or reran the run; unchanged if omitted.
+        #[arg(long, requires = "with_approval", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
         prevent_self_review: Option<bool>,
         /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and
         /// replaces the list.
@@ -52,11 +60,25 @@ pub enum Command {
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, approval, no_approval, prevent_self_review, refs, any_ref, wait } => {
+        Command::Set {
+            repo,
+            name,
+            approval,
+            no_approval,
+            reviewers,
+            no_reviewer,
+            prevent_self_review,
+            refs,
+            any_ref,
+            wait,
+        } => {
             let refs = (any_ref || !refs.is_empty()).then_some(refs);
-            // Leave the approval setting unchanged if the user set only the refs or the wait timer.
-            let approval = (approval || no_approval || refs.is_none() && wait.is_none()).then_some(approval);
-            let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
+            let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
+            // Leave the approval setting to the node if the user set only other rules.
+            let sets_other_rules = refs.is_some() || wait.is_some() || reviewers.is_some();
+            let approval = (approval || no_approval || !sets_other_rules).then_some(approval);
+            let body =
+                dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
             let answer = client
                 .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
                 .await?;
@@ -82,9 +104,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                     one.describe_approval().to_owned(),
                     refs,
                     table::or_dash(wait_timer(&one).as_deref()),
+                    table::or_dash(Some(&one.reviewers.join(","))),
                 ]
             };
-            table::print(&["name", "approval", "refs", "wait"], items.into_iter().map(row))?;
+            table::print(&["name", "approval", "refs", "wait", "reviewers"], items.into_iter().map(row))?;
         }
         Command::Remove { repo, name } => {
             let answer =
@@ -107,8 +130,14 @@ fn describe_rules(environment: &EnvironmentView) -> String {
         (true, false) => "wait for approval",
         (false, _) => "need no approval",
     };
+    let has_reviewers = environment.approval && !environment.reviewers.is_empty();
+    let reviewers = if has_reviewers {
+        format!(" (reviewers: {})", environment.reviewers.join(", "))
+    } else {
+        String::new()
+    };
     let timer = wait_timer(environment).map(|time| format!(", and wait for {time}")).unwrap_or_default();
     let refs =
         if environment.refs.is_empty() { "any ref".to_owned() } else { domain::full_refs(&environment.refs) };
-    format!("{approval}{timer}; they can come from {refs}")
+    format!("{approval}{reviewers}{timer}; they can come from {refs}")
 }

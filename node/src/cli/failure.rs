@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use domain::{AttemptId, JobId, RunId};
+use domain::{AttemptId, JobId, RepoName, RunId};
 use raft_store::JoinError as JoinRequestError;
 use raft_store::recovery::RecoverError;
 
@@ -35,6 +35,23 @@ pub enum Failure {
     InvalidToken,
     #[error("no token: set TROUPE_TOKEN, or give --token")]
     NoToken,
+    #[error("no login is remembered for this cluster")]
+    NoLogin,
+    #[error("timed out waiting for the code to be confirmed")]
+    LoginTimeout,
+    #[error("cannot find a folder to remember the login in; set HOME or XDG_CONFIG_HOME")]
+    NoConfigFolder,
+    #[error("cannot read {}: it is damaged; remove it, and run `troupe login` again", path.display())]
+    DamagedLogins { path: PathBuf },
+    /// A person was refused access to the cluster's service tokens.
+    #[error("{0}")]
+    NotOwnTokens(api::Problem),
+    #[error("found no forge through which you can enable repositories")]
+    NoForge,
+    #[error("several forges are connected; choose one with --connection: {names}")]
+    SeveralForges { names: String },
+    #[error("{repo} was not enabled through a connection")]
+    NotEnabled { repo: RepoName },
     #[error("no answer from {addr}: {why}; the change may or may not have been made")]
     Unanswered { addr: String, why: String },
     #[error("{addr} did not answer as Troupe's API does: {why}")]
@@ -77,11 +94,8 @@ pub enum Failure {
     NoHeadCommit(#[from] super::git::Error),
     #[error("commit {commit} is not pushed: no remote branch has it; run `git push` first")]
     NotPushed { commit: String },
-    #[error(
-        "no run for commit {commit} after {seconds} s; check that it is pushed and that the forge sent its webhook\n\
-         to see which events start workflows: troupe workflow list REPO"
-    )]
-    NotBuilt { commit: String, seconds: u64 },
+    #[error("no run for commit {commit} after {seconds} s{explanation}")]
+    NotBuilt { commit: String, seconds: u64, explanation: String },
     #[error(
         "`troupe top` needs a terminal and prints no JSON; use `troupe nodes`, `troupe runs` or `troupe events`"
     )]
@@ -164,7 +178,7 @@ impl Failure {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Problem(problem) => problem.code.exit_code(),
+            Self::Problem(problem) | Self::NotOwnTokens(problem) => problem.code.exit_code(),
             Self::Unreachable { .. }
             | Self::Unanswered { .. }
             | Self::BadAnswer { .. }
@@ -173,6 +187,9 @@ impl Failure {
             Self::Config(_)
             | Self::InvalidAddress { .. }
             | Self::InvalidToken
+            | Self::NoConfigFolder
+            | Self::DamagedLogins { .. }
+            | Self::SeveralForges { .. }
             | Self::InvalidName { .. }
             | Self::ReadInput { .. }
             | Self::WriteFolder { .. }
@@ -219,12 +236,16 @@ impl Failure {
             | Self::UnknownJob { .. }
             | Self::NotPushed { .. }
             | Self::NotBuilt { .. }
+            | Self::NoLogin
+            | Self::NoForge
             | Self::NoJob { .. }
             | Self::NoAttempt { .. }
             | Self::NoArtifact { .. } => 3,
             Self::FileExists { .. }
             | Self::ShorterRetention { .. }
             | Self::NoToken
+            | Self::LoginTimeout
+            | Self::NotEnabled { .. }
             | Self::Transport(transport::Error::Exists { .. })
             | Self::Recover(RecoverError::NotEmpty { .. }) => EXIT_REFUSED,
             Self::Telemetry(_)
@@ -259,7 +280,13 @@ impl Failure {
     /// Returns true if the API responded with "not found".
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Problem(problem) if problem.code == Code::NotFound)
+        self.has_code(Code::NotFound)
+    }
+
+    /// Returns true if the API responded with this error.
+    #[must_use]
+    pub fn has_code(&self, code: Code) -> bool {
+        matches!(self, Self::Problem(problem) if problem.code == code)
     }
 
     /// Returns true if the process reading our output, such as `head`, has closed the pipe.

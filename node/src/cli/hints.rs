@@ -8,7 +8,7 @@ use api::dto::JobView;
 use api::{Code, Problem};
 
 /// Maps the resource named in a "not found" error to the subcommand that lists such resources.
-const LIST_COMMANDS: [(&str, &str); 11] = [
+const LIST_COMMANDS: [(&str, &str); 13] = [
     ("run", "runs"),
     ("job", "run show RUN"),
     ("attempt", "run show RUN --steps"),
@@ -20,6 +20,8 @@ const LIST_COMMANDS: [(&str, &str); 11] = [
     ("variable", "variable list REPO"),
     ("environment", "environment list REPO"),
     ("notification", "notify list"),
+    ("connection", "connection list"),
+    ("person", "person list"),
 ];
 
 /// Suggests `troupe why`, at most once, while a command waits for queued jobs.
@@ -41,6 +43,13 @@ impl WhyHint {
 pub fn for_failure(failure: &Failure) -> Option<String> {
     Some(match failure {
         Failure::Problem(problem) => return for_problem(problem),
+        Failure::NoToken => "to sign in instead: troupe login URL".to_owned(),
+        Failure::LoginTimeout => "to get a new code, run `troupe login` again".to_owned(),
+        Failure::NotOwnTokens(_) => "to manage your own tokens, add --own".to_owned(),
+        Failure::NoForge => {
+            "an administrator can connect one: troupe connection add NAME --kind KIND".to_owned()
+        }
+        Failure::NotEnabled { repo } => format!("to remove it: troupe repo remove {repo}"),
         Failure::UnknownRun { name: RunName::Number(repo, _) } => {
             format!("to list the repository's runs: troupe runs --repo {repo}")
         }
@@ -74,7 +83,13 @@ fn for_problem(problem: &Problem) -> Option<String> {
         Code::Forbidden if problem.detail.contains("limited to some repositories") => {
             "ask an administrator of the cluster"
         }
-        Code::Unauthorized | Code::Forbidden => {
+        Code::Forbidden if problem.detail.contains("needs the role") => {
+            "to see your roles: troupe whoami; they come from the forge, or from an administrator's `troupe role add`"
+        }
+        Code::Unauthorized => {
+            "to sign in: troupe login; or an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]"
+        }
+        Code::Forbidden => {
             "an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]"
         }
         Code::Invalid

@@ -5,15 +5,20 @@
 //! port.
 
 mod artifacts;
+mod audit;
 mod backup;
 mod bench;
 mod ca;
 mod caches;
 mod client;
 mod cluster;
+mod cluster_options;
 mod colour;
 mod config;
 mod confirm_removal;
+mod connections;
+mod contacts;
+mod credential_checks;
 mod deliveries;
 mod dispatches;
 mod drain;
@@ -21,6 +26,7 @@ mod environments;
 mod event_stream;
 mod events;
 mod failure;
+mod forge_repos;
 mod git;
 mod health;
 mod hints;
@@ -30,12 +36,14 @@ mod join;
 mod lint;
 mod live_view;
 mod local_run;
+mod login;
 mod logs;
 mod lost_output;
 mod nodes;
 mod notify;
 mod output;
 mod pagination;
+mod people;
 mod plan;
 mod policy_file;
 mod queue;
@@ -45,13 +53,16 @@ mod repos;
 mod reseed;
 mod resolve;
 mod restore;
+mod roles;
 mod run_stream;
 mod run_view;
 mod runs;
 #[cfg(test)]
 mod samples;
+mod saved_logins;
 mod secrets;
 mod serve;
+mod settings_owner;
 mod times;
 
 mod event_file;
@@ -77,6 +88,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 
 pub use client::Client;
+use cluster_options::ClusterOptions;
 pub use failure::Failure;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TROUPE_COMMIT"), ")");
@@ -88,8 +100,8 @@ const GLOBAL_OPTIONS: &str = "Global options";
 #[derive(Debug, Parser)]
 #[command(name = "troupe", bin_name = "troupe", version = VERSION, arg_required_else_help = true)]
 pub struct Cli {
-    /// Addresses of nodes, separated by commas; the next is tried when one cannot be reached [default:
-    /// http://127.0.0.1:7070].
+    /// Addresses of nodes, separated by commas; the next is tried when one cannot be reached [default: those of
+    /// `troupe login` if no token is given, or else http://127.0.0.1:7070].
     #[arg(
         long,
         value_name = "URL",
@@ -101,18 +113,16 @@ pub struct Cli {
         display_order = 900
     )]
     addr: Vec<String>,
-    /// API token; set TROUPE_TOKEN instead to keep it out of the process list.
+    /// API token; set TROUPE_TOKEN instead to keep it out of the process list [default: that of `troupe login`].
     #[arg(
         long,
         env = "TROUPE_TOKEN",
-        default_value = "",
-        hide_default_value = true,
         hide_env_values = true,
         global = true,
         help_heading = GLOBAL_OPTIONS,
         display_order = 901
     )]
-    token: String,
+    token: Option<String>,
     /// PEM file with the certificate authorities to trust for HTTPS, instead of the system's.
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, env = "TROUPE_CA_CERT", hide_env_values = true, global = true, help_heading = GLOBAL_OPTIONS, display_order = 902)]
     // An `OsString`, because clap rejects an empty `PathBuf` and `TROUPE_CA_CERT` may be set but empty.
@@ -153,6 +163,10 @@ enum Command {
     /// Check, plan or run workflow files without a cluster, or list a repository's workflows.
     #[command(subcommand)]
     Workflow(workflows::Command),
+    /// Sign in to a cluster, and remember it for later commands.
+    Login(login::Args),
+    /// Forget the remembered cluster, and revoke its token if that is a person's.
+    Logout,
     #[command(flatten)]
     Remote(Box<RemoteCommand>),
 }
@@ -160,6 +174,8 @@ enum Command {
 /// Commands that send requests to a node.
 #[derive(Debug, Subcommand)]
 enum RemoteCommand {
+    /// Show who you are signed in as, with your roles and your token.
+    Whoami,
     /// Submit an ad hoc job and print its run's id.
     Submit(submit::Args),
     /// List runs, newest first.
@@ -223,6 +239,17 @@ enum RemoteCommand {
     /// Manage API tokens.
     #[command(subcommand)]
     Token(tokens::Command),
+    /// Manage the connections to forges and identity providers.
+    #[command(subcommand)]
+    Connection(connections::Command),
+    /// List or remove the people who have signed in.
+    #[command(subcommand)]
+    Person(people::Command),
+    /// Manage the roles that do not come from a forge.
+    #[command(subcommand)]
+    Role(roles::Command),
+    /// Print who changed what as JSON lines, newest first.
+    Audit(audit::Args),
     /// Check the cluster's health and suggest fixes; the exit code is 1 if it is unhealthy.
     Health,
     /// Show the cluster's state as seen by the responding node; the exit code is 5 if there is no leader.
@@ -300,7 +327,8 @@ fn with_fixed_usage(mut command: clap::Command) -> clap::Command {
 /// Dispatches to the selected command and returns its exit code.
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let ca = cli.ca_cert.as_deref().filter(|path| !path.is_empty()).map(Path::new);
-    let client = || Client::with_ca(&cli.addr, &cli.token, ca);
+    let options = ClusterOptions { addrs: &cli.addr, token: cli.token.as_deref(), ca };
+    let client = || options.client();
     match cli.command {
         Command::Node { config, join, command: None } => serve::run(config.as_deref(), join.as_ref()).await?,
         Command::Node { command: Some(command), .. } => {
@@ -315,13 +343,21 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
             std::io::stdout().write_all(&text)?;
         }
         Command::Workflow(command) => return workflows::run(client, command, cli.json).await,
-        Command::Remote(command) => return run_remote(&client()?, *command, cli.json).await,
+        Command::Login(args) => return login::login(options, &args, cli.json).await,
+        Command::Logout => return login::logout(options, cli.json).await,
+        Command::Remote(command) => {
+            // A benchmark must not flood a cluster only because it is remembered.
+            let is_bench = matches!(*command, RemoteCommand::Bench(_));
+            let client = if is_bench { options.client_without_login() } else { client() };
+            return run_remote(&client?, *command, cli.json).await;
+        }
     }
     Ok(0)
 }
 
 async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Result<u8, Failure> {
     match command {
+        RemoteCommand::Whoami => login::whoami(client, json).await,
         RemoteCommand::Submit(args) => submit::run(client, args, json).await,
         RemoteCommand::Runs(args) => runs::list(client, &args, json).await,
         RemoteCommand::Run(command) => runs::run(client, command, json).await,
@@ -347,6 +383,10 @@ async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Resu
         RemoteCommand::Event(args) => dispatches::event(client, args, json).await,
         RemoteCommand::Delivery(args) => deliveries::run(client, args, json).await,
         RemoteCommand::Token(command) => tokens::run(client, command, json).await,
+        RemoteCommand::Connection(command) => connections::run(client, command, json).await,
+        RemoteCommand::Person(command) => people::run(client, command, json).await,
+        RemoteCommand::Role(command) => roles::run(client, command, json).await,
+        RemoteCommand::Audit(args) => audit::run(client, args).await,
         RemoteCommand::Health => health::run(client, json).await,
         RemoteCommand::Status => nodes::status(client, json).await,
         RemoteCommand::Cluster(command) => cluster::run(client, command, json).await,

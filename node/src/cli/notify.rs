@@ -16,17 +16,31 @@ pub enum Command {
     /// Add a rule or replace it; prints the secret that signs its webhooks, if one is created.
     Add(Box<AddArgs>),
     /// List rules, with their waiting messages and last errors.
-    List,
+    List {
+        #[command(flatten)]
+        owner: Owner,
+    },
     /// Remove a rule and its waiting messages.
     Remove {
         /// Name of the rule.
         name: String,
+        #[command(flatten)]
+        owner: Owner,
     },
     /// Send a test message now; the exit code is 1 if the receiver does not accept it.
     Test {
         /// Name of the rule.
         name: String,
+        #[command(flatten)]
+        owner: Owner,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct Owner {
+    /// Use this repository's own rules, which its maintainers manage [default: the cluster's rules].
+    #[arg(long, value_name = "REPO")]
+    in_repo: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -55,23 +69,27 @@ pub struct AddArgs {
     /// Report only a failure, or only a recovery [default: failure,recovery].
     #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_trigger)]
     on: Option<Vec<NotifyOn>>,
+    #[command(flatten)]
+    owner: Owner,
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
-        Command::List => {
-            let rules = client.call(&ListNotificationRules {}).await?;
+        Command::List { owner } => {
+            let rules = client.call(&ListNotificationRules { repo: owner.in_repo }).await?;
             let columns =
                 ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
             ListFormat { noun: "notification rules", columns: &columns, row: &row }.print(&rules, json)?;
         }
-        Command::Remove { name } => {
-            let answer = client.call(&RemoveNotificationRule { name: name.clone() }).await?;
+        Command::Remove { name, owner } => {
+            let answer =
+                client.call(&RemoveNotificationRule { name: name.clone(), repo: owner.in_repo }).await?;
             output::print_result(&answer, &format!("rule {name} is removed"), json)?;
         }
-        Command::Test { name } => {
-            let answer = client.call(&TestNotificationRule { name: name.clone() }).await?;
+        Command::Test { name, owner } => {
+            let answer =
+                client.call(&TestNotificationRule { name: name.clone(), repo: owner.in_repo }).await?;
             let RuleTestResult { sent, error } = answer.parse()?;
             let result = error.map_or_else(|| "was accepted".to_owned(), |why| format!("failed: {why}"));
             output::print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
@@ -92,13 +110,15 @@ async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> 
         secret: rule.secret_file.as_deref().map(input::read_secret_file).transpose()?,
         mail: rule.mail,
     };
-    let answer = client.call_with(&PutNotificationRule { name: rule.name }, &body).await?;
+    let option = rule.owner.in_repo.as_ref().map(|repo| format!(" --in-repo {repo}")).unwrap_or_default();
+    let answer =
+        client.call_with(&PutNotificationRule { name: rule.name, repo: rule.owner.in_repo }, &body).await?;
     if json {
         return output::print_json(&answer);
     }
     let PutRuleReply { name, existed, secret } = answer.parse()?;
     let done = if existed { "replaced" } else { "added" };
-    output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
+    output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}{option}"));
     if let Some(secret) = secret {
         output::notice("the secret that signs its webhooks is shown only now");
         output::print(&secret)?;

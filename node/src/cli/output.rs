@@ -39,6 +39,13 @@ pub fn notice(text: &str) {
     }
 }
 
+/// Prints each warning as a [`notice`].
+pub fn warn(warnings: impl IntoIterator<Item: std::fmt::Display>) {
+    for warning in warnings {
+        notice(&format!("warning: {warning}"));
+    }
+}
+
 /// Prints `result` as JSON if `json` is set, and `sentence` otherwise.
 pub fn print_result(result: &impl Serialize, sentence: &str, json: bool) -> Result<(), Failure> {
     if json { print_json(result) } else { print(sentence) }

@@ -1,18 +1,43 @@
-//! `troupe repo`: adds, shows, lists and removes repositories.
+//! `troupe repo`: adds, shows, lists, publishes and removes repositories.
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use domain::RepoName;
+use git::CloneUrl;
 
 use super::failure::EXIT_REFUSED;
+use super::forge_repos::{self, ConnectionArg};
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, confirm_removal, input, output, table, times};
+use super::{Client, Failure, confirm_removal, contacts, credential_checks, input, output, table, times};
+use api::Problem;
 use api::dto::{self, PutRepoReply, PutStatuses, RepoView};
-use api::operations::repos::{GetRepo, ListRepos, PutRepo, RemoveRepo};
+use api::operations::repos::{GetRepo, ListRepos, PutRepo, PutVisibility, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// List the repositories of a connected forge that you can enable.
+    Available {
+        #[command(flatten)]
+        connection: ConnectionArg,
+    },
+    /// Enable repositories of a connected forge: create their webhooks and read their workflows.
+    Enable {
+        /// Full names in the forge, such as acme/web.
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<RepoName>,
+        #[command(flatten)]
+        connection: ConnectionArg,
+    },
+    /// Remove an enabled repository with its webhook, secrets, variables, environments and caches; its runs stay.
+    /// Asks first on a terminal.
+    Disable {
+        /// Name of the repository.
+        name: RepoName,
+        /// Disable it without asking.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Add a repository or change it; secrets that are omitted stay as they are.
     Add(Box<AddArgs>),
     /// Show a repository's settings.
@@ -20,7 +45,19 @@ pub enum Command {
         /// Name of the repository.
         name: RepoName,
     },
-    /// List repositories by name.
+    /// Try a repository's credentials for fetching and for commit statuses; the exit code is 1 if they fail.
+    Check {
+        /// Name of the repository.
+        name: RepoName,
+    },
+    /// Choose who may read a repository's runs, logs and artifacts.
+    Visibility {
+        /// Name of the repository.
+        name: RepoName,
+        /// Who may read them.
+        visibility: Visibility,
+    },
+    /// List repositories by name, with their last webhook, fetch and commit status.
     List {
         #[command(flatten)]
         limit: Limit,
@@ -36,12 +73,21 @@ pub enum Command {
     },
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Visibility {
+    /// Anyone, even without signing in.
+    Public,
+    /// Only people and tokens that have access to the repository.
+    Private,
+}
+
 #[derive(Debug, Args)]
 pub struct AddArgs {
     /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
     name: RepoName,
-    /// URL to clone it from: https, http, ssh or git.
-    clone_url: String,
+    /// URL to clone it from: https, http, ssh or git. Omit it for a repository that was enabled through a
+    /// connection.
+    clone_url: Option<String>,
     /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository. Set
     /// TROUPE_WEBHOOK_SECRET instead to keep it out of the process list.
     #[arg(long, env = "TROUPE_WEBHOOK_SECRET", hide_env_values = true)]
@@ -126,10 +172,13 @@ pub struct AddArgs {
     /// Send a commit status for each job too, so that single jobs can be required.
     #[arg(long, value_name = "true|false")]
     job_statuses: Option<bool>,
+    /// Store tokens and keys without trying them.
+    #[arg(long)]
+    no_check: bool,
 }
 
 impl AddArgs {
-    fn body(self) -> Result<dto::PutRepo, Failure> {
+    fn body(self, clone_url: String) -> Result<dto::PutRepo, Failure> {
         let file = |path: &Option<PathBuf>| path.as_deref().map(input::read_secret_file).transpose();
         let statuses = match (self.status_api, self.status_forge) {
             (Some(api_url), Some(forge)) => {
@@ -139,8 +188,9 @@ impl AddArgs {
         };
         let cleared = self.anonymous.then_some(None);
         Ok(dto::PutRepo {
-            clone_url: self.clone_url,
-            webhook_secret: self.secret,
+            clone_url,
+            // The forge has the secret that the connection chose, and TROUPE_WEBHOOK_SECRET may be set for others.
+            webhook_secret: self.secret.filter(|_| self.clone_url.is_some()),
             labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
             token: file(&self.token_file)?.map(Some).or(cleared.clone()),
             ssh_key: file(&self.ssh_key_file)?.map(Some).or(cleared),
@@ -166,53 +216,25 @@ impl AddArgs {
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Add(add) => {
-            let name = add.name.clone();
-            let body = add.body()?;
-            if !body.renamed
-                && !json
-                && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await?
-            {
-                return Ok(EXIT_REFUSED);
-            }
-            let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
-            let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
-            let done = if existed { "changed" } else { "added" };
-            let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
-            output::print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
-
-            if replaced {
-                output::notice(
-                    "the new URL leads to another repository, which starts without the old one's variables, \
-                     caches, runs and rights; --renamed would have kept them",
-                );
-            }
-            let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
-            if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
-                table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;
-            }
-            if !dropped_secrets.is_empty() {
-                output::notice(&format!(
-                    "removed these secrets, because the new URL leads to another repository: {}",
-                    dropped_secrets.join(", ")
-                ));
-            }
+        Command::Available { connection } => forge_repos::list(client, connection, json).await?,
+        Command::Enable { names, connection } => {
+            return forge_repos::enable(client, &names, connection, json).await;
+        }
+        Command::Disable { name, yes } => return forge_repos::disable(client, &name, yes, json).await,
+        Command::Add(args) => return add(client, *args, json).await,
+        Command::Check { name } => return credential_checks::run(client, &name, json).await,
+        Command::Visibility { name, visibility } => {
+            let body = dto::Visibility { public: visibility == Visibility::Public };
+            let answer = client.call_with(&PutVisibility { repo: name.to_string() }, &body).await?;
+            let result =
+                if body.public { "public: anyone can read its runs, logs and artifacts" } else { "private" };
+            output::print_result(&answer, &format!("repository {name} is {result}"), json)?;
         }
         Command::Show { name } if json => {
             output::print_json(&client.call(&GetRepo { repo: name.to_string() }).await?)?
         }
         Command::Show { name } => show(&client.get(&GetRepo { repo: name.to_string() }).await?)?,
-        Command::List { limit } => {
-            let list = pagination::fetch(client, limit, |limit, cursor| ListRepos { limit, cursor }).await?;
-            let columns = ["name", "clone_url", "cloned_with", "statuses", "labels", "age"];
-            let row = |repo: RepoView| {
-                let labels = table::or_dash(Some(&repo.labels.join(",")));
-                let statuses = table::or_dash(repo.statuses.map(|to| to.forge).as_deref());
-                let age = times::age(Some(repo.created_at));
-                vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age]
-            };
-            ListFormat { noun: "repositories", columns: &columns, row: &row }.print(&list, json)?;
-        }
+        Command::List { limit } => list(client, limit, json).await?,
         Command::Remove { name, yes } => {
             if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
                 return Ok(EXIT_REFUSED);
@@ -224,12 +246,106 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
+async fn add(client: &Client, args: AddArgs, json: bool) -> Result<u8, Failure> {
+    let (name, no_check) = (args.name.clone(), args.no_check);
+    let (clone_url, hooks) = match &args.clone_url {
+        Some(url) => (url.clone(), format!("; send its webhooks to /v1/hooks/{name} on any node")),
+        None => (url_from_connection(client, &name).await?, String::new()),
+    };
+    let body = args.body(clone_url)?;
+    if !body.renamed && !json && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await? {
+        return Ok(EXIT_REFUSED);
+    }
+    let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
+    let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
+    let done = if existed { "changed" } else { "added" };
+    output::print_result(&answer, &format!("repository {name} is {done}{hooks}"), json)?;
+
+    if replaced {
+        output::notice(
+            "the new URL leads to another repository, which starts without the old one's variables, \
+             caches, runs and rights; --renamed would have kept them",
+        );
+    }
+    let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
+    if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
+        table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;
+    }
+    if !dropped_secrets.is_empty() {
+        output::notice(&format!(
+            "removed these secrets, because the new URL leads to another repository: {}",
+            dropped_secrets.join(", ")
+        ));
+    }
+    if !no_check && has_credentials(&body) {
+        credential_checks::warn_of_failures(client, &name).await;
+    }
+    Ok(0)
+}
+
+async fn url_from_connection(client: &Client, name: &RepoName) -> Result<String, Failure> {
+    match client.get(&GetRepo { repo: name.to_string() }).await {
+        Ok(RepoView { connection: Some(_), clone_url, .. }) => Ok(clone_url),
+        Err(failure) if !failure.is_not_found() => Err(failure),
+        _ => Err(Problem::invalid(
+            "CLONE_URL",
+            "required, unless the repository was enabled through a connection",
+        )
+        .into()),
+    }
+}
+
+fn has_credentials(body: &dto::PutRepo) -> bool {
+    matches!(body.token, Some(Some(_)))
+        || matches!(body.ssh_key, Some(Some(_)))
+        || matches!(body.statuses, Some(Some(PutStatuses { token: Some(_), .. })))
+        || CloneUrl::parse(&body.clone_url).is_ok_and(|url| url.embedded_token().is_some())
+}
+
+async fn list(client: &Client, limit: Limit, json: bool) -> Result<(), Failure> {
+    let list = pagination::fetch(client, limit, |limit, cursor| ListRepos { limit, cursor }).await?;
+    let columns = [
+        "name",
+        "clone_url",
+        "cloned_with",
+        "statuses",
+        "labels",
+        "age",
+        "last_webhook",
+        "last_fetch",
+        "last_status",
+    ];
+    let row = |repo: RepoView| {
+        let labels = table::or_dash(Some(&repo.labels.join(",")));
+        let statuses = table::or_dash(repo.statuses.map(|to| to.forge).as_deref());
+        let age = times::age(Some(repo.created_at));
+        let mut row = vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age];
+        row.extend(
+            repo.contacts.all().map(|(_, contact)| table::or_dash(contact.map(contacts::state).as_deref())),
+        );
+        row
+    };
+    ListFormat { noun: "repositories", columns: &columns, row: &row }.print(&list, json)?;
+    if json {
+        return Ok(());
+    }
+    // Errors are too long for the table.
+    for repo in list.parse()?.items {
+        for (kind, contact) in repo.contacts.all() {
+            let failed = contact.filter(|contact| contact.error.is_some());
+            output::warn(failed.map(|contact| contacts::describe(&repo.name, kind, contact)));
+        }
+    }
+    Ok(())
+}
+
 fn show(repo: &RepoView) -> Result<(), Failure> {
     let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
     let mut fields = vec![
         ("name", repo.name.clone()),
         ("clone url", repo.clone_url.clone()),
         ("cloned with", repo.cloned_with.clone()),
+        ("connection", repo.connection.clone().unwrap_or_default()),
         ("forge id", number(repo.forge_id)),
         ("forge owner id", number(repo.forge_owner_id)),
         (
@@ -243,12 +359,17 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("build merge", repo.builds_merge),
         ("job statuses", repo.job_statuses),
         ("share status names", repo.shares_status_names),
+        ("public", repo.public),
         ("public badges", repo.public_badges),
         ("docker", repo.docker),
         ("separate volumes", repo.separate_volumes),
     ];
     fields.extend(switches.map(|(name, value)| (name, value.to_string())));
     fields.extend(rights_fields(repo));
+    let dto::Contacts { webhook, fetch, status } = &repo.contacts;
+    for (name, contact) in [("last webhook", webhook), ("last fetch", fetch), ("last status", status)] {
+        fields.extend(contact.as_ref().map(|contact| (name, contacts::state_with_error(contact))));
+    }
     table::print_fields(&fields)
 }
 

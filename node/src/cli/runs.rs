@@ -2,6 +2,7 @@
 
 mod head;
 mod list;
+mod missing_run;
 mod show;
 
 use std::time::Duration;

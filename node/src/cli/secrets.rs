@@ -1,10 +1,10 @@
-//! `troupe secret`: sets, limits, lists and removes the secrets of a repository or environment.
+//! `troupe secret`: sets, limits, lists and removes the secrets of a repository, environment or name prefix.
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use domain::RepoName;
 
+use super::settings_owner::SettingsOwner;
 use super::{Client, Failure, input, output};
 use api::dto::{self, SecretLimitsView, SecretNames};
 use api::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
@@ -14,8 +14,8 @@ pub enum Command {
     /// Create or change a secret of a repository; its value is read from the standard input unless
     /// --from-file is given.
     Set {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         /// Name of the secret: upper-case letters, digits and _.
         name: String,
         #[command(flatten)]
@@ -29,8 +29,8 @@ pub enum Command {
     /// Limit a secret to some runs, and keep its value; each option replaces its own list.
     #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true).args(["refs", "event", "workflow", "unlimited"]))]
     Limit {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         /// Name of the secret.
         name: String,
         #[command(flatten)]
@@ -38,17 +38,17 @@ pub enum Command {
         #[command(flatten)]
         limits: Limits,
     },
-    /// List the names of a repository's secrets, with their limits.
+    /// List the names of a repository's secrets with their limits, then those that it inherits from prefixes.
     List {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         #[command(flatten)]
         scope: Scope,
     },
     /// Remove a secret.
     Remove {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         /// Name of the secret.
         name: String,
         #[command(flatten)]
@@ -78,7 +78,7 @@ impl Limits {
     async fn merge_with_stored(
         self,
         client: &Client,
-        repo: &RepoName,
+        repo: &SettingsOwner,
         name: &str,
         scope: &Scope,
     ) -> Result<Option<SecretLimitsView>, Failure> {
@@ -110,7 +110,7 @@ pub struct Scope {
 
 impl Scope {
     /// Describes the scope for messages: `REPO` or "the environment NAME of REPO".
-    pub(super) fn describe(&self, repo: &RepoName) -> String {
+    pub(super) fn describe(&self, repo: &SettingsOwner) -> String {
         match &self.environment {
             None => repo.to_string(),
             Some(name) => format!("the environment {name} of {repo}"),
@@ -156,11 +156,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::print_json(&answer)?;
                 return Ok(0);
             }
-            let SecretNames { names, limits } = answer.parse()?;
-            for name in names {
+            let SecretNames { names, limits, inherited } = answer.parse()?;
+            for name in &names {
                 output::print(
-                    &limits.get(&name).map_or(name.clone(), |limits| format!("{name}  ({limits})")),
+                    &limits.get(name).map_or(name.clone(), |limits| format!("{name}  ({limits})")),
                 )?;
+            }
+            for (name, prefix) in inherited.iter().filter(|(name, _)| !names.contains(name)) {
+                output::print(&format!("{name}  (from {prefix})"))?;
             }
         }
         Command::Remove { repo, name, scope } => {
@@ -195,6 +198,6 @@ pub(super) fn warn_if_short(name: &str, value: &str) {
     }
 }
 
-fn put_secret(repo: &RepoName, name: &str, scope: &Scope) -> PutSecret {
+fn put_secret(repo: &SettingsOwner, name: &str, scope: &Scope) -> PutSecret {
     PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
 }

@@ -1,4 +1,4 @@
-//! `troupe token`: creates, lists and revokes API and join tokens.
+//! `troupe token`: creates, lists and revokes service tokens, join tokens and a person's own tokens.
 
 use clap::Subcommand;
 use common::duration;
@@ -6,7 +6,9 @@ use domain::TokenId;
 
 use super::pagination::ListFormat;
 use super::{Client, Failure, output, table, times};
-use api::dto::{NewToken, TokenRight, TokenView};
+use api::Code;
+use api::dto::{NewOwnToken, NewToken, TokenRight, TokenView};
+use api::operations::account::{CreateOwnToken, GetMe, ListOwnTokens, RevokeOwnToken};
 use api::operations::tokens::{CreateToken, ListTokens, RevokeToken};
 
 #[derive(Debug, Subcommand)]
@@ -19,7 +21,7 @@ pub enum Command {
         #[arg(long, value_enum, default_value = "read")]
         right: TokenRight,
         /// Time until the token expires: seconds, or a value such as 30m, 12h or 90d [default: never; with
-        /// `join` 1h, and at most 7d].
+        /// `join` 1h, and at most 7d; with --own 90d, and at most 366d].
         #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u64>)]
         expires_in: Option<u64>,
         /// Limit the token to this repository, or to all that match a prefix such as 'acme/*'; can be repeated
@@ -29,29 +31,60 @@ pub enum Command {
         /// Limit the token to ad hoc jobs, in addition to the repositories of --repo.
         #[arg(long)]
         ad_hoc: bool,
+        /// Create a token that acts as you, and never allows more than your roles.
+        #[arg(long)]
+        own: bool,
     },
-    /// List all tokens, without their secrets.
-    List,
+    /// List the service and join tokens, without their secrets.
+    List {
+        /// List your own tokens and signed-in browsers instead.
+        #[arg(long)]
+        own: bool,
+    },
     /// Revoke a token.
     Revoke {
         /// Id of the token, from `troupe token list`.
         id: TokenId,
+        /// Revoke one of your own tokens, or sign one of your browsers out.
+        #[arg(long)]
+        own: bool,
     },
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
+    let (Command::Create { own, .. } | Command::List { own } | Command::Revoke { own, .. }) = command;
+    match execute(client, command, json).await {
+        Err(Failure::Problem(problem)) if problem.code == Code::Forbidden && !own => {
+            let is_person = client.get(&GetMe {}).await.is_ok_and(|me| me.person.is_some());
+            Err(if is_person { Failure::NotOwnTokens(problem) } else { problem.into() })
+        }
+        result => result,
+    }
+}
+
+async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Create { name, right, expires_in, repos, ad_hoc } => {
+        Command::Create { name, right, expires_in, repos, ad_hoc, own } => {
             let repos = (!repos.is_empty()).then_some(repos);
-            let body = NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc };
-            let answer = client.call_with(&CreateToken {}, &body).await?;
+            let answer = if own {
+                let body = NewOwnToken {
+                    name,
+                    right,
+                    expires_in_seconds: expires_in,
+                    repos,
+                    ad_hoc,
+                    secret_sha256: None,
+                };
+                client.call_with(&CreateOwnToken {}, &body).await?
+            } else {
+                let body = NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc };
+                client.call_with(&CreateToken {}, &body).await?
+            };
             if json {
                 output::print_json(&answer)?;
             } else {
                 let created = answer.parse()?;
-                for warning in &created.warnings {
-                    output::notice(&format!("warning: {warning}"));
-                }
+                output::warn(&created.warnings);
                 output::notice(&format!("token {}; its secret is shown only now:", created.id));
                 if let Some(seconds) = expires_in {
                     output::notice(&format!(
@@ -68,13 +101,19 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::print(&created.token)?;
             }
         }
-        Command::List => {
-            let list = client.call(&ListTokens {}).await?;
+        Command::List { own } => {
+            let list =
+                if own { client.call(&ListOwnTokens {}).await? } else { client.call(&ListTokens {}).await? };
             let columns = ["id", "name", "right", "age", "expires", "limited to"];
             ListFormat { noun: "tokens", columns: &columns, row: &row }.print(&list, json)?;
         }
-        Command::Revoke { id } => {
-            let answer = client.call(&RevokeToken { token: id.to_string() }).await?;
+        Command::Revoke { id, own } => {
+            let token = id.to_string();
+            let answer = if own {
+                client.call(&RevokeOwnToken { token }).await?
+            } else {
+                client.call(&RevokeToken { token }).await?
+            };
             output::print_result(&answer, &format!("token {id} is revoked"), json)?;
         }
     }
@@ -90,10 +129,14 @@ fn row(token: TokenView) -> Vec<String> {
     };
     let right = match &token.used_by {
         Some(node) => format!("join (used by {node})"),
+        None if token.is_browser => format!("{} (browser)", token.right.as_str()),
         None => token.right.as_str().to_owned(),
     };
-    let mut limits = token.repos.unwrap_or_default();
-    limits.extend(token.ad_hoc.then(|| "(ad hoc)".to_owned()));
-    let limits = table::or_dash(Some(&limits.join(",")));
+    let limits = table::or_dash(Some(&describe_grant(&token.repos.unwrap_or_default(), token.ad_hoc)));
     vec![token.id, token.name, right, times::age(Some(token.created_at)), expires, limits]
+}
+
+/// Lists what a token or role is limited to. The text is empty if there is no limit.
+pub fn describe_grant(repos: &[String], ad_hoc: bool) -> String {
+    Vec::from_iter(repos.iter().map(String::as_str).chain(ad_hoc.then_some("(ad hoc)"))).join(",")
 }

@@ -1,9 +1,9 @@
-//! `troupe variable`: sets, lists and removes the variables of a repository or environment.
+//! `troupe variable`: sets, lists and removes the variables of a repository, environment or name prefix.
 
 use clap::Subcommand;
-use domain::RepoName;
 
 use super::secrets::Scope;
+use super::settings_owner::SettingsOwner;
 use super::{Client, Failure, output, table};
 use api::dto::{self};
 use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
@@ -12,8 +12,8 @@ use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 pub enum Command {
     /// Create or change a variable for a repository's workflows; it is not secret.
     Set {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         /// Name of the variable: upper-case letters, digits and _.
         name: String,
         /// Value of the variable.
@@ -23,15 +23,15 @@ pub enum Command {
     },
     /// List a repository's variables.
     List {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         #[command(flatten)]
         scope: Scope,
     },
     /// Remove a variable.
     Remove {
-        /// Name of the repository.
-        repo: RepoName,
+        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
+        repo: SettingsOwner,
         /// Name of the variable.
         name: String,
         #[command(flatten)]

@@ -53,12 +53,9 @@ impl Client {
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        // Default to HTTPS when a CA is given: the user then expects the token to be sent encrypted.
-        let scheme = if ca.is_some() { "https" } else { "http" };
-        let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
-        let mut addrs = named.map(|addr| base_url(addr, scheme)).collect::<Result<Vec<_>, _>>()?;
+        let mut addrs = base_urls(addrs, ca)?;
         if addrs.is_empty() {
-            addrs.push(base_url(DEFAULT_ADDR, scheme)?);
+            addrs = base_urls(&[DEFAULT_ADDR.to_owned()], ca)?;
         }
         let token = token.trim();
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -104,6 +101,18 @@ impl Client {
     #[must_use]
     pub fn addr(&self) -> &str {
         &self.addrs[self.addr_index.load(Ordering::Relaxed) % self.addrs.len()]
+    }
+
+    #[must_use]
+    pub fn addrs(&self) -> &[String] {
+        &self.addrs
+    }
+
+    /// Returns the URL of a web page on the current node.
+    #[must_use]
+    pub fn page_url(&self, path: &str, query: &[(&str, String)]) -> String {
+        let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
+        format!("{}{path}?{query}", self.addr())
     }
 
     pub fn use_next_addr(&self) {
@@ -271,6 +280,14 @@ fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Cli
         return Err("it has no certificate in PEM format".to_owned());
     }
     builder.tls_certs_only(certificates).build().map_err(|error| root_cause(&error))
+}
+
+/// Converts the addresses that are not blank to base URLs.
+pub fn base_urls(addrs: &[String], ca: Option<&Path>) -> Result<Vec<String>, Failure> {
+    // Default to HTTPS when a CA is given: the user then expects the token to be sent encrypted.
+    let scheme = if ca.is_some() { "https" } else { "http" };
+    let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
+    named.map(|addr| base_url(addr, scheme)).collect()
 }
 
 /// Validates an address and converts it to a base URL, adding `scheme` if the address has none.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::missing_run::MissingRun;
 use crate::cli::git::Git;
 use crate::cli::{Client, Failure, output, resolve, run_view};
 use api::dto::RunView;
@@ -11,6 +12,7 @@ use api::operations::run_list::ListRuns;
 use api::page;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(2);
 /// Caps the wait for a run on the current branch if the commit already has runs on another branch. The commit
 /// may never be built again.
 const MAX_WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
@@ -29,15 +31,26 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     }
     let branch = git.try_run(&["symbolic-ref", "--quiet", "HEAD"]).await?;
     let wait = if found.is_empty() { wait } else { wait.min(MAX_WAIT_FOR_BRANCH) };
-    if is_push_missing(&found, branch.as_deref()) {
-        output::notice(&format!("waiting for a run of commit {commit}"));
+    if !is_push_missing(&found, branch.as_deref()) {
+        return Ok(relevant_runs(found));
     }
+    output::notice(&format!("waiting for a run of commit {commit}"));
+    let mut missing = MissingRun::for_checkout(client, &git, branch.as_deref()).await;
+    let mut next_diagnosis = Instant::now();
     while is_push_missing(&found, branch.as_deref()) && started.elapsed() < wait {
+        if Instant::now() >= next_diagnosis {
+            missing.print_new_errors().await;
+            next_diagnosis = Instant::now() + DIAGNOSIS_INTERVAL;
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
         found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
     }
     if found.is_empty() {
-        return Err(Failure::NotBuilt { commit, seconds: wait.as_secs() });
+        return Err(Failure::NotBuilt {
+            commit,
+            seconds: wait.as_secs(),
+            explanation: missing.explain().await,
+        });
     }
     Ok(relevant_runs(found))
 }

@@ -1,0 +1,131 @@
+//! Finds out why the commit that is checked out has no run, from its repository's deliveries and contacts.
+//!
+//! Errors are ignored throughout: an older node lacks these answers, and the wait for the run must go on.
+
+use std::collections::BTreeSet;
+
+use domain::is_same_source;
+use git::CloneUrl;
+
+use crate::cli::git::Git;
+use crate::cli::{Client, contacts, output, table, times};
+use api::dto::{DeliveryView, RepoView};
+use api::operations::deliveries::ListDeliveries;
+use api::operations::repos::{GetRepo, ListRepos};
+use api::page;
+
+/// A checkout has few remotes. This limits the requests if one URL is registered many times.
+const MAX_REPOS: usize = 5;
+const RECENT_DELIVERIES: usize = 20;
+const DEFAULT_ADVICE: &str = "; check that it is pushed and that the forge sent its webhook";
+
+struct Finding {
+    line: String,
+    /// The server's own words, if something went wrong. Unlike `line`, they do not change as time passes.
+    error: Option<String>,
+    /// True if this can keep a run from being created.
+    is_cause: bool,
+}
+
+pub struct MissingRun<'a> {
+    client: &'a Client,
+    branch: Option<&'a str>,
+    /// The registered repositories among the checkout's remotes.
+    repos: Vec<String>,
+    shown_errors: BTreeSet<String>,
+}
+
+impl<'a> MissingRun<'a> {
+    pub async fn for_checkout(client: &'a Client, git: &Git, branch: Option<&'a str>) -> Self {
+        let repos = find_repos(client, git).await.unwrap_or_default();
+        Self { client, branch, repos, shown_errors: BTreeSet::new() }
+    }
+
+    /// Prints each error once.
+    pub async fn print_new_errors(&mut self) {
+        for Finding { line, error, .. } in self.findings().await {
+            if error.is_some_and(|error| self.shown_errors.insert(error)) {
+                output::notice(&line);
+            }
+        }
+    }
+
+    /// Returns the text that follows "no run for commit".
+    pub async fn explain(&self) -> String {
+        let findings = self.findings().await;
+        let lines: String = findings.iter().flat_map(|finding| ["\n", &finding.line]).collect();
+        if findings.iter().any(|finding| finding.is_cause) {
+            return format!("{lines}\nto see what became of each push: troupe delivery list");
+        }
+        format!("{DEFAULT_ADVICE}{lines}\nto see which events start workflows: troupe workflow list REPO")
+    }
+
+    async fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for name in &self.repos {
+            let request = ListDeliveries {
+                repo: Some(name.clone()),
+                limit: Some(RECENT_DELIVERIES),
+                ..ListDeliveries::default()
+            };
+            if let Ok(deliveries) = self.client.get(&request).await {
+                findings.extend(delivery_finding(name, &deliveries.items, self.branch));
+            }
+            if let Ok(repo) = self.client.get(&GetRepo { repo: name.clone() }).await {
+                findings.extend(contact_findings(&repo));
+            }
+        }
+        findings
+    }
+}
+
+/// Reports the branch's last push if it waits or has started no run. Otherwise reports any delivery that waits.
+fn delivery_finding(repo: &str, newest_first: &[DeliveryView], branch: Option<&str>) -> Option<Finding> {
+    let waits = |one: &DeliveryView| one.state != "expanded";
+    let is_stuck = |one: &&DeliveryView| one.runs.is_empty() && !one.reason.is_empty();
+    let last_push =
+        newest_first.iter().find(|one| one.event == "push" && Some(one.git_ref.as_str()) == branch);
+    let delivery =
+        last_push.filter(is_stuck).or_else(|| newest_first.iter().filter(is_stuck).find(|one| waits(one)))?;
+    let (arrived, reason) = (times::relative(Some(delivery.accepted_at)), table::one_line(&delivery.reason));
+    let result = if waits(delivery) { "waits" } else { "started no run" };
+    let line = format!("the {} event of {repo} arrived {arrived}, but {result}: {reason}", delivery.event);
+    Some(Finding { line, error: Some(delivery.reason.clone()), is_cause: true })
+}
+
+fn contact_findings(repo: &RepoView) -> Vec<Finding> {
+    let [webhook, fetch, status] = repo.contacts.all();
+    let mut findings = Vec::new();
+    for ((kind, contact), is_needed_for_run) in [(webhook, true), (fetch, true), (status, false)] {
+        findings.extend(contact.map(|contact| Finding {
+            line: contacts::describe(&repo.name, kind, contact),
+            error: contact.error.clone(),
+            is_cause: is_needed_for_run && contact.error.is_some(),
+        }));
+    }
+    findings
+}
+
+async fn find_repos(client: &Client, git: &Git) -> Option<Vec<String>> {
+    let listed = git.run(&["remote", "--verbose"]).await.ok()?;
+    let urls = listed.lines().filter_map(|line| line.split_whitespace().nth(1));
+    let remotes: Vec<_> = urls.filter_map(|url| CloneUrl::parse(url).ok()).collect();
+    let (mut same_source, mut same_name) = (Vec::new(), Vec::new());
+    let mut request = ListRepos { limit: Some(page::MAX_LIMIT), cursor: None };
+    loop {
+        let page = client.get(&request).await.ok()?;
+        for repo in page.items {
+            if remotes.iter().any(|remote| is_same_source(&remote.redacted(), &repo.clone_url)) {
+                same_source.push(repo.name);
+            } else if remotes.iter().any(|remote| remote.repository().eq_ignore_ascii_case(&repo.name)) {
+                same_name.push(repo.name);
+            }
+        }
+        request.cursor = page.next;
+        if request.cursor.is_none() {
+            // The cluster may reach the forge under another host name than this machine does.
+            let found = if same_source.is_empty() { same_name } else { same_source };
+            return Some(found.into_iter().take(MAX_REPOS).collect());
+        }
+    }
+}
