@@ -6,7 +6,7 @@ use api::operations::{jobs, nodes, runs};
 use api::query::Queries;
 use api::{Answer, Problem};
 use common::text::count;
-use domain::{JobId, NodeName, RerunScope, Right, Run, RunId};
+use domain::{JobId, NodeName, RerunScope, Right, Run, RunId, Subject};
 use maud::{Markup, html};
 
 use crate::fragments::{job_name, run_label, short_commit};
@@ -47,14 +47,14 @@ struct Confirmation {
     button: &'static str,
 }
 
-/// Renders a button that links to a confirmation page. Renders nothing without the `submit` right.
-pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
-    html! { @if visit.has_right(Right::Submit) { a.button href=(path) { (label) } } }
+/// Renders a button that links to a confirmation page. Renders nothing without the `submit` right for the run.
+pub(super) fn button(visit: &Visit, run: RunId, path: &str, label: &str) -> Markup {
+    html! { @if visit.has_right(Right::Submit, Subject::Run(run)) { a.button href=(path) { (label) } } }
 }
 
 /// Renders the buttons in the heading of a run's page.
 pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
-    let button = |verb: &str, label| button(visit, &format!("/runs/{id}/{verb}"), label);
+    let button = |verb: &str, label| button(visit, id, &format!("/runs/{id}/{verb}"), label);
     html! {
         @if run.outcome.is_none() {
             @if !queries.is_paused(id) { (button("pause", "Pause")) }
@@ -66,10 +66,10 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
     }
 }
 
-/// Renders the drain button in the heading of a node's page, for administrators only.
+/// Renders the drain button in the heading of a node's page, for operators only.
 pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
     let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
-    let may_drain = visit.has_right(Right::Admin) && !visit.signed_in.caller.is_limited;
+    let may_drain = visit.has_right(Right::Admin, Subject::Operations);
     html! { @if may_drain { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
 }
 
@@ -151,7 +151,7 @@ async fn perform_on_run(
     let rerun = |run, jobs, job| async {
         Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
     };
-    let force = Some(!form.get("force").is_empty());
+    let force = Some(form.is_checked("force"));
     match action {
         RunAction::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
         RunAction::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),

@@ -4,7 +4,9 @@ use api::dto::{self, Input};
 use api::operations::dispatches::Dispatch;
 use api::query::Queries;
 use api::{Answer, Problem};
-use domain::{DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Triggers, WorkflowSummary};
+use domain::{
+    DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Right, Subject, Triggers, WorkflowSummary,
+};
 use maud::{Markup, html};
 
 use crate::fragments::short_ref;
@@ -35,6 +37,7 @@ fn field_name(input: &DispatchInput) -> String {
 pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
     let queries = visit.queries();
     let (id, triggers, workflow) = find_workflow(visit, &queries, repo)?;
+    visit.require(Right::Submit, Subject::Repo(id))?;
     let title = format!("Run {}", workflow.name);
     let body = html! {
         form.card.dialog method="post" {

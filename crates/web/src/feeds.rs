@@ -10,7 +10,7 @@ use api::{Answer, Api, Code, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use common::text::rfc3339;
-use domain::{Outcome, RepoId, RepoName, Right, Run, RunId};
+use domain::{Outcome, RepoId, RepoName, Run, RunId};
 use maud::{Markup, PreEscaped, html};
 use warp::http::{StatusCode, header};
 
@@ -81,20 +81,21 @@ async fn authenticate(api: &Api, request: &Request) -> Result<Option<Caller>, Pr
     let basic = request.header("authorization").and_then(|value| value.strip_prefix("Basic "));
     let basic = basic.and_then(|text| String::from_utf8(STANDARD.decode(text).ok()?).ok());
     Ok(match basic.as_ref().and_then(|text| text.split_once(':')) {
-        Some((_, password)) => api.authorize_secret(password, Right::Read, "feed").ok(),
-        None => api.authorize(request, Right::Read, "feed").ok(),
+        Some((_, password)) => api.authenticate_secret(password, request.address, "feed").await.ok(),
+        None => api.authenticate(request, "feed").await.ok(),
     })
 }
 
 pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let name: RepoName = parse("repository", file.strip_suffix(".svg").ok_or_else(no_page)?)?;
-    let is_public = api.queries(None).find_repo(&name).is_some_and(|(_, repo)| *repo.public_badges);
-    let caller = if is_public { None } else { authenticate(api, request).await? };
-    let queries = api.queries(caller.as_ref());
+    let mut queries = api.queries(None);
+    if !queries.find_repo(&name).is_some_and(|(_, repo)| *repo.public_badges) {
+        queries = api.queries(Some(&authenticate(api, request).await?.unwrap_or_else(Caller::anonymous)));
+    }
     // Use one error for both cases, so that anonymous users cannot tell which repositories exist.
     let missing =
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
-    let (repo, _) = queries.find_repo(&name).filter(|_| is_public || caller.is_some()).ok_or_else(missing)?;
+    let (repo, _) = queries.find_repo(&name).ok_or_else(missing)?;
     let (workflow, branch) =
         (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
     let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;

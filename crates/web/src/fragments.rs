@@ -71,10 +71,13 @@ pub(super) fn job_link(id: JobId, job: &Job) -> Markup {
     html! { a.name href={ "/jobs/" (id) } { (shorten(job_name(job), 120)) } }
 }
 
-pub(super) fn node_link(queries: &Queries, id: NodeId) -> Markup {
+pub(super) fn node_link(visit: &Visit, queries: &Queries, id: NodeId) -> Markup {
     html! {
-        @if let Some(node) = queries.node(id) { a href={ "/nodes/" (node.name) } { (node.name) } }
-        @else { "a removed node" }
+        @match queries.node(id) {
+            Some(node) if visit.caller.is_anonymous() => (node.name),
+            Some(node) => a href={ "/nodes/" (node.name) } { (node.name) },
+            None => "a removed node",
+        }
     }
 }
 
@@ -137,4 +140,9 @@ pub(super) fn cause(queries: &Queries, run: &Run) -> String {
         None => (run.event.kind.as_str().replace('_', " "), run.event.sender.as_str()),
     };
     if who.is_empty() { what } else { format!("{what} by {}", shorten(queries.sender_name(who), 40)) }
+}
+
+/// Renders what a role or a token is limited to.
+pub(super) fn granted_repos(repos: &[String], ad_hoc: bool) -> Markup {
+    widgets::tags(repos.iter().map(String::as_str).chain(ad_hoc.then_some("ad hoc jobs")))
 }

@@ -1,15 +1,22 @@
 //! The web pages. They read the state through the API's query layer and change it only through its operations, so
 //! that rights and limits are checked in one place (docs/adr/0026).
 
+mod account;
 mod actions;
 mod activity;
+mod admin;
 mod cluster;
+mod contacts;
+mod cookies;
 mod dispatch;
+mod enable;
 mod feeds;
+mod forms;
 mod fragments;
 mod health;
 pub mod html;
 mod log;
+mod login;
 mod nodes;
 mod overview;
 mod queue;

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 
 use crate::actions;
 use crate::fragments::{job_name, job_status, outcome_status, run_link};
-use crate::html::widgets::{card, fact, slots, table, table_card, tags};
+use crate::html::widgets::{card, fact, slots, table, table_card, tags, tags_or};
 use crate::html::{Page, Section, Status};
 use crate::visit::Visit;
 
@@ -105,8 +105,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
 }
 
 fn placement_facts(node: &NodeView) -> Markup {
-    let listed =
-        |all: &[String]| html! { @if all.is_empty() { "none" } (tags(all.iter().map(String::as_str))) };
+    let listed = |all: &[String]| tags_or(all, "none");
     html! {
         dl.facts {
             (fact("Pool", &node.pool)) (fact("Taints", listed(&node.taints))) (fact("Disk reserved", node.reserved_disk()))
@@ -142,6 +141,6 @@ fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) ->
             }
         }
     };
-    let if_empty = if visit.signed_in.caller.is_limited { "None of your repositories." } else { "None." };
+    let if_empty = if queries.sees_everything() { "None." } else { "None of your repositories." };
     table_card(title, &["Job", "Run", "Attempt", "Started", "Duration"], if_empty, rows)
 }

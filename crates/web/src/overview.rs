@@ -13,7 +13,7 @@ use crate::fragments::run_list;
 use crate::html::widgets::{card, fact, omitted_count, slots};
 use crate::html::{Page, Section};
 use crate::visit::Visit;
-use crate::{nodes, queue};
+use crate::{contacts, enable, nodes, queue};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NODES: usize = 12;
@@ -50,6 +50,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| queries.member_name(id));
     let body = html! {
         div.heading { h1 { "Overview" } }
+        div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
         dl.card.facts.large {
             (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
             (fact("Jobs queued", html! { a.name href="/queue" { (queued) } }))

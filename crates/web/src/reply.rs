@@ -8,10 +8,13 @@ use warp::reply::Response;
 
 use crate::html::{Page, Viewer, assets};
 
-/// Allows only this node's own resources. `connect-src` must come last: `page` appends the other nodes'
-/// health URLs, so that app.js can find a live node.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'; connect-src 'self'";
+/// Allows only this node's own resources, and the sources that follow in the arguments.
+fn content_security_policy(form_action: &str, connect_src: &str) -> String {
+    format!(
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+         form-action 'self'{form_action}; base-uri 'none'; frame-ancestors 'none'; connect-src 'self'{connect_src}"
+    )
+}
 
 pub(super) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
     api::response::set_header(&mut response, name, value);
@@ -27,7 +30,7 @@ pub(super) fn text(content_type: &str, body: String) -> Response {
     let headers = [
         (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "no-store"),
-        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+        (header::CONTENT_SECURITY_POLICY, &content_security_policy("", "")),
         (header::REFERRER_POLICY, "same-origin"),
     ];
     headers
@@ -35,14 +38,15 @@ pub(super) fn text(content_type: &str, body: String) -> Response {
         .fold(Response::new(body.into()), |response, (name, value)| with_header(response, name, value))
 }
 
-pub(super) fn page(page: &Page, viewer: Option<&Viewer>) -> Response {
-    let peers = viewer.into_iter().flat_map(|viewer| &viewer.peers);
-    let policy =
-        peers.fold(CONTENT_SECURITY_POLICY.to_owned(), |policy, peer| format!("{policy} {peer}/healthz"));
+pub(super) fn page(page: &Page, viewer: &Viewer) -> Response {
+    // app.js asks the other nodes for their health, to find a live one.
+    let peers = viewer.account().into_iter().flat_map(|account| &account.peers);
+    let health_urls: String = peers.map(|peer| format!(" {peer}/healthz")).collect();
+    let form_origin = page.form_origin.as_ref().map(|origin| format!(" {origin}")).unwrap_or_default();
     with_header(
         text("text/html; charset=utf-8", page.render(viewer)),
         header::CONTENT_SECURITY_POLICY,
-        &policy,
+        &content_security_policy(&form_origin, &health_urls),
     )
 }
 
@@ -50,7 +54,7 @@ pub(super) fn redirect(path: &str) -> Response {
     with_status(with_header(text("text/plain", String::new()), header::LOCATION, path), StatusCode::SEE_OTHER)
 }
 
-pub(super) fn error(problem: &Problem, viewer: Option<&Viewer>) -> Response {
+pub(super) fn error(problem: &Problem, viewer: &Viewer) -> Response {
     let status = problem.code.status();
     let title = match status {
         StatusCode::NOT_FOUND => "Not found",

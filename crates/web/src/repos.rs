@@ -12,14 +12,14 @@ use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
 use api::page::Page as List;
 use common::size;
-use domain::{RepoName, Right};
+use domain::{RepoName, Right, Subject};
 use maud::{Markup, html};
 
 use crate::fragments::{run_list, run_status, run_title, short_ref};
-use crate::html::widgets::{card, empty, fact, table, table_card, tags};
-use crate::html::{Page, Section};
-use crate::runs;
+use crate::html::widgets::{card, empty, fact, table, table_card, tags, tags_or};
+use crate::html::{Page, Section, Status};
 use crate::visit::{Visit, url};
+use crate::{contacts, enable, runs};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.queries();
@@ -30,10 +30,14 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
             newest
         })
         .await?;
+    let failing = queries.failing_repos();
     let rows = html! {
         @for (name, repo) in queries.repo_names() {
             tr {
-                td { a.name href={ "/repos/" (name) } { (name) } }
+                td {
+                    a.name href={ "/repos/" (name) } { (name) }
+                    @if failing.contains(repo) { (contacts::pills(&queries.repo_view(name)?.contacts)) }
+                }
                 @if let Some((id, run)) = newest.get(repo).and_then(|id| Some((*id, queries.run(*id)?))) {
                     td { (run_status(&queries, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
                     td { (visit.time(run.created_at.0)) }
@@ -41,19 +45,48 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
             }
         }
     };
-    let if_empty = "No repositories yet. Add one with “troupe repo add”.";
+    let may_enable = enable::is_possible(&queries);
+    let if_empty = match may_enable {
+        true => "No repositories yet.",
+        false => "No repositories yet. Add one with “troupe repo add”.",
+    };
     let body = html! {
-        div.heading { h1 { "Repositories" } }
+        div.heading { h1 { "Repositories" } @if may_enable { div.actions { (enable::button()) } } }
         div.card { (table("Repositories", &["Name", "Last run", "Started"], if_empty, rows)) }
     };
     Ok(Page::new(Section::Repos, "Repositories", body).live())
 }
 
 pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem> {
-    let (view, repo) = (visit.queries().repo_view(name)?, || name.to_string());
-    let (runs, _) =
-        runs::find(visit, ListRuns { repo: Some(repo()), limit: Some(5), ..ListRuns::default() }).await?;
-    let all = visit.get(ListWorkflows { repo: repo() }).await?;
+    // The repository may have been enabled through another node a moment ago.
+    let queries = visit.queries_catching_up(|queries| queries.find_repo(name).is_some()).await?;
+    let (view, subject) = (queries.repo_view(name)?, Subject::Repo(queries.resolve_repo(name)?));
+    let [has_role, may_dispatch, is_maintainer] =
+        [Right::Read, Right::Submit, Right::Admin].map(|right| queries.has_right(right, subject));
+    let recent = ListRuns { repo: Some(name.to_string()), limit: Some(5), ..ListRuns::default() };
+    let (runs, _) = runs::find(visit, recent).await?;
+    let all = visit.get(ListWorkflows { repo: name.to_string() }).await?;
+    let details = if has_role { details(visit, &view, is_maintainer).await? } else { Markup::default() };
+    let body = html! {
+        div.heading {
+            h1 { (name) }
+            @if view.public { (Status::Running.pill_with("Public")) }
+            div.actions {
+                a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" }
+                @if is_maintainer { a.button href={ "/settings/" (name) } { "Settings" } }
+            }
+        }
+        div #notices { (contacts::notices(visit, &view, is_maintainer)) }
+        (card("Workflows", workflows(visit, name.as_str(), &all.items, may_dispatch)))
+        (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
+        (details)
+    };
+    Ok(Page::new(Section::Repos, name.as_str(), body).live())
+}
+
+/// Renders the cards that stay hidden from the public.
+async fn details(visit: &Visit, view: &RepoView, is_maintainer: bool) -> Result<Markup, Problem> {
+    let repo = || view.name.clone();
     let environments = environments(&visit.get(ListEnvironments { repo: repo() }).await?);
     let variables = variables(&visit.get(ListVariables { repo: repo(), environment: None }).await?);
     let caches = caches(
@@ -61,25 +94,16 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         &visit.get(ListCaches { repo: repo(), limit: Some(50), ..ListCaches::default() }).await?,
     );
     let secrets = ListSecrets { repo: repo(), environment: None };
-    let secrets = if visit.has_right(Right::Admin) { Some(visit.get(secrets).await?) } else { None };
-    let body = html! {
-        div.heading {
-            h1 { (name) }
-            div.actions {
-                a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" }
-                @if visit.has_right(Right::Admin) { a.button href={ "/settings/" (name) } { "Settings" } }
-            }
-        }
-        (card("Workflows", workflows(visit, name.as_str(), &all.items)))
-        (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
+    let secrets = if is_maintainer { Some(visit.get(secrets).await?) } else { None };
+    Ok(html! {
+        (card("Forge", contacts::facts(visit, view)))
         div.columns { (environments) (variables) }
         (caches)
-        (card("Registration", registration(&view, secrets)))
-    };
-    Ok(Page::new(Section::Repos, name.as_str(), body).live())
+        (card("Registration", registration(view, secrets)))
+    })
 }
 
-fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView]) -> Markup {
+fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool) -> Markup {
     if all.is_empty() {
         return empty("Workflows appear here after the next push to the default branch.");
     }
@@ -101,7 +125,7 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView]) -> Markup {
                     }
                     div.actions {
                         a.button href=(badge) { "Badge" }
-                        @if workflow.dispatch && visit.has_right(Right::Submit) {
+                        @if workflow.dispatch && may_dispatch {
                             a.button href=(url(&format!("/dispatch/{repo}"), [this])) { "Run workflow" }
                         }
                     }
@@ -121,7 +145,7 @@ fn environments(all: &List<EnvironmentView>) -> Markup {
             tr {
                 td { (one.name) }
                 td { @if one.refs.is_empty() { "Any" } (tags(one.refs.iter().map(String::as_str))) }
-                td { (one.describe_approval()) }
+                td { (one.describe_approval()) " " (tags_or(&one.reviewers, "")) }
                 td { @if one.wait_seconds == 0 { "None" } @else { (common::duration::format(u64::from(one.wait_seconds) * 1000)) } }
             }
         }
@@ -150,8 +174,7 @@ fn caches(visit: &Visit, all: &List<CacheView>) -> Markup {
 }
 
 fn registration(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
-    let list =
-        |all: &[String]| html! { @if all.is_empty() { "None" } (tags(all.iter().map(String::as_str))) };
+    let list = |all: &[String]| tags_or(all, "None");
     html! {
         dl.facts {
             (fact("Clone URL", html! { code { (repo.clone_url) } }))
@@ -167,6 +190,7 @@ fn registration(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
                 (Some(users), true) => list(users),
             }))
             (fact("Separate volumes", yes_or_no(repo.separate_volumes)))
+            (fact("Public", yes_or_no(repo.public)))
             (fact("Public badges", yes_or_no(repo.public_badges)))
             (fact("Labels", list(&repo.labels)))
             @if let Some(secrets) = secrets { (fact("Secrets", list(&secrets.names))) }

@@ -3,15 +3,21 @@
 use std::sync::Arc;
 
 use api::request::Request;
-use api::{Answer, Api};
+use api::{Answer, Api, Code};
+use domain::{Right, Subject};
 use futures::future::BoxFuture;
 use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
+use crate::account::{self, terminal, tokens};
+use crate::admin::{audit, connection_form, connections, github_app, people, roles};
+use crate::forms::Fields;
+use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, cluster, dispatch, feeds, log, nodes, overview, queue, repos, run, runs, settings, sign_in,
+    actions, cluster, dispatch, enable, feeds, log, login, nodes, overview, queue, repos, run, runs,
+    settings, sign_in,
 };
 use Handler::{Get, Post, Public};
 
@@ -30,73 +36,141 @@ macro_rules! page {
     };
 }
 
-/// The pages that show repositories and their runs only through `Queries` or the API. `*` matches one segment,
-/// and `**` any number of them. The first match wins.
-const ROUTES: &[(&str, Handler)] = &[
+/// Who may open a route's page.
+#[derive(Clone, Copy)]
+enum Access {
+    /// Anyone who can see the repository, which may be public.
+    Repo,
+    /// Anyone who is signed in. The page shows repositories and their runs only through `Queries` or the API.
+    Session,
+    Right(Right, Subject),
+}
+
+/// In a route's pattern, `*` matches one segment, and `**` one or more. The first match wins.
+const ROUTES: [(Access, &[(&str, Handler)]); 5] = [
+    (Access::Repo, REPO_ROUTES),
+    (Access::Session, SESSION_ROUTES),
+    (Access::Right(Right::Read, Subject::Cluster), CLUSTER_ROUTES),
+    (Access::Right(Right::Admin, Subject::Operations), OPERATOR_ROUTES),
+    (Access::Right(Right::Admin, Subject::Cluster), ADMIN_ROUTES),
+];
+
+const REPO_ROUTES: &[(&str, Handler)] = &[
+    ("runs", page!(|visit, _| runs::page(visit).await?)),
+    ("runs/*", page!(|visit, key| run::page(visit, parse("run", key)?).await?)),
+    ("jobs/*", page!(|visit, id| log::page(visit, parse("job", id)?).await?)),
+    ("attempts/**", Get(|visit, _| Box::pin(visit.download()))),
+    ("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?)),
+];
+
+const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("assets/*", Public(Method::GET, |_, request, name| Box::pin(async { reply::asset(request, name) }))),
     ("sign-in", Public(Method::GET, |api, request, _| Box::pin(sign_in::page(api, request)))),
     ("sign-in", Public(Method::POST, |api, request, _| Box::pin(sign_in::with_token(api, request)))),
     ("sign-in/*", Public(Method::GET, |api, request, code| Box::pin(sign_in::with_link(api, request, code)))),
+    ("login/*", Public(Method::GET, |api, request, name| Box::pin(login::begin(api, request, name)))),
+    (
+        "login/*/callback",
+        Public(Method::GET, |api, request, name| Box::pin(login::finish(api, request, name))),
+    ),
     ("badges/**", Public(Method::GET, |api, request, file| Box::pin(feeds::badge(api, request, file)))),
     ("cctray.xml", Public(Method::GET, |api, request, _| Box::pin(feeds::cctray(api, request)))),
     ("sign-out", Post(|visit, _, _| Box::pin(sign_in::sign_out(visit)))),
     ("spare-link", Post(|visit, _, _| Box::pin(sign_in::failover_link(visit)))),
     ("", page!(|visit, _| overview::page(visit).await?)),
-    ("runs", page!(|visit, _| runs::page(visit).await?)),
-    ("runs/*", page!(|visit, key| run::page(visit, parse("run", key)?).await?)),
     ("runs/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("runs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
-    ("jobs/*", page!(|visit, id| log::page(visit, parse("job", id)?).await?)),
     ("jobs/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("jobs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
-    ("attempts/**", Get(|visit, _| Box::pin(visit.download()))),
     ("repos", page!(|visit, _| repos::list(visit).await?)),
-    ("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?)),
-    ("settings/**", Get(|visit, repo| Box::pin(settings::show(visit, repo)))),
-    ("settings/**", Post(|visit, form, repo| Box::pin(settings::submit(visit, repo, form)))),
+    ("enable", page!(|visit, _| enable::page(visit, None).await)),
+    ("enable", Post(|visit, form, _| Box::pin(enable::submit(visit, form)))),
+    ("settings/**", page!(|visit, owner| settings::page(visit, owner).await?)),
+    ("settings/**", Post(|visit, form, owner| Box::pin(settings::submit(visit, owner, form)))),
     ("dispatch/**", page!(|visit, name| dispatch::form(visit, &parse("repository", name)?)?)),
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),
     ("nodes", page!(|visit, _| nodes::list(visit))),
     ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
+    ("account", page!(|visit, _| account::page(visit).await?)),
+    ("account/login", page!(|visit, _| terminal::dialog(visit, Fields::STORED)?)),
+    ("account/login", Post(|visit, form, _| Box::pin(terminal::confirm(visit, form)))),
+    ("account/tokens/new", page!(|visit, _| tokens::dialog(visit, Fields::STORED))),
+    ("account/tokens/new", Post(|visit, form, _| Box::pin(tokens::create(visit, form)))),
+    ("account/tokens/*/revoke", page!(|visit, id| tokens::revoke_dialog(visit, id).await?)),
+    ("account/tokens/*/revoke", Post(|visit, form, id| Box::pin(tokens::revoke(visit, id, form)))),
 ];
 
-/// The pages about the cluster itself, which refuse a token that is limited to some repositories.
-const CLUSTER_ROUTES: &[(&str, Handler)] = &[
+const CLUSTER_ROUTES: &[(&str, Handler)] = &[("cluster", page!(|visit, _| cluster::page(visit).await?))];
+
+const OPERATOR_ROUTES: &[(&str, Handler)] = &[
     ("nodes/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("nodes/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
-    ("cluster", page!(|visit, _| cluster::page(visit).await?)),
 ];
+
+const ADMIN_ROUTES: &[(&str, Handler)] = &[
+    ("connections", page!(|visit, _| connections::page(visit).await?)),
+    ("connections/new", page!(|visit, _| connection_form::new_dialog(visit)?)),
+    ("connections/new", Post(|visit, form, _| Box::pin(connection_form::add(visit, form)))),
+    ("connections/github-app", Get(|visit, _| Box::pin(github_app::finish(visit)))),
+    ("connections/*/edit", page!(|visit, name| connection_form::edit_dialog(visit, name).await?)),
+    ("connections/*/edit", Post(|visit, form, name| Box::pin(connection_form::edit(visit, name, form)))),
+    ("connections/*/remove", page!(|visit, name| connections::remove_dialog(visit, name).await?)),
+    ("connections/*/remove", Post(|visit, form, name| Box::pin(connections::remove(visit, name, form)))),
+    ("people", page!(|visit, _| people::page(visit).await?)),
+    ("people/roles/give", page!(|visit, _| roles::give_dialog(visit, Fields::STORED).await?)),
+    ("people/roles/give", Post(|visit, form, _| Box::pin(roles::give(visit, form)))),
+    ("people/roles/take", page!(|visit, _| roles::take_dialog(visit).await?)),
+    ("people/roles/take", Post(|visit, form, _| Box::pin(roles::take(visit, form)))),
+    ("people/*/remove", page!(|visit, id| people::remove_dialog(visit, parse("person", id)?)?)),
+    ("people/*/remove", Post(|visit, form, id| Box::pin(people::remove(visit, id, form)))),
+    ("audit", page!(|visit, _| audit::page(visit).await?)),
+];
+
+fn all_routes() -> impl Iterator<Item = (Access, &'static str, &'static Handler)> {
+    ROUTES
+        .into_iter()
+        .flat_map(|(access, routes)| routes.iter().map(move |(pattern, handler)| (access, *pattern, handler)))
+}
 
 /// Returns whether the request's first path segment belongs to the web pages. The API handles all other
 /// requests.
 pub fn serves(request: &Request) -> bool {
     let root = request.segments.first().map(String::as_str);
-    ROUTES.iter().chain(CLUSTER_ROUTES).any(|(pattern, _)| pattern.split('/').next() == root)
+    all_routes().any(|(_, pattern, _)| pattern.split('/').next() == root)
 }
 
 struct Route {
     handler: &'static Handler,
     /// The part of the path that the wildcard matched.
     rest: String,
-    accepts_limited_tokens: bool,
+    access: Access,
+}
+
+/// Returns what the pattern's wildcard matched, or None if the path does not match.
+fn match_path(pattern: &str, segments: &[String]) -> Option<String> {
+    let (mut segments, mut matched) = (segments.iter(), "");
+    for part in pattern.split('/') {
+        match part {
+            "**" => return (segments.len() > 0).then(|| segments.as_slice().join("/")),
+            "*" => matched = segments.next()?,
+            _ if segments.next()? == part => {}
+            _ => return None,
+        }
+    }
+    segments.next().is_none().then(|| matched.to_owned())
 }
 
 fn find_route(method: &Method, segments: &[String]) -> Option<Route> {
-    let (root, rest) = segments.split_first()?;
-    let is_match = |(pattern, handler): &&(&str, Handler)| {
-        let (first, wildcard) = pattern.split_once('/').unwrap_or((pattern, ""));
-        let takes_method = match handler {
-            Public(own, _) => own == method,
-            Get(_) => method == Method::GET,
-            Post(_) => method == Method::POST,
-        };
-        takes_method && first == root && matches!((wildcard, rest.len()), ("", 0) | ("*", 1) | ("**", _))
+    let takes_method = |handler: &Handler| match handler {
+        Public(own, _) => own == method,
+        Get(_) => method == Method::GET,
+        Post(_) => method == Method::POST,
     };
-    let open = ROUTES.iter().find(is_match);
-    let (_, handler) = open.or_else(|| CLUSTER_ROUTES.iter().find(is_match))?;
-    Some(Route { handler, rest: rest.join("/"), accepts_limited_tokens: open.is_some() })
+    all_routes().filter(|(_, _, handler)| takes_method(handler)).find_map(|(access, pattern, handler)| {
+        Some(Route { handler, rest: match_path(pattern, segments)?, access })
+    })
 }
 
 pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
@@ -106,24 +180,40 @@ pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
         Some(Route { handler: Public(_, handler), rest, .. }) => handler(&api, &mut request, &rest).await,
         route => match sign_in::session(&api, &request).await {
             Err(problem) => Err(problem),
-            Ok(None) => Ok(sign_in::redirect_to_sign_in(&request)),
+            Ok(None) => Ok(answer_anonymous(api, request, route).await),
             Ok(Some(session)) => {
-                let mut visit = Visit::new(api, request, session).await;
-                let answer = answer_signed_in(&mut visit, route).await;
-                Ok(answer.unwrap_or_else(|problem| reply::error(&problem, Some(&visit.viewer()))))
+                let mut visit = Visit::new(api, request, Some(session)).await;
+                let answer = answer_visit(&mut visit, route).await;
+                Ok(answer.unwrap_or_else(|problem| reply::error(&problem, &visit.viewer())))
             }
         },
     };
-    let response = answer.unwrap_or_else(|problem| reply::error(&problem, None));
+    let response = answer.unwrap_or_else(|problem| reply::error(&problem, &Viewer::Unknown));
     if method == Method::GET && response.status() == StatusCode::SERVICE_UNAVAILABLE {
         return reply::with_header(response, header::REFRESH, "3");
     }
     response
 }
 
-async fn answer_signed_in(visit: &mut Visit, route: Option<Route>) -> Answer {
-    if route.as_ref().is_some_and(|route| !route.accepts_limited_tokens) {
-        visit.signed_in.caller.require_whole_cluster()?;
+/// Shows a public repository's page. Sends all other requests to the sign-in page, so that a hidden repository looks
+/// like a missing one.
+async fn answer_anonymous(api: Arc<Api>, request: Request, route: Option<Route>) -> Response {
+    let is_about_repo = matches!(route, Some(Route { access: Access::Repo, .. }));
+    if !is_about_repo || !api.queries(None).has_public_repos() {
+        return sign_in::redirect_to_sign_in(&request);
+    }
+    let mut visit = Visit::new(api, request, None).await;
+    answer_visit(&mut visit, route).await.unwrap_or_else(|problem| match problem.code {
+        Code::Invalid | Code::Unauthorized | Code::Forbidden | Code::NotFound | Code::NoRoute => {
+            sign_in::redirect_to_sign_in(&visit.request)
+        }
+        _ => reply::error(&problem, &visit.viewer()),
+    })
+}
+
+async fn answer_visit(visit: &mut Visit, route: Option<Route>) -> Answer {
+    if let Some(Route { access: Access::Right(right, subject), .. }) = route {
+        visit.require(right, subject)?;
     }
     if visit.request.segments != ["cluster"] {
         visit.api.check_tokens_are_current()?;

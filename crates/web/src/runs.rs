@@ -6,10 +6,11 @@ use api::operations::run_list::ListRuns;
 use domain::RunId;
 use maud::{Markup, html};
 
+use crate::forms::{filter, paging};
 use crate::fragments::run_list;
 use crate::html::widgets::options;
 use crate::html::{Page, Section};
-use crate::visit::{Visit, non_empty, parse, url};
+use crate::visit::{Visit, non_empty, parse};
 
 const FILTERS: [&str; 7] = ["search", "repo", "workflow", "branch", "event", "sender", "outcome"];
 
@@ -43,28 +44,23 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     };
     let queries = visit.queries();
     let body = html! {
-        div.heading { h1 { "Runs" } @if is_filtered { a href="/runs" { "Clear filters" } } }
-        form.filters role="search" {
-            (text(visit, "search", "Search"))
-            (choice(visit, "repo", "Repository", queries.repo_names().map(|(name, _)| name.as_str())))
-            (text(visit, "workflow", "Workflow")) (text(visit, "branch", "Branch"))
-            (choice(visit, "event", "Event", EVENTS.iter().copied()))
-            (text(visit, "sender", "Person")) (choice(visit, "outcome", "Outcome", RUN_OUTCOMES))
-            button { "Filter" }
-        }
-        div.card { (run_list(visit, &queries, &runs, if_empty)) }
-        div.actions {
-            @if !cursor.is_empty() { a.button href=(url("/runs", filters)) { "Newest" } }
-            @if let Some(next) = &next {
-                a.button rel="next" href=(url("/runs", filters.into_iter().chain([("cursor", next.as_str())]))) { "Older" }
+        @if visit.caller.is_anonymous() {
+            div.heading { h1 { "Runs of " a href={ "/repos/" (visit.query("repo")) } { (visit.query("repo")) } } }
+        } @else {
+            div.heading { h1 { "Runs" } @if is_filtered { a href="/runs" { "Clear filters" } } }
+            form.filters role="search" {
+                (filter(visit, "search", "Search"))
+                (choice(visit, "repo", "Repository", queries.repo_names().map(|(name, _)| name.as_str())))
+                (filter(visit, "workflow", "Workflow")) (filter(visit, "branch", "Branch"))
+                (choice(visit, "event", "Event", EVENTS.iter().copied()))
+                (filter(visit, "sender", "Person")) (choice(visit, "outcome", "Outcome", RUN_OUTCOMES))
+                button { "Filter" }
             }
         }
+        div.card { (run_list(visit, &queries, &runs, if_empty)) }
+        (paging(visit, "/runs", &filters, next.as_deref()))
     };
     Ok(Page::new(Section::Runs, "Runs", body).live())
-}
-
-fn text(visit: &Visit, name: &str, label: &str) -> Markup {
-    html! { label.field { (label) input type="search" name=(name) value=(visit.query(name)); } }
 }
 
 fn choice<'a>(visit: &Visit, name: &str, label: &str, all: impl IntoIterator<Item = &'a str>) -> Markup {

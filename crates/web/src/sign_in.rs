@@ -1,78 +1,96 @@
 //! Signs browsers in and out, and reads their cookie.
 
+use std::sync::Arc;
+
+use api::auth::Caller;
 use api::operations::sessions::{self, SignedIn};
+use api::operations::sign_in::record_refusal;
 use api::request::Request;
 use api::{Answer, Api, Code, Problem};
-use domain::Right;
 use domain::limits::SESSION_MILLIS;
 use maud::html;
-use warp::http::{Method, StatusCode, header};
+use warp::http::{Method, StatusCode};
 use warp::reply::Response;
 
-use crate::html::Page;
+use crate::cookies::Cookie;
+use crate::html::{Page, Viewer};
 use crate::reply;
 use crate::visit::{Form, Visit, form_value, request_url, url};
 
 /// Size limit for the sign-in form. It is small because the form needs no authentication.
 const MAX_FORM_BYTES: u64 = 4096;
 
-/// Returns the session cookie's name. It includes the cluster id, because browsers share cookies between all
-/// ports of a host.
-fn cookie_name(api: &Api) -> String {
-    format!("troupe_{:08x}", api.queries(None).cluster_id().map_or(0, |cluster| cluster.0 as u32))
-}
+const SESSION: Cookie = Cookie { suffix: "", path: "/", seconds: SESSION_MILLIS / 1000 };
 
 pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<SignedIn>, Problem> {
-    let start = cookie_name(api) + "=";
-    // Decode lossily, because other programs on this host may set cookies that are not ASCII.
-    let lines =
-        request.headers.get_all(header::COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
-    let cookies = lines.collect::<Vec<_>>().join(";");
-    let Some(code) = cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix(&start)) else {
-        return Ok(None);
-    };
-    Ok(sessions::find(api, code).await?.filter(|found| found.session.link_until.is_none()))
+    let Some(code) = SESSION.read(api, request) else { return Ok(None) };
+    Ok(sessions::find(api, &code, request.address).await?.filter(|found| found.session.link_until.is_none()))
 }
 
-/// Redirects to the sign-in form, which later returns the browser to the requested page.
-pub(super) fn redirect_to_sign_in(request: &Request) -> Response {
+/// Returns the URL of the sign-in form, which later returns the browser to the requested page.
+pub(super) fn url_for(request: &Request) -> String {
     let next = if request.method == Method::POST { String::new() } else { request_url(request) };
-    reply::redirect(&url("/sign-in", [("next", if next == "/" { "" } else { &next })]))
+    url("/sign-in", [("next", if next == "/" { "" } else { &next })])
 }
 
-/// Returns the path to open after signing in. Only local paths are allowed; browsers treat a leading `//` or
-/// `/\` as the start of a host name.
-fn next_path(request: &Request) -> &str {
-    let path = form_value(&request.query, "next");
+pub(super) fn redirect_to_sign_in(request: &Request) -> Response {
+    reply::redirect(&url_for(request))
+}
+
+/// Returns the path to open after signing in.
+pub(super) fn next_path(request: &Request) -> &str {
+    local_path(form_value(&request.query, "next"))
+}
+
+/// Returns `/` unless the path is local. Browsers treat a leading `//` or `/\` as the start of a host name.
+pub(super) fn local_path(path: &str) -> &str {
     let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && path.starts_with('/') && !path.starts_with("//") { path } else { "/" }
 }
 
 pub(super) async fn page(api: &Api, request: &Request) -> Answer {
-    let is_signed_in = session(api, request).await?.is_some();
-    Ok(if is_signed_in { reply::redirect(next_path(request)) } else { form(request, None) })
+    let (is_signed_in, next) = (session(api, request).await?.is_some(), next_path(request));
+    Ok(if is_signed_in { reply::redirect(next) } else { form(api, request, next, None) })
 }
 
-fn form(request: &Request, error: Option<&str>) -> Response {
-    let body = html! {
-        form.card.dialog method="post" action=(url("/sign-in", [("next", next_path(request))])) {
-            h1 { "Sign in" }
-            @if let Some(error) = error { p.notice.failed role="alert" { (error) } }
+fn form(api: &Api, request: &Request, next: &str, error: Option<&str>) -> Response {
+    let queries = api.queries(Some(&Caller::anonymous()));
+    let connections: Vec<_> = queries.connection_names().map(|(name, _)| name).collect();
+    let only_tokens = connections.is_empty();
+    let token_form = html! {
+        form.stack method="post" action=(url("/sign-in", [("next", next)])) {
             label.field {
                 "API token"
-                input type="password" name="token" autocomplete="current-password" required autofocus;
+                input type="password" name="token" autocomplete="current-password" required autofocus[only_tokens];
             }
-            button.primary { "Sign in" }
+            button.primary[only_tokens] { "Sign in" }
             p.muted {
                 "Ask an administrator for a token. If your command line has one, "
                 code { "troupe ui" } " prints a link that signs you in."
             }
         }
     };
+    let body = html! {
+        div.card.dialog {
+            h1 { "Sign in" }
+            @if let Some(error) = error { p.notice.failed role="alert" { (error) } }
+            @for name in connections {
+                a.button.primary href=(url(&format!("/login/{name}"), [("next", next)])) { "Sign in with " (name) }
+            }
+            @if only_tokens { (token_form) } @else {
+                details open[request.method == Method::POST] { summary.muted { "Use an API token" } (token_form) }
+            }
+        }
+    };
     let status = if error.is_some() { StatusCode::FORBIDDEN } else { StatusCode::OK };
     // Make the page live, so that it continues automatically when the user signs in from another tab.
     let page = Page { is_live: error.is_none(), ..Page::new(None, "Sign in", body) };
-    reply::with_status(reply::page(&page, None), status)
+    reply::with_status(reply::page(&page, &Viewer::Unknown), status)
+}
+
+/// Shows the sign-in page with the reason why signing in failed.
+pub(super) fn refusal(api: &Api, request: &Request, next: &str, problem: &Problem) -> Response {
+    form(api, request, next, Some(&format!("Cannot sign in: {problem}.")))
 }
 
 /// Detects a cross-site form post. Falls back to `Origin`, because browsers send `Sec-Fetch-Site` only over
@@ -94,9 +112,13 @@ pub(super) async fn with_token(api: &Api, request: &mut Request) -> Answer {
         return Err(Problem::new(Code::Forbidden, why));
     }
     let fields = Form::read(api, request, MAX_FORM_BYTES).await?;
-    match api.authorize_secret(fields.get("token"), Right::Read, "sign-in") {
-        Ok(caller) => Ok(set_cookie(api, request, &sessions::open(api, &caller, None, None).await?)),
-        Err(problem) => Ok(form(request, Some(&format!("Cannot sign in: {problem}.")))),
+    let next = next_path(request);
+    match api.authenticate_secret(fields.get("token"), request.address, "sign-in").await {
+        Ok(caller) => Ok(enter(api, request, &sessions::open(api, &caller, None, None).await?, next)),
+        Err(problem) => {
+            record_refusal(api, Arc::default(), request.address, &problem).await;
+            Ok(refusal(api, request, next, &problem))
+        }
     }
 }
 
@@ -107,7 +129,9 @@ pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answe
             .await?
             .map_or_else(|| Ok(redirect_to_sign_in(request)), |_| Err(reply::no_page()));
     }
-    let link = sessions::find(api, code).await?.filter(|found| found.session.link_until.is_some());
+    let next = next_path(request);
+    let link =
+        sessions::find(api, code, request.address).await?.filter(|found| found.session.link_until.is_some());
     match (link, session(api, request).await?) {
         // Refuse, so that somebody else's link cannot silently switch the user to another identity.
         (Some(link), Some(own)) if link.caller.token != own.caller.token => {
@@ -115,34 +139,26 @@ pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answe
             Err(Problem::new(Code::Conflict, why))
         }
         (Some(link), _) => {
-            Ok(set_cookie(api, request, &sessions::open(api, &link.caller, None, Some(link.key)).await?))
+            Ok(enter(api, request, &sessions::open(api, &link.caller, None, Some(link.key)).await?, next))
         }
-        (None, Some(_)) => Ok(reply::redirect(next_path(request))),
-        (None, None) => Ok(form(request, Some("This link has been used or has expired."))),
+        (None, Some(_)) => Ok(reply::redirect(next)),
+        (None, None) => Ok(form(api, request, next, Some("This link has been used or has expired."))),
     }
 }
 
-/// Sets the session cookie and redirects to the next page. An empty `code` removes the cookie.
-fn set_cookie(api: &Api, request: &Request, code: &str) -> Response {
-    let public_host = api.http.public_url.trim_end_matches('/').strip_prefix("https://");
-    let is_https = api.http.is_tls()
-        || request.header("x-forwarded-proto") == Some("https")
-        || public_host.is_some_and(|host| request.header("host") == Some(host));
-    let (name, secure) = (cookie_name(api), if is_https { "; Secure" } else { "" });
-    let seconds = if code.is_empty() { 0 } else { SESSION_MILLIS / 1000 };
-    // Use `SameSite=Lax`, so that users who follow a link from the forge are still signed in.
-    let cookie = format!("{name}={code}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}");
-    reply::with_header(reply::redirect(next_path(request)), header::SET_COOKIE, &cookie)
+/// Sets the session cookie and redirects to the next page.
+pub(super) fn enter(api: &Api, request: &Request, code: &str, next: &str) -> Response {
+    SESSION.set(api, request, code, reply::redirect(next))
 }
 
 pub(super) async fn sign_out(visit: &Visit) -> Answer {
-    sessions::close(&visit.api, &visit.signed_in.caller, visit.signed_in.key).await?;
-    Ok(set_cookie(&visit.api, &visit.request, ""))
+    sessions::close(&visit.api, &visit.caller, visit.session()?.key).await?;
+    Ok(SESSION.clear(&visit.api, &visit.request, reply::redirect(next_path(&visit.request))))
 }
 
 /// Creates a sign-in link that app.js uses to fail over to another node. The link expires with this session.
 pub(super) async fn failover_link(visit: &Visit) -> Answer {
-    let SignedIn { key, session, caller } = &visit.signed_in;
+    let SignedIn { key, session, caller } = visit.session()?;
     let link = sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await?;
     api::response::json(StatusCode::CREATED, &link)
 }

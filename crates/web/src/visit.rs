@@ -1,9 +1,10 @@
-//! `Visit`, the context of a page request from a signed-in user, with helpers for forms, URLs and API calls.
+//! `Visit`, the context of a page request, with helpers for forms, URLs and API calls.
 
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use api::auth::Caller;
 use api::health::Report;
 use api::operations::sessions::SignedIn;
 use api::query::Queries;
@@ -20,8 +21,8 @@ use subtle::ConstantTimeEq;
 use warp::http::{HeaderMap, HeaderValue, Method, header};
 use warp::reply::Response;
 
-use crate::html::{Page, Viewer};
-use crate::reply;
+use crate::html::{Account, Page, Viewer};
+use crate::{reply, sign_in};
 
 /// Maximum number of other nodes that a page lists for failover.
 const MAX_PEERS: usize = 4;
@@ -30,13 +31,16 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 pub(super) struct Visit {
     pub(super) api: Arc<Api>,
     pub(super) request: Request,
-    pub(super) signed_in: SignedIn,
+    pub(super) caller: Caller,
+    /// None for somebody who reads a public repository without signing in.
+    signed_in: Option<SignedIn>,
     /// The time of the request on this node's clock, in milliseconds since 1970.
     pub(super) now: u64,
     pub(super) health: Arc<Report>,
 }
 
 /// The fields of a posted form.
+#[derive(Default)]
 pub(super) struct Form(Vec<(String, String)>);
 
 impl Form {
@@ -48,6 +52,20 @@ impl Form {
     /// Returns a field's value, or an empty string if the field is missing.
     pub(super) fn get(&self, name: &str) -> &str {
         form_value(&self.0, name)
+    }
+
+    /// Returns a field's trimmed value, or None if that is empty.
+    pub(super) fn optional(&self, name: &str) -> Option<String> {
+        non_empty(self.get(name).trim())
+    }
+
+    /// Returns the entries of a field, which commas separate.
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
+        self.get(name).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    }
+
+    pub(super) fn is_checked(&self, name: &str) -> bool {
+        !self.get(name).is_empty()
     }
 }
 
@@ -82,13 +100,18 @@ pub(super) fn request_url(request: &Request) -> String {
 }
 
 impl Visit {
-    pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: SignedIn) -> Self {
+    pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: Option<SignedIn>) -> Self {
+        let caller = signed_in.as_ref().map_or_else(Caller::anonymous, |found| found.caller.clone());
         let health = api.health.recent_report().await;
-        Self { api, request, signed_in, now: api::now().0, health }
+        Self { api, request, caller, signed_in, now: api::now().0, health }
+    }
+
+    pub(super) fn session(&self) -> Result<&SignedIn, Problem> {
+        self.signed_in.as_ref().ok_or_else(|| Problem::new(Code::Unauthorized, "sign in first"))
     }
 
     pub(super) fn queries(&self) -> Queries {
-        self.api.queries(Some(&self.signed_in.caller))
+        self.api.queries(Some(&self.caller))
     }
 
     /// Returns the current state, after catching up with the leader if `has` returns false. A browser may
@@ -97,7 +120,7 @@ impl Visit {
         &self,
         has: impl Fn(&Queries) -> bool,
     ) -> Result<Queries, Problem> {
-        self.api.queries_catching_up(&self.signed_in.caller, has).await
+        self.api.queries_catching_up(&self.caller, has).await
     }
 
     /// Returns a trimmed query parameter, or an empty string if it is missing.
@@ -105,8 +128,12 @@ impl Visit {
         form_value(&self.request.query, name).trim()
     }
 
-    pub(super) fn has_right(&self, right: Right) -> bool {
-        self.signed_in.caller.right >= right
+    pub(super) fn has_right(&self, right: Right, subject: Subject) -> bool {
+        self.queries().has_right(right, subject)
+    }
+
+    pub(super) fn require(&self, right: Right, subject: Subject) -> Result<(), Problem> {
+        self.api.require(&self.caller, right, subject)
     }
 
     pub(super) fn time(&self, at: u64) -> Markup {
@@ -114,15 +141,24 @@ impl Visit {
     }
 
     pub(super) fn show(&self, page: &Page) -> Response {
-        reply::page(page, Some(&self.viewer()))
+        reply::page(page, &self.viewer())
+    }
+
+    /// Shows a page that explains a problem, with the problem's status.
+    pub(super) fn show_refusal(&self, page: &Page, problem: &Problem) -> Response {
+        reply::with_status(self.show(page), problem.code.status())
     }
 
     pub(super) fn viewer(&self) -> Viewer {
+        if self.caller.is_anonymous() {
+            return Viewer::Anonymous { sign_in_url: sign_in::url_for(&self.request) };
+        }
         let queries = self.queries();
         let name = queries.viewer_name().unwrap_or_default().to_owned();
         let sees_cluster = queries.can_see(Subject::Cluster);
         let (peers, health) = (self.peers(&queries), super::health::banner(&self.health, sees_cluster));
-        Viewer { name, csrf: self.csrf(), peers, health, sees_cluster }
+        let is_administrator = queries.has_right(Right::Admin, Subject::Cluster);
+        Viewer::SignedIn(Account { name, csrf: self.csrf(), peers, health, sees_cluster, is_administrator })
     }
 
     /// Returns the origins of the nodes that the browser can fail over to. Returns none behind a proxy: the
@@ -145,8 +181,17 @@ impl Visit {
     }
 
     fn csrf(&self) -> String {
-        let SignedIn { key, caller, .. } = &self.signed_in;
-        hex::encode(&auth::hash(&format!("csrf {} {}", hex::encode(key), caller.bearer.secret()))[..16])
+        self.signature("csrf")
+    }
+
+    /// Returns a code for `text` that only this session can produce.
+    pub(super) fn signature(&self, text: &str) -> String {
+        let key = self.signed_in.as_ref().map(|found| hex::encode(found.key)).unwrap_or_default();
+        hex::encode(&auth::hash(&format!("{text} {key} {}", self.caller.bearer.secret()))[..16])
+    }
+
+    pub(super) fn has_signed(&self, text: &str, signature: &str) -> bool {
+        self.signed_in.is_some() && signature.as_bytes().ct_eq(self.signature(text).as_bytes()).into()
     }
 
     /// Renders the hidden fields that every form needs: the CSRF token, and an idempotency key so that a
@@ -161,7 +206,7 @@ impl Visit {
     /// Reads a posted form and verifies its CSRF token.
     pub(super) async fn form(&mut self) -> Result<Form, Problem> {
         let form = Form::read(&self.api, &mut self.request, self.api.http.max_body_bytes).await?;
-        if bool::from(form.get("csrf").as_bytes().ct_eq(self.csrf().as_bytes())) {
+        if self.has_signed("csrf", form.get("csrf")) {
             return Ok(form);
         }
         Err(Problem::new(
@@ -211,11 +256,16 @@ impl Visit {
 
     /// Calls the API with the visitor's token, within this process.
     async fn call(&self, method: Method, path: &str, mut headers: HeaderMap, body: Bytes) -> Answer {
-        let bearer = HeaderValue::from_str(&format!("Bearer {}", self.signed_in.caller.bearer.secret()));
-        headers.insert(header::AUTHORIZATION, bearer.map_err(Problem::internal)?);
+        headers.remove(header::AUTHORIZATION);
+        if !self.caller.is_anonymous() {
+            let bearer = HeaderValue::from_str(&format!("Bearer {}", self.caller.bearer.secret()));
+            headers.insert(header::AUTHORIZATION, bearer.map_err(Problem::internal)?);
+        }
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let body = Box::pin(futures::stream::iter([Ok(body)]));
-        Box::pin(api::route(&self.api, Request::new(method, path, query, headers, body)?)).await
+        let mut request = Request::new(method, path, query, headers, body)?;
+        request.address = self.request.address;
+        Box::pin(api::route(&self.api, request)).await
     }
 }
 

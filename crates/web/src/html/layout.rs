@@ -14,28 +14,63 @@ pub enum Section {
     Queue,
     Nodes,
     Cluster,
+    Admin,
 }
 
-const NAVIGATION: [(Section, &str, &str); 6] = [
+const NAVIGATION: [(Section, &str, &str); 7] = [
     (Section::Overview, "/", "Overview"),
     (Section::Runs, "/runs", "Runs"),
     (Section::Repos, "/repos", "Repositories"),
     (Section::Queue, "/queue", "Queue"),
     (Section::Nodes, "/nodes", "Nodes"),
     (Section::Cluster, "/cluster", "Cluster"),
+    (Section::Admin, "/connections", "Admin"),
 ];
+
+/// Who looks at a page.
+#[derive(Debug, Clone)]
+pub enum Viewer {
+    /// Somebody on the sign-in page, or whose session could not be checked.
+    Unknown,
+    /// Somebody who reads a public repository without a session.
+    Anonymous {
+        sign_in_url: String,
+    },
+    SignedIn(Account),
+}
+
+impl Viewer {
+    #[must_use]
+    pub fn account(&self) -> Option<&Account> {
+        match self {
+            Self::SignedIn(account) => Some(account),
+            Self::Unknown | Self::Anonymous { .. } => None,
+        }
+    }
+}
 
 /// The signed-in user, and the data that the layout shows only to signed-in users.
 #[derive(Debug, Clone)]
-pub struct Viewer {
+pub struct Account {
     pub name: String,
     /// Every form must send this as the field `csrf`.
     pub csrf: String,
     /// Origins of other nodes that the browser may switch to if this node stops answering.
     pub peers: Vec<String>,
     pub health: Banner,
-    /// False if the user's token is limited to some repositories.
+    /// True for operators, administrators, and tokens for the whole cluster.
     pub sees_cluster: bool,
+    pub is_administrator: bool,
+}
+
+impl Account {
+    fn sees(&self, section: Section) -> bool {
+        match section {
+            Section::Cluster => self.sees_cluster,
+            Section::Admin => self.is_administrator,
+            _ => true,
+        }
+    }
 }
 
 /// The health of the cluster, at the top of every page.
@@ -75,11 +110,20 @@ pub struct Page {
     pub is_live: bool,
     /// The assets that this page loads in addition to the common ones.
     pub assets: &'static [Asset],
+    /// Another origin to which a form of this page may be sent.
+    pub form_origin: Option<String>,
 }
 
 impl Page {
     pub fn new(section: impl Into<Option<Section>>, title: impl Into<String>, body: Markup) -> Self {
-        Self { section: section.into(), title: title.into(), body, is_live: false, assets: &[] }
+        Self {
+            section: section.into(),
+            title: title.into(),
+            body,
+            is_live: false,
+            assets: &[],
+            form_origin: None,
+        }
     }
 
     pub fn live(self) -> Self {
@@ -87,7 +131,7 @@ impl Page {
     }
 
     #[must_use]
-    pub fn render(&self, viewer: Option<&Viewer>) -> String {
+    pub fn render(&self, viewer: &Viewer) -> String {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -103,16 +147,20 @@ impl Page {
                         }
                     }
                 }
-                body data-peers=[viewer.map(|viewer| viewer.peers.join(" "))] {
+                body data-peers=[viewer.account().map(|account| account.peers.join(" "))] {
                     (PreEscaped(include_str!("../../assets/symbols.svg")))
                     header.top {
                         a.skip href="#main" { "Skip to content" }
                         a.brand href="/" { svg aria-hidden="true" { use href="#icon-troupe" {} } "Troupe" }
-                        @if let Some(viewer) = viewer { (self.navigation(viewer)) }
+                        @match viewer {
+                            Viewer::Unknown => {},
+                            Viewer::Anonymous { sign_in_url } => div.account { a.button href=(sign_in_url) { "Sign in" } },
+                            Viewer::SignedIn(account) => (self.navigation(account)),
+                        }
                         p #connection role="status" {}
                     }
                     main #main data-live[self.is_live] {
-                        @if let Some(viewer) = viewer { (viewer.health.render(viewer.sees_cluster)) }
+                        @if let Some(account) = viewer.account() { (account.health.render(account.sees_cluster)) }
                         (self.body)
                     }
                 }
@@ -121,18 +169,18 @@ impl Page {
         .into_string()
     }
 
-    fn navigation(&self, viewer: &Viewer) -> Markup {
+    fn navigation(&self, account: &Account) -> Markup {
         html! {
             nav aria-label="Main" {
                 @for (section, path, name) in NAVIGATION {
-                    @if viewer.sees_cluster || section != Section::Cluster {
+                    @if account.sees(section) {
                         a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
                     }
                 }
             }
             form.account method="post" action="/sign-out" {
-                input type="hidden" name="csrf" value=(viewer.csrf);
-                span.muted { (viewer.name) }
+                input type="hidden" name="csrf" value=(account.csrf);
+                a.muted href="/account" title="Your account" { (account.name) }
                 button { "Sign out" }
             }
         }

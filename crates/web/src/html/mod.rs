@@ -12,5 +12,5 @@ pub mod markdown;
 mod status;
 pub mod widgets;
 
-pub use layout::{Banner, Page, Section, Viewer};
+pub use layout::{Account, Banner, Page, Section, Viewer};
 pub use status::Status;

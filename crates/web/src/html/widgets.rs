@@ -53,6 +53,33 @@ pub fn tags<'a>(all: impl IntoIterator<Item = &'a str>) -> Markup {
     html! { @for tag in all { span.tag { (tag) } " " } }
 }
 
+/// Like [`tags`], but says so if there are none.
+#[must_use]
+pub fn tags_or(all: &[String], if_empty: &str) -> Markup {
+    html! { @if all.is_empty() { (if_empty) } (tags(all.iter().map(String::as_str))) }
+}
+
+/// Renders a card with list items, and buttons below them.
+#[must_use]
+pub fn list_card(title: &str, if_empty: &str, rows: Markup, buttons: Markup) -> Markup {
+    let body = html! {
+        @if rows.0.is_empty() { (empty(if_empty)) } @else { ul.rows { (rows) } }
+        @if !buttons.0.is_empty() { div.more.actions { (buttons) } }
+    };
+    card(title, body)
+}
+
+#[must_use]
+pub fn warnings(all: &[String]) -> Markup {
+    html! { @for warning in all { p.notice.held { (warning) } } }
+}
+
+/// Renders a new secret, which one click selects.
+#[must_use]
+pub fn secret(text: &str) -> Markup {
+    html! { pre #secret { (text) } p { "Copy it now. It is never shown again." } }
+}
+
 /// Renders the options of a `select` from value and label pairs, with `chosen` selected.
 #[must_use]
 pub fn options<'a>(all: impl IntoIterator<Item = (&'a str, &'a str)>, chosen: &str) -> Markup {

@@ -3,7 +3,7 @@
 use api::dto::WhyView;
 use api::query::Queries;
 use common::text::shorten;
-use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Right, Run};
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Run};
 use maud::{Markup, html};
 
 use crate::fragments::{
@@ -12,7 +12,7 @@ use crate::fragments::{
 use crate::html::widgets::empty;
 use crate::html::{Page, Section, Status, assets};
 use crate::visit::Visit;
-use crate::why;
+use crate::{actions, why};
 
 /// Maximum number of jobs in the list beside the log.
 const MAX_NEIGHBOURS: usize = 100;
@@ -24,7 +24,7 @@ pub(super) struct JobPage<'a> {
     pub(super) job: &'a Job,
     /// The attempt to show. Its number is 0 if the job has no attempts.
     pub(super) shown: AttemptId,
-    /// Why the job is waiting. `None` unless the job is queued.
+    /// Why the job is waiting. `None` unless the job is queued and the visitor is signed in.
     pub(super) why: Option<WhyView>,
 }
 
@@ -67,9 +67,7 @@ impl JobPage<'_> {
                 span.muted { (self.facts()) }
                 div.actions {
                     (self.attempts())
-                    @if can_rerun && visit.has_right(Right::Submit) {
-                        a.button href={ "/jobs/" (shown.job) "/rerun" } { "Rerun job" }
-                    }
+                    @if can_rerun { (actions::button(visit, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
                 }
             }
             @if let Some(reason) = reason { p #reason .notice.(status.class()) { (reason) } }
@@ -87,7 +85,7 @@ impl JobPage<'_> {
             }
             @if let Some(attempt) = self.attempt() {
                 @if self.why.is_some() { "last attempt " }
-                "on " (node_link(self.queries, attempt.node)) " · started " (self.visit.time(attempt.placed_at.0))
+                "on " (node_link(self.visit, self.queries, attempt.node)) " · started " (self.visit.time(attempt.placed_at.0))
                 " · " (self.visit.elapsed(attempt.placed_at, attempt.finished_at))
             }
         }

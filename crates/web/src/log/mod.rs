@@ -40,7 +40,12 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
     let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
-    let why = if is_queued { visit.api.explain_job(queries, id).await? } else { None };
+    // The explanation lists the nodes and the queue's shares, which are not public.
+    let why = if is_queued && !visit.caller.is_anonymous() {
+        visit.api.explain_job(queries, id).await?
+    } else {
+        None
+    };
     let page = JobPage { visit, queries, run, job, shown, why };
     match (page.attempt(), number) {
         (Some(_), _) => {}

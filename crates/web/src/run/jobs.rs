@@ -111,7 +111,7 @@ impl RunPage<'_> {
         html! {
             @if let Some(from) = self.queries.reused_from(id) { "reused from " (run_link(self.queries, from.run)) }
             @else if job.attempts > 0 {
-                "on " (node_link(self.queries, job.node))
+                "on " (node_link(self.visit, self.queries, job.node))
                 @if job.attempts > 1 { ", attempt " (job.attempts) }
                 @if let Some(by) = approved_by { ", approved by " (self.queries.sender_name(by)) }
                 @if job.outcome() != job.result() { ", allowed to fail" }

@@ -7,7 +7,7 @@ mod source;
 use api::Problem;
 use api::dto::RunView;
 use api::query::Queries;
-use domain::{Job, JobForm, JobId, Run, RunId, RunKey};
+use domain::{Job, JobForm, JobId, Right, Run, RunId, RunKey, Subject};
 use futures::future::join_all;
 use maud::{Markup, html};
 
@@ -32,7 +32,7 @@ struct RunPage<'a> {
 }
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
-    let id = visit.api.resolve_run(&visit.signed_in.caller, key).await?;
+    let id = visit.api.resolve_run(&visit.caller, key).await?;
     let queries = &visit.queries_catching_up(|queries| queries.run(id).is_some()).await?;
     let missing = || {
         Problem::not_found(
@@ -77,7 +77,33 @@ impl RunPage<'_> {
     }
 
     fn run_button(&self, verb: &str, label: &str) -> Markup {
-        actions::button(self.visit, &format!("/runs/{}/{verb}", self.id), label)
+        actions::button(self.visit, self.id, &format!("/runs/{}/{verb}", self.id), label)
+    }
+
+    fn job_button(&self, job: JobId, verb: &str, label: &str) -> Markup {
+        actions::button(self.visit, self.id, &format!("/jobs/{job}/{verb}"), label)
+    }
+
+    fn review_notice(&self, id: JobId, job: &Job) -> Markup {
+        let (queries, name) = (self.queries, job.environment.as_deref().unwrap_or_default());
+        let repo = self.run.repo.filter(|repo| queries.has_right(Right::Read, Subject::Repo(*repo)));
+        let environment = repo.and_then(|repo| queries.environment(repo, name));
+        let reviewers = environment.map(|one| queries.environment_view(one).reviewers).unwrap_or_default();
+        let [may_approve, may_reject] =
+            [true, false].map(|approve| queries.check_reviewer(id, approve).is_ok());
+        html! {
+            p.notice.held {
+                span {
+                    b { (job_name(job)) } " needs approval for the environment " b { (name) } "."
+                    @if !reviewers.is_empty() { " Reviewers: " (reviewers.join(", ")) "." }
+                    @if may_reject && !may_approve { " You started this run, so somebody else must approve it." }
+                }
+                span.actions {
+                    @if may_approve { (self.job_button(id, "approve", "Approve")) }
+                    @if may_reject { (self.job_button(id, "reject", "Reject")) }
+                }
+            }
+        }
     }
 
     fn heading(&self) -> Markup {
@@ -130,14 +156,7 @@ impl RunPage<'_> {
                 p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }
             }
             @if view.cancel_requested && view.outcome.is_none() { p.notice.cancelled { "This run is being cancelled." } }
-            @for (id, job) in reviews.filter(|(_, job)| job.state == domain::JobState::Held) {
-                p.notice.held {
-                    span { b { (job_name(job)) } " needs approval for the environment " b { (job.environment.as_deref().unwrap_or_default()) } "." }
-                    span.actions {
-                        (actions::button(self.visit, &format!("/jobs/{id}/approve"), "Approve")) (actions::button(self.visit, &format!("/jobs/{id}/reject"), "Reject"))
-                    }
-                }
-            }
+            @for (id, job) in reviews.filter(|(_, job)| job.state == domain::JobState::Held) { (self.review_notice(id, job)) }
             @for warning in &view.warnings { p.notice.held { (warning) } }
         }
     }
@@ -177,7 +196,7 @@ impl RunPage<'_> {
                     div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
-                        @if self.run.outcome.is_some() { (actions::button(self.visit, &format!("/jobs/{id}/rerun"), "Rerun job")) }
+                        @if self.run.outcome.is_some() { (self.job_button(id, "rerun", "Rerun job")) }
                     }
                 }
                 (excerpt)

@@ -6,38 +6,12 @@ use common::duration;
 use maud::{Markup, html};
 
 use super::{Dialog, Settings, exact_query};
+use crate::forms::{Fields, FormPage, PRINCIPAL_HINT, Submit, caption};
 use crate::html::{Page, Section};
-use crate::visit::{Form, Visit};
+use crate::visit::Visit;
 
 const REFS_HINT: &str =
     "Branches or full refs, separated by commas, such as main, refs/tags/v*. Empty for all.";
-
-/// Renders form fields with their stored values, or with what was typed if the form was refused.
-struct Fields<'a>(Option<&'a Form>);
-
-impl Fields<'_> {
-    fn value<'a>(&'a self, name: &str, stored: &'a str) -> &'a str {
-        self.0.map_or(stored, |form| form.get(name))
-    }
-
-    fn text(&self, name: &str, label: &str, hint: &str, stored: &str) -> Markup {
-        html! { label.field { (caption(label, hint)) input name=(name) value=(self.value(name, stored)) autocomplete="off"; } }
-    }
-
-    fn checkbox(&self, name: &str, label: &str, stored: bool) -> Markup {
-        let is_checked = self.0.map_or(stored, |form| !form.get(name).is_empty());
-        html! { label.check { input type="checkbox" name=(name) checked[is_checked]; (label) } }
-    }
-
-    /// Renders nothing for a setting that exists, because it cannot be renamed.
-    fn name(&self, is_new: bool, hint: &str) -> Markup {
-        html! { @if is_new { (self.text("name", "Name", hint, "")) } }
-    }
-}
-
-fn caption(label: &str, hint: &str) -> Markup {
-    html! { span { (label) br; span.muted { (hint) } } }
-}
 
 fn value_field(hint: &str, value: &str) -> Markup {
     // A browser drops the first line break in a text area, so add one.
@@ -54,20 +28,19 @@ fn wait_text(seconds: u32) -> String {
     }
 }
 
-/// `refused` has the posted form and why it was refused.
 pub(super) fn page(
     visit: &Visit,
     settings: &Settings,
     dialog: Dialog,
-    refused: Option<(&Form, &Problem)>,
+    fields: Fields<'_>,
 ) -> Result<Page, Problem> {
-    let (name, fields) = (exact_query(visit, "name"), Fields(refused.map(|(form, _)| form)));
+    let name = exact_query(visit, "name");
     let title = |noun| if name.is_empty() { format!("Add {noun}") } else { format!("Change {name}") };
     let removal = |consequence: &str| (format!("Remove {name}?"), html! { p { (consequence) } });
     let (title, body) = match dialog {
-        Dialog::Secret => (title("secret"), secret(settings, name, &fields)?),
-        Dialog::Variable => (title("variable"), variable(settings, name, &fields)?),
-        Dialog::Environment => (title("environment"), environment(settings.environment.as_ref(), &fields)),
+        Dialog::Secret => (title("secret"), secret(settings, name, fields)?),
+        Dialog::Variable => (title("variable"), variable(settings, name, fields)?),
+        Dialog::Environment => (title("environment"), environment(settings.environment.as_ref(), fields)),
         Dialog::RemoveSecret => removal(
             "Its value cannot be restored. In an environment, jobs then get the repository's secret of this name.",
         ),
@@ -77,25 +50,20 @@ pub(super) fn page(
         Dialog::RemoveEnvironment => removal(
             "Its rules, secrets and variables go too. Jobs that name it, also those that wait now, then run from any ref without approval.",
         ),
-        Dialog::RemoveCaches => ("Remove caches?".to_owned(), caches(&fields)),
+        Dialog::RemoveCaches => ("Remove caches?".to_owned(), caches(fields)),
     };
     let saves = matches!(dialog, Dialog::Secret | Dialog::Variable | Dialog::Environment);
     let body = html! {
-        form.card.dialog method="post" {
-            h1 { (title) } p.muted { "In " (settings.title()) }
-            @if let Some((_, problem)) = refused { p.notice.failed role="alert" { (problem.detail) } }
-            (body) (visit.hidden_fields())
-            input type="hidden" name="version" value=(settings.version(dialog, name));
-            div.actions {
-                @if saves { button.primary { "Save" } } @else { button.danger { "Remove" } }
-                a.button href=(settings.url_of(settings.environment_name())) { "Back" }
-            }
-        }
+        p.muted { "In " (settings.title()) }
+        (body)
+        input type="hidden" name="version" value=(settings.version(dialog, name));
     };
-    Ok(Page::new(Section::Repos, title, body))
+    let submit = if saves { Submit::Primary("Save") } else { Submit::Danger("Remove") };
+    let back = &settings.url_of(settings.environment_name());
+    Ok(FormPage { section: Some(Section::Repos), title, body, submit, back }.render(visit, fields))
 }
 
-fn secret(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup, Problem> {
+fn secret(settings: &Settings, name: &str, fields: Fields<'_>) -> Result<Markup, Problem> {
     if !name.is_empty() && !settings.has_secret(name) {
         return Err(Problem::not_found("secret", &name));
     }
@@ -118,29 +86,34 @@ fn secret(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup
     })
 }
 
-fn variable(settings: &Settings, name: &str, fields: &Fields<'_>) -> Result<Markup, Problem> {
+fn variable(settings: &Settings, name: &str, fields: Fields<'_>) -> Result<Markup, Problem> {
     let stored = match name {
         "" => "",
         name => &settings.variable(name).ok_or_else(|| Problem::not_found("variable", &name))?.value,
     };
     Ok(html! {
         (fields.name(name.is_empty(), "Letters, digits and _, such as REGION."))
-        (value_field("Everyone who can read the repository sees it.", fields.value("value", stored)))
+        (value_field("Everyone with a role in the repository sees it.", fields.value("value", stored)))
     })
 }
 
-fn environment(stored: Option<&EnvironmentView>, fields: &Fields<'_>) -> Markup {
+fn environment(stored: Option<&EnvironmentView>, fields: Fields<'_>) -> Markup {
     let refs = stored.map(|known| known.refs.join(", ")).unwrap_or_default();
+    let reviewers = stored.map(|known| known.reviewers.join(", ")).unwrap_or_default();
+    let reviewers_hint = format!(
+        "{PRINCIPAL_HINT} Separate them with commas. A list turns approval on; without one, every developer can approve."
+    );
     html! {
         (fields.name(stored.is_none(), "As in the key environment of a job, such as production."))
         (fields.checkbox("approval", "Its jobs wait for approval", stored.is_some_and(|known| known.approval)))
-        (fields.checkbox("prevent_self_review", "The token that started a run cannot approve it", stored.is_some_and(|known| known.prevent_self_review)))
+        (fields.text("reviewers", "Reviewers", &reviewers_hint, &reviewers))
+        (fields.checkbox("prevent_self_review", "Whoever pushed, dispatched or reran a run cannot approve it", stored.is_some_and(|known| known.prevent_self_review)))
         (fields.text("refs", "Only for these refs", REFS_HINT, &refs))
         (fields.text("wait", "Wait before its jobs start", "Such as 90s or 1h30m. Empty for no wait.", &wait_text(stored.map_or(0, |known| known.wait_seconds))))
     }
 }
 
-fn caches(fields: &Fields<'_>) -> Markup {
+fn caches(fields: Fields<'_>) -> Markup {
     html! {
         (fields.text("prefix", "Keys that begin with", "Empty for all keys.", ""))
         (fields.text("ref", "Branch or full ref", "Such as main or refs/tags/v1. Empty for all.", ""))

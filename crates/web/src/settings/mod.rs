@@ -1,17 +1,20 @@
-//! The pages on which an admin token manages a repository's secrets, variables, environments and caches.
+//! The pages on which maintainers manage the settings of a repository, of its environments, or of a name prefix.
 
 mod dialogs;
+mod notifications;
 mod overview;
+mod repository;
 mod save;
 
-use api::dto::{EnvironmentView, SecretNames, VariableView};
-use api::operations::environments::ListEnvironments;
+use api::dto::{EnvironmentView, RepoView, SecretNames, VariableView};
 use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
 use api::{Answer, Code, Problem, auth};
-use domain::{RepoName, Right};
+use domain::{RepoId, RepoName, Right, Subject};
 use serde_json::json;
 
+use crate::forms::Fields;
+use crate::html::Page;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, form_value, non_empty, parse, url};
 
@@ -37,36 +40,66 @@ const DIALOGS: [(Dialog, &str); 7] = [
     (Dialog::RemoveCaches, "remove-caches"),
 ];
 
-/// The current settings of a repository, or of one of its environments.
+/// The current settings of a repository, of one of its environments, or of a name prefix.
 struct Settings {
-    repo: String,
-    environments: Vec<EnvironmentView>,
+    /// The repository's name, or the prefix followed by `*`.
+    owner: String,
+    /// None for a prefix.
+    repo: Option<Repository>,
     /// The environment that the query selects. `secrets` and `variables` are then its own.
     environment: Option<EnvironmentView>,
     secrets: SecretNames,
     variables: Vec<VariableView>,
 }
 
+struct Repository {
+    id: RepoId,
+    name: RepoName,
+    view: RepoView,
+}
+
+impl Repository {
+    fn read(visit: &Visit, name: &str) -> Result<Self, Problem> {
+        let (name, queries) = (parse("repository", name)?, visit.queries());
+        let id = queries.resolve_repo(&name)?;
+        visit.require(Right::Admin, Subject::Repo(id))?;
+        Ok(Self { id, view: queries.repo_view(&name)?, name })
+    }
+
+    fn settings_url(&self) -> String {
+        format!("/settings/{}", self.name)
+    }
+
+    /// `name` is empty unless the form is about a notification rule that exists.
+    fn form_url(&self, form: &str, name: &str) -> String {
+        url(&self.settings_url(), [("form", form), ("name", name)])
+    }
+}
+
 impl Settings {
-    async fn read(visit: &Visit, repo: &str) -> Result<Self, Problem> {
-        if !visit.has_right(Right::Admin) {
-            return Err(Problem::new(Code::Forbidden, "sign in with an admin token to change settings"));
-        }
-        let repo = parse::<RepoName>("repository", repo)?.to_string();
+    async fn read(visit: &Visit, owner: &str) -> Result<Self, Problem> {
         // A form that starts from old settings would undo the changes since then.
         visit.api.store.linearizable().await?;
-        let environments = visit.get(ListEnvironments { repo: repo.clone() }).await?.items;
-        let selected = non_empty(exact_query(visit, "environment"));
-        let secrets = visit.get(ListSecrets { repo: repo.clone(), environment: selected.clone() }).await?;
+        // For a prefix, listing its secrets checks its spelling and the right.
+        let repo = if owner.ends_with('*') { None } else { Some(Repository::read(visit, owner)?) };
+        let (owner, selected) = (owner.to_owned(), non_empty(exact_query(visit, "environment")));
+        let secrets = visit.get(ListSecrets { repo: owner.clone(), environment: selected.clone() }).await?;
         let variables =
-            visit.get(ListVariables { repo: repo.clone(), environment: selected.clone() }).await?.items;
+            visit.get(ListVariables { repo: owner.clone(), environment: selected.clone() }).await?.items;
+        let queries = visit.queries();
         let find = |name| {
-            find_environment(&environments, name)
-                .cloned()
+            let found = repo.as_ref().and_then(|repo| queries.environment(repo.id, name));
+            found
+                .map(|one| queries.environment_view(one))
                 .ok_or_else(|| Problem::not_found("environment", &name))
         };
         let environment = selected.as_deref().map(find).transpose()?;
-        Ok(Self { repo, environments, environment, secrets, variables })
+        Ok(Self { owner, repo, environment, secrets, variables })
+    }
+
+    /// Fails for a prefix, which has only secrets and variables.
+    fn repository(&self) -> Result<&Repository, Problem> {
+        self.repo.as_ref().ok_or_else(no_page)
     }
 
     fn environment_name(&self) -> Option<&str> {
@@ -95,14 +128,14 @@ impl Settings {
 
     fn title(&self) -> String {
         match self.environment_name() {
-            Some(name) => format!("environment {name} of {}", self.repo),
-            None => self.repo.clone(),
+            Some(name) => format!("environment {name} of {}", self.owner),
+            None => self.owner.clone(),
         }
     }
 
     /// Returns the URL of the repository's settings, or those of one of its environments.
     fn url_of(&self, environment: Option<&str>) -> String {
-        url(&format!("/settings/{}", self.repo), [("environment", environment.unwrap_or_default())])
+        url(&format!("/settings/{}", self.owner), [("environment", environment.unwrap_or_default())])
     }
 
     /// `name` is empty for a dialog that adds something.
@@ -110,13 +143,8 @@ impl Settings {
         let form = DIALOGS.iter().find(|(known, _)| *known == dialog).map_or("", |(_, form)| form);
         let query =
             [("environment", self.environment_name().unwrap_or_default()), ("form", form), ("name", name)];
-        url(&format!("/settings/{}", self.repo), query)
+        url(&format!("/settings/{}", self.owner), query)
     }
-}
-
-/// Ignores case, as the state machine does.
-fn find_environment<'a>(all: &'a [EnvironmentView], name: &str) -> Option<&'a EnvironmentView> {
-    all.iter().find(|known| known.name.to_lowercase() == name.to_lowercase())
 }
 
 /// Does not trim, because spaces can be part of an environment's name.
@@ -124,34 +152,56 @@ fn exact_query<'a>(visit: &'a Visit, name: &str) -> &'a str {
     form_value(&visit.request.query, name)
 }
 
-fn selected_dialog(visit: &Visit) -> Result<Dialog, Problem> {
-    let found = DIALOGS.iter().find(|(_, form)| *form == visit.query("form"));
-    found.map(|(dialog, _)| *dialog).ok_or_else(no_page)
+fn selected_dialog(visit: &Visit, settings: &Settings) -> Result<Dialog, Problem> {
+    let (dialog, _) =
+        DIALOGS.into_iter().find(|(_, form)| *form == visit.query("form")).ok_or_else(no_page)?;
+    if matches!(dialog, Dialog::Environment | Dialog::RemoveEnvironment | Dialog::RemoveCaches) {
+        settings.repository()?;
+    }
+    Ok(dialog)
 }
 
-pub(super) async fn show(visit: &Visit, repo: &str) -> Answer {
-    let settings = Settings::read(visit, repo).await?;
-    let page = match visit.query("form") {
-        "" => overview::page(&settings),
-        _ => dialogs::page(visit, &settings, selected_dialog(visit)?, None)?,
-    };
-    Ok(visit.show(&page))
+pub(super) async fn page(visit: &Visit, owner: &str) -> Result<Page, Problem> {
+    let settings = Settings::read(visit, owner).await?;
+    match visit.query("form") {
+        "" => overview::page(visit, &settings).await,
+        notifications::EDIT => notifications::dialog(visit, settings.repository()?, Fields::STORED).await,
+        notifications::REMOVE => Ok(notifications::remove_dialog(visit, settings.repository()?)),
+        repository::VISIBILITY => Ok(repository::visibility_dialog(visit, settings.repository()?)),
+        repository::DISABLE => repository::disable_dialog(visit, settings.repository()?),
+        _ => dialogs::page(visit, &settings, selected_dialog(visit, &settings)?, Fields::STORED),
+    }
+}
+
+pub(super) async fn submit(visit: &Visit, owner: &str, form: &Form) -> Answer {
+    let settings = Settings::read(visit, owner).await?;
+    let repo = settings.repository();
+    match visit.query("form") {
+        notifications::EDIT => notifications::save(visit, repo?, form).await,
+        notifications::REMOVE => notifications::remove(visit, repo?, form).await,
+        notifications::TEST => notifications::test(visit, repo?, form).await,
+        repository::VISIBILITY => repository::set_visibility(visit, repo?, form).await,
+        repository::DISABLE => repository::disable(visit, repo?, form).await,
+        repository::CHECK_CREDENTIALS => repository::check_credentials(visit, repo?, form).await,
+        repository::REPAIR_WEBHOOK => repository::repair_webhook(visit, repo?, form).await,
+        _ => submit_dialog(visit, &settings, form).await,
+    }
 }
 
 /// Applies a posted dialog. If its input is invalid, shows the dialog again with what was typed.
-pub(super) async fn submit(visit: &Visit, repo: &str, form: &Form) -> Answer {
-    let (settings, dialog) = (Settings::read(visit, repo).await?, selected_dialog(visit)?);
+async fn submit_dialog(visit: &Visit, settings: &Settings, form: &Form) -> Answer {
+    let dialog = selected_dialog(visit, settings)?;
     if form.get("version") != settings.version(dialog, exact_query(visit, "name")) {
         return Err(Problem::new(
             Code::Conflict,
             "this setting has changed since the form was opened; open it again",
         ));
     }
-    match save::apply(visit, &settings, dialog, form).await {
+    match save::apply(visit, settings, dialog, form).await {
         Ok(next_page) => Ok(reply::redirect(&next_page)),
         Err(problem) if problem.code == Code::Invalid => {
-            let page = dialogs::page(visit, &settings, dialog, Some((form, &problem)))?;
-            Ok(reply::with_status(visit.show(&page), problem.code.status()))
+            let page = dialogs::page(visit, settings, dialog, Fields::refused(form, &problem))?;
+            Ok(visit.show_refusal(&page, &problem))
         }
         Err(problem) => Err(problem),
     }

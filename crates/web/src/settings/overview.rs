@@ -1,38 +1,53 @@
-//! Lists the settings of a repository or an environment, with links to the dialogs that change them.
+//! Lists the settings of a repository, an environment or a name prefix, with links to the dialogs that change them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::Problem;
 use api::dto::{EnvironmentView, SecretLimitsView};
+use api::query::Queries;
 use common::duration;
 use common::text::shorten;
+use domain::Right;
 use maud::{Markup, html};
 
-use super::{Dialog, Settings};
-use crate::html::widgets::{card, empty};
+use super::{Dialog, Repository, Settings, notifications, repository};
+use crate::html::widgets::{card, list_card};
 use crate::html::{Page, Section};
+use crate::visit::Visit;
 
-pub(super) fn page(settings: &Settings) -> Page {
-    let title = format!("Settings of {}", settings.title());
+pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Problem> {
+    let (title, queries) = (format!("Settings of {}", settings.title()), visit.queries());
+    let whole_repo = settings.repo.as_ref().filter(|_| settings.environment.is_none());
     let body = html! {
         div.heading {
             h1 { (title) }
             div.actions {
                 @if settings.environment.is_some() { a.button href=(settings.url_of(None)) { "All settings" } }
-                a.button href={ "/repos/" (settings.repo) } { "Repository" }
+                @if settings.repo.is_some() { a.button href={ "/repos/" (settings.owner) } { "Repository" } }
             }
+        }
+        @if settings.repo.is_none() {
+            p { "Every repository whose name matches " code { (settings.owner) } " gets these, unless it has its own of the same name." }
         }
         @if let Some(environment) = &settings.environment {
             (card("Rules", html! {
                 ul.rows { (row(settings, &environment.name, &describe_rules(environment), [Dialog::Environment, Dialog::RemoveEnvironment])) }
             }))
         }
-        (secrets(settings)) (variables(settings))
-        @if settings.environment.is_none() {
-            (environments(settings))
-            (card("Caches", html! {
-                p.padded { a.button href=(settings.dialog_url(Dialog::RemoveCaches, "")) { "Remove caches" } }
-            }))
+        (secrets(settings)) (variables(&queries, settings, whole_repo))
+        @if let Some(repo) = whole_repo {
+            (prefixes(&queries, settings, repo))
+            (environments(&queries, settings, repo))
+            (notifications::list(visit, repo).await?)
+            (card("Caches", html! { p.padded { (dialog_button(settings, Dialog::RemoveCaches, "Remove caches")) } }))
+            (repository::cards(visit, repo))
         }
     };
-    Page::new(Section::Repos, title, body)
+    Ok(Page::new(Section::Repos, title, body))
+}
+
+fn dialog_button(settings: &Settings, dialog: Dialog, label: &str) -> Markup {
+    html! { a.button href=(settings.dialog_url(dialog, "")) { (label) } }
 }
 
 fn secrets(settings: &Settings) -> Markup {
@@ -40,34 +55,63 @@ fn secrets(settings: &Settings) -> Markup {
         @for name in &settings.secrets.names {
             (row(settings, name, &describe_limits(settings.secrets.limits.get(name)), [Dialog::Secret, Dialog::RemoveSecret]))
         }
+        @for (name, prefix) in &settings.secrets.inherited { (inherited_row(name, "", prefix, settings.has_secret(name))) }
     };
-    list("Secrets", rows, &settings.dialog_url(Dialog::Secret, ""), "Add secret")
+    list_card("Secrets", "None.", rows, dialog_button(settings, Dialog::Secret, "Add secret"))
 }
 
-fn variables(settings: &Settings) -> Markup {
+fn variables(queries: &Queries, settings: &Settings, repo: Option<&Repository>) -> Markup {
+    // Longer prefixes come later, and override shorter ones.
+    let inherited = repo.into_iter().flat_map(|repo| queries.inherited_variables(&repo.name));
+    let inherited: BTreeMap<_, _> = inherited.map(|(one, prefix)| (one.name, (one.value, prefix))).collect();
     let rows = html! {
         @for one in &settings.variables {
             (row(settings, &one.name, &shorten(&one.value, 200), [Dialog::Variable, Dialog::RemoveVariable]))
         }
-    };
-    list("Variables", rows, &settings.dialog_url(Dialog::Variable, ""), "Add variable")
-}
-
-fn environments(settings: &Settings) -> Markup {
-    let rows = html! {
-        @for one in &settings.environments {
-            li.row { div.grow { a.name href=(settings.url_of(Some(&one.name))) { (one.name) } div.muted { (describe_rules(one)) } } }
+        @for (name, (value, prefix)) in &inherited {
+            (inherited_row(name, &shorten(value, 200), prefix, settings.variable(name).is_some()))
         }
     };
-    list("Environments", rows, &settings.dialog_url(Dialog::Environment, ""), "Add environment")
+    list_card("Variables", "None.", rows, dialog_button(settings, Dialog::Variable, "Add variable"))
 }
 
-fn list(title: &str, rows: Markup, add_url: &str, add_label: &str) -> Markup {
-    let body = html! {
-        @if rows.0.is_empty() { (empty("None.")) } @else { ul.rows { (rows) } }
-        p.more { a.button href=(add_url) { (add_label) } }
+fn inherited_row(name: &str, detail: &str, prefix: &str, is_overridden: bool) -> Markup {
+    html! {
+        li.row {
+            div.grow { strong { (name) } div.muted { (detail) } }
+            div.end { "from " span.tag { (prefix) } @if is_overridden { br; "overridden here" } }
+        }
+    }
+}
+
+/// Links to the prefixes of the repository's name that the caller may manage: the shortest one, those that end with
+/// a slash, and those that have settings.
+fn prefixes(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup {
+    let (name, variables) = (repo.name.as_str(), queries.inherited_variables(&repo.name));
+    let used = variables.iter().map(|(_, prefix)| prefix).chain(settings.secrets.inherited.values());
+    let used: BTreeSet<_> = used.map(|prefix| prefix.trim_end_matches('*')).collect();
+    let all = (0..=name.len()).filter_map(|end| name.get(..end));
+    let allowed = all.filter(|prefix| queries.has_right_for_prefix(Right::Admin, prefix));
+    let shown =
+        allowed.enumerate().filter(|(at, prefix)| *at == 0 || prefix.ends_with('/') || used.contains(prefix));
+    let links =
+        html! { @for (_, prefix) in shown { a.button href={ "/settings/" (prefix) "*" } { (prefix) "*" } } };
+    html! {
+        @if !links.0.is_empty() {
+            (card("Shared secrets and variables", html! {
+                div.padded.actions { span { "For all repositories whose names match:" } (links) }
+            }))
+        }
+    }
+}
+
+fn environments(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup {
+    let rows = html! {
+        @for one in queries.environments(repo.id).map(|one| queries.environment_view(one)) {
+            li.row { div.grow { a.name href=(settings.url_of(Some(&one.name))) { (one.name) } div.muted { (describe_rules(&one)) } } }
+        }
     };
-    card(title, body)
+    list_card("Environments", "None.", rows, dialog_button(settings, Dialog::Environment, "Add environment"))
 }
 
 fn row(settings: &Settings, name: &str, detail: &str, [change, remove]: [Dialog; 2]) -> Markup {
@@ -96,6 +140,9 @@ fn describe_rules(environment: &EnvironmentView) -> String {
     let mut rules = Vec::new();
     if environment.approval {
         rules.push(format!("Approval {}", environment.describe_approval()));
+    }
+    if !environment.reviewers.is_empty() {
+        rules.push(format!("Reviewers {}", environment.reviewers.join(", ")));
     }
     if !environment.refs.is_empty() {
         rules.push(format!("Only for {}", environment.refs.join(", ")));

@@ -8,7 +8,8 @@ use api::operations::secrets::{PutSecret, RemoveSecret};
 use api::operations::variables::{PutVariable, RemoveVariable};
 use common::duration;
 
-use super::{Dialog, Settings, exact_query, find_environment};
+use super::{Dialog, Settings, exact_query};
+use crate::forms::new_name;
 use crate::visit::{Form, Visit, non_empty};
 
 /// Returns the URL of the page to show next.
@@ -18,7 +19,7 @@ pub(super) async fn apply(
     dialog: Dialog,
     form: &Form,
 ) -> Result<String, Problem> {
-    let (repo, environment) = (settings.repo.clone(), settings.environment_name().map(str::to_owned));
+    let (repo, environment) = (settings.owner.clone(), settings.environment_name().map(str::to_owned));
     let name = exact_query(visit, "name").to_owned();
     match dialog {
         Dialog::Secret => {
@@ -33,7 +34,8 @@ pub(super) async fn apply(
             visit.post(PutVariable { repo, variable, environment }, form, &body).await?;
         }
         Dialog::Environment => {
-            let exists = |name: &str| find_environment(&settings.environments, name).is_some();
+            let id = settings.repository()?.id;
+            let exists = |name: &str| visit.queries().environment(id, name).is_some();
             let environment = environment.map_or_else(|| new_name(form.get("name"), exists), Ok)?;
             let stored = visit
                 .post(PutEnvironment { repo, environment }, form, &environment_change(settings, form)?)
@@ -51,13 +53,13 @@ pub(super) async fn apply(
             return Ok(settings.url_of(None));
         }
         Dialog::RemoveCaches => {
-            let [key, git_ref] = ["prefix", "ref"].map(|field| non_empty(form.get(field).trim()));
+            let [key, git_ref] = ["prefix", "ref"].map(|field| form.optional(field));
             let scope = git_ref
                 .map(|name| if name.starts_with("refs/") { name } else { format!("refs/heads/{name}") });
             if visit.post(RemoveCaches { repo, key, scope }, form, &()).await?.removed == 0 {
                 return Err(Problem::invalid("prefix", "no cache matches"));
             }
-            return Ok(format!("/repos/{}", settings.repo));
+            return Ok(format!("/repos/{}", settings.owner));
         }
     }
     Ok(settings.url_of(settings.environment_name()))
@@ -68,24 +70,9 @@ fn name_or_new(name: String, form: &Form, exists: impl Fn(&str) -> bool) -> Resu
     if name.is_empty() { new_name(&form.get("name").to_ascii_uppercase(), exists) } else { Ok(name) }
 }
 
-/// Refuses a name that exists. The form's empty fields would otherwise lift that setting's limits or rules.
-fn new_name(typed: &str, exists: impl Fn(&str) -> bool) -> Result<String, Problem> {
-    match typed.trim() {
-        "" => Err(Problem::invalid("name", "must not be empty")),
-        name if exists(name) => {
-            Err(Problem::invalid("name", format!("{name} exists; go back and change it there")))
-        }
-        name => Ok(name.to_owned()),
-    }
-}
-
 /// Browsers send every line break as CR LF, which would break keys and scripts.
 fn typed_value(form: &Form) -> String {
     form.get("value").replace("\r\n", "\n")
-}
-
-fn typed_list(form: &Form, field: &str) -> Vec<String> {
-    form.get(field).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
 /// Returns `None` if nothing changes.
@@ -94,13 +81,13 @@ fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<
     if value.is_none() && !(settings.has_secret(name) && form.get("needs_value").is_empty()) {
         return Err(Problem::invalid("value", "must not be empty"));
     }
-    let [refs, events, workflows] = ["refs", "events", "workflows"].map(|field| typed_list(form, field));
+    let [refs, events, workflows] = ["refs", "events", "workflows"].map(|field| form.list(field));
     let stored = settings.secrets.limits.get(name).cloned().unwrap_or_default();
     let limits = Some(SecretLimitsView { refs, events, workflows }).filter(|typed| *typed != stored);
     Ok((value.is_some() || limits.is_some()).then_some(dto::PutSecret { value, limits }))
 }
 
-/// Sends refs and wait only if they were edited, because a cluster with older nodes refuses them.
+/// Sends refs, wait and reviewers only if they were edited, because a cluster with older nodes refuses them.
 fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnvironment, Problem> {
     let stored = settings.environment.as_ref();
     let wait_seconds = match form.get("wait").trim() {
@@ -108,10 +95,13 @@ fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnviro
         text => duration::parse_seconds(text).map_err(|error| Problem::invalid("wait", error))?,
     };
     let stored_refs = stored.map(|known| known.refs.as_slice()).unwrap_or_default();
+    let stored_reviewers = stored.map(|known| known.reviewers.as_slice()).unwrap_or_default();
+    let reviewers = form.list("reviewers");
     Ok(dto::PutEnvironment {
-        approval: Some(!form.get("approval").is_empty()),
-        prevent_self_review: Some(!form.get("prevent_self_review").is_empty()),
-        refs: Some(typed_list(form, "refs")).filter(|typed| typed != stored_refs),
+        approval: Some(form.is_checked("approval") || !reviewers.is_empty()),
+        reviewers: Some(reviewers).filter(|typed| typed != stored_reviewers),
+        prevent_self_review: Some(form.is_checked("prevent_self_review")),
+        refs: Some(form.list("refs")).filter(|typed| typed != stored_refs),
         wait_seconds: Some(wait_seconds)
             .filter(|typed| *typed != stored.map_or(0, |known| known.wait_seconds)),
     })

@@ -1,0 +1,192 @@
+//! The forms that add and change a connection. They ask only for what its kind needs.
+
+use api::dto::{self, ConnectionKindName as Kind, ConnectionView, PutConnectionReply};
+use api::operations::connections::PutConnection;
+use api::{Answer, Problem};
+use maud::{Markup, html};
+
+use super::{CONNECTIONS, connections, github_app};
+use crate::forms::{Fields, FormPage, Submit, caption, new_name, warn_or_redirect};
+use crate::html::{Page, Section};
+use crate::visit::{Form, Visit};
+
+/// Each kind with its name in URLs.
+pub(super) const KINDS: [(Kind, &str); 5] = [
+    (Kind::Github, "github"),
+    (Kind::Gitea, "gitea"),
+    (Kind::Forgejo, "forgejo"),
+    (Kind::Gitlab, "gitlab"),
+    (Kind::Oidc, "oidc"),
+];
+const KEEP_HINT: &str = "Leave it empty to keep the stored one.";
+
+fn selected_kind(visit: &Visit) -> Result<Kind, Problem> {
+    let found = KINDS.into_iter().find(|(_, name)| *name == visit.query("kind"));
+    found
+        .map(|(kind, _)| kind)
+        .ok_or_else(|| Problem::invalid("kind", "expected github, gitea, forgejo, gitlab or oidc"))
+}
+
+pub(crate) fn new_dialog(visit: &Visit) -> Result<Page, Problem> {
+    if visit.query("kind").is_empty() {
+        let body = html! { div.card.dialog { h1 { "Add a connection" } (connections::kind_buttons()) } };
+        return Ok(Page::new(Section::Admin, "Add a connection", body));
+    }
+    Ok(new_form(visit, selected_kind(visit)?, Fields::STORED))
+}
+
+/// The query can fill in the fields that are not secret, so that the command line can link to this form.
+fn new_form(visit: &Visit, kind: Kind, fields: Fields<'_>) -> Page {
+    let text = |name, label, hint| fields.text(name, label, hint, visit.query(name));
+    let name = Some(visit.query("name")).filter(|name| !name.is_empty()).unwrap_or(visit.query("kind"));
+    let callback = visit.api.connector.callback_url("NAME");
+    let api_url = text("api_url", "API address", "Empty for the usual one.");
+    // Credentials go to the API's address, so a link must not be able to set it unseen.
+    let shows_more = fields.is_refused() || !visit.query("api_url").is_empty();
+    let more = |body: Markup| html! { details open[shows_more] { summary.muted { "More options" } div.stack { (body) } } };
+    let members = member_fields(kind, fields, visit.query("groups"), visit.query("enable_all"));
+    let body = html! {
+        (fields.text("name", "Name", "Lower-case letters, digits and -. People see “Sign in with NAME”.", name))
+        @match kind {
+            Kind::Github => {
+                (text("url", "Address", "Empty for https://github.com."))
+                (members)
+                (text("organization", "Owner of the App", "The organisation in which it is created and installed. Empty for the first one above."))
+                (more(api_url))
+            },
+            Kind::Oidc => {
+                (text("url", "Issuer", "Such as https://id.example.com/realms/staff."))
+                p { "Register a client there with the redirect URL " code { (callback) } ", with the name above for NAME." }
+                (text("client_id", "Client id", ""))
+                (fields.secret("client_secret", "Client secret", ""))
+                (members)
+                (more(claim_fields(fields, visit.query("groups_claim"), visit.query("scopes"))))
+            },
+            Kind::Gitea | Kind::Forgejo | Kind::Gitlab => {
+                (text("url", "Address", "Such as https://git.example.com."))
+                (fields.secret("token", "Access token", token_hint(kind)))
+                (members)
+                (more(html! {
+                    (api_url)
+                    p { "Troupe creates its OAuth application with the token. To use your own, give it the redirect URL " code { (callback) } "." }
+                    (text("client_id", "Client id", ""))
+                    (fields.secret("client_secret", "Client secret", ""))
+                }))
+            },
+        }
+    };
+    let submit = Submit::Primary(if kind == Kind::Github { "Continue" } else { "Connect" });
+    let title = format!("Connect {}", kind.title());
+    FormPage { section: Some(Section::Admin), title, body, submit, back: CONNECTIONS.path }
+        .render(visit, fields)
+}
+
+fn token_hint(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Gitlab => "Of an account that maintains the projects, with the scope api.",
+        _ => {
+            "Of an account that administers the repositories. It must read organisations, and write repositories and the user."
+        }
+    }
+}
+
+fn member_fields(kind: Kind, fields: Fields<'_>, groups: &str, enable_all: &str) -> Markup {
+    let hint = match kind {
+        Kind::Oidc | Kind::Gitlab => "Members of these groups, separated by commas.",
+        _ => "Members of these organisations or teams, such as acme, partner/builders.",
+    };
+    html! {
+        (fields.text("groups", "Who may sign in", hint, groups))
+        @if kind != Kind::Oidc {
+            (fields.text("enable_all", "Enable all repositories of", "Organisations, separated by commas. Empty to enable repositories one by one.", enable_all))
+        }
+    }
+}
+
+fn claim_fields(fields: Fields<'_>, claim: &str, scopes: &str) -> Markup {
+    html! {
+        (fields.text("groups_claim", "Claim that lists the groups", "Usually groups.", claim))
+        (fields.text("scopes", "Further scopes", "Separated by commas.", scopes))
+    }
+}
+
+/// Leaves out the empty fields for credentials and addresses, so that they keep their stored or default values.
+fn typed_settings(kind: Kind, form: &Form) -> dto::PutConnection {
+    dto::PutConnection {
+        kind: Some(kind),
+        url: form.optional("url"),
+        api_url: form.optional("api_url"),
+        groups: Some(form.list("groups")),
+        enable_all: (kind != Kind::Oidc).then(|| form.list("enable_all")),
+        token: form.optional("token"),
+        client_id: form.optional("client_id"),
+        client_secret: form.optional("client_secret"),
+        private_key: form.optional("private_key").map(|key| key.replace("\r\n", "\n")),
+        webhook_secret: form.optional("webhook_secret"),
+        manifest_code: None,
+        groups_claim: form.optional("groups_claim"),
+        scopes: (kind == Kind::Oidc).then(|| form.list("scopes")),
+    }
+}
+
+pub(crate) async fn add(visit: &Visit, form: &Form) -> Answer {
+    let kind = selected_kind(visit)?;
+    let added = async {
+        let (name, settings) = (unused_name(visit, form.get("name")).await?, typed_settings(kind, form));
+        match kind {
+            Kind::Github => github_app::begin(visit, name, &settings, form.optional("organization")),
+            _ => put(visit, name, form, &settings).await,
+        }
+    };
+    added.await.or_else(|problem| {
+        Ok(visit.show_refusal(&new_form(visit, kind, Fields::refused(form, &problem)), &problem))
+    })
+}
+
+pub(super) async fn unused_name(visit: &Visit, typed: &str) -> Result<String, Problem> {
+    visit.api.store.linearizable().await?;
+    let queries = visit.queries();
+    new_name(typed, |name| queries.connection_names().any(|(known, _)| known == name))
+}
+
+async fn put(visit: &Visit, connection: String, form: &Form, settings: &dto::PutConnection) -> Answer {
+    let PutConnectionReply { name, warnings, .. } =
+        visit.post(PutConnection { connection }, form, settings).await?;
+    Ok(warn_or_redirect(visit, Section::Admin, &format!("{name} is connected"), &warnings, CONNECTIONS.path))
+}
+
+pub(crate) async fn edit_dialog(visit: &Visit, name: &str) -> Result<Page, Problem> {
+    Ok(edit_form(visit, &connections::find(visit, name).await?, Fields::STORED))
+}
+
+fn edit_form(visit: &Visit, stored: &ConnectionView, fields: Fields<'_>) -> Page {
+    let body = html! {
+        p.muted { (stored.kind.title()) " at " (stored.url) }
+        (member_fields(stored.kind, fields, &stored.groups.join(", "), &stored.enable_all.join(", ")))
+        @match stored.kind {
+            Kind::Github => {
+                @let was_typed = !fields.value("private_key", "").is_empty();
+                label.field {
+                    (caption("Private key", if was_typed { "Enter it again." } else { KEEP_HINT }))
+                    textarea name="private_key" rows="4" autocomplete="off" spellcheck="false" required[was_typed] {}
+                }
+                (fields.secret("webhook_secret", "Webhook secret", KEEP_HINT))
+            },
+            Kind::Oidc => (claim_fields(fields, &stored.groups_claim, &stored.scopes.join(", "))),
+            Kind::Gitea | Kind::Forgejo | Kind::Gitlab => (fields.secret("token", "Access token", KEEP_HINT)),
+        }
+        (fields.text("client_id", "Client id", "", &stored.client_id))
+        (fields.secret("client_secret", "Client secret", KEEP_HINT))
+    };
+    let (title, submit) = (format!("Change {}", stored.name), Submit::Primary("Save"));
+    FormPage { section: Some(Section::Admin), title, body, submit, back: CONNECTIONS.path }
+        .render(visit, fields)
+}
+
+pub(crate) async fn edit(visit: &Visit, name: &str, form: &Form) -> Answer {
+    let stored = connections::find(visit, name).await?;
+    let saved = put(visit, stored.name.clone(), form, &typed_settings(stored.kind, form)).await;
+    saved.or_else(|problem| {
+        Ok(visit.show_refusal(&edit_form(visit, &stored, Fields::refused(form, &problem)), &problem))
+    })
+}

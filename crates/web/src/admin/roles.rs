@@ -1,0 +1,104 @@
+//! Lists, gives and takes away the roles that do not come from a forge.
+
+use api::dto::{self, PutRoleReply, RoleView};
+use api::operations::people::{ListRoles, PutRole, RemoveRole};
+use api::{Answer, Problem};
+use maud::{Markup, html};
+
+use super::PEOPLE;
+use crate::forms::{Fields, FormPage, PRINCIPAL_HINT, Submit, warn_or_redirect};
+use crate::fragments::granted_repos;
+use crate::html::widgets::list_card;
+use crate::html::{Page, Section};
+use crate::reply;
+use crate::visit::{Form, Visit, url};
+
+const ROLES: [(&str, &str); 5] = [
+    ("viewer", "viewer: reads runs"),
+    ("developer", "developer: also controls runs"),
+    ("maintainer", "maintainer: also changes settings"),
+    ("operator", "operator: manages nodes and the queue"),
+    ("administrator", "administrator: does everything"),
+];
+
+pub(super) fn give_url(who: &str, role: &str) -> String {
+    url("/people/roles/give", [("who", who), ("role", role)])
+}
+
+pub(super) async fn list(visit: &Visit) -> Result<Markup, Problem> {
+    let all = visit.get(ListRoles {}).await?.items;
+    let rows = html! {
+        @for one in &all {
+            @let (who, role) = (one.who.as_str(), one.role.as_str());
+            li.row {
+                div.grow { strong { (who) } div.muted { (role) " " (granted_repos(&one.repos, one.ad_hoc)) } }
+                div.actions {
+                    @if one.ad_hoc || !one.repos.is_empty() {
+                        a.button href=(give_url(who, role)) aria-label={ "Change " (role) " of " (who) } { "Change" }
+                    }
+                    a.button href=(url("/people/roles/take", [("who", who), ("role", role)]))
+                        aria-label={ "Take away " (role) " from " (who) } { "Take away" }
+                }
+            }
+        }
+    };
+    let if_empty = "None. People have the roles that their forge gives them.";
+    Ok(list_card("Roles", if_empty, rows, html! { a.button href=(give_url("", "")) { "Give role" } }))
+}
+
+/// Returns the role that the query selects.
+async fn selected(visit: &Visit) -> Result<Option<RoleView>, Problem> {
+    let all = visit.get(ListRoles {}).await?.items;
+    Ok(all.into_iter().find(|one| one.who == visit.query("who") && one.role.as_str() == visit.query("role")))
+}
+
+pub(crate) async fn give_dialog(visit: &Visit, fields: Fields<'_>) -> Result<Page, Problem> {
+    let (repos, ad_hoc) =
+        selected(visit).await?.map(|one| (one.repos.join(", "), one.ad_hoc)).unwrap_or_default();
+    let repos_hint = "For a viewer, developer or maintainer, such as acme/web, acme/*. If they have this role \
+                      already, these replace its repositories.";
+    let body = html! {
+        (fields.text("who", "Person or group", PRINCIPAL_HINT, visit.query("who")))
+        (fields.choice("role", "Role", &ROLES, visit.query("role")))
+        (fields.text("repos", "Repositories", repos_hint, &repos))
+        (fields.checkbox("ad_hoc", "Also for ad hoc jobs", ad_hoc))
+    };
+    let (title, submit) = ("Give role".to_owned(), Submit::Primary("Give role"));
+    Ok(FormPage { section: Some(Section::Admin), title, body, submit, back: PEOPLE.path }
+        .render(visit, fields))
+}
+
+pub(crate) async fn give(visit: &Visit, form: &Form) -> Answer {
+    Ok(match put(visit, form).await {
+        Ok(PutRoleReply { who, warnings }) => {
+            warn_or_redirect(visit, Section::Admin, &format!("{who} has the role"), &warnings, PEOPLE.path)
+        }
+        Err(problem) => {
+            visit.show_refusal(&give_dialog(visit, Fields::refused(form, &problem)).await?, &problem)
+        }
+    })
+}
+
+async fn put(visit: &Visit, form: &Form) -> Result<PutRoleReply, Problem> {
+    let required = |field| form.optional(field).ok_or_else(|| Problem::invalid(field, "must not be empty"));
+    let grant = dto::PutRole { repos: form.list("repos"), ad_hoc: form.is_checked("ad_hoc") };
+    visit.post(PutRole { who: required("who")?, role: required("role")? }, form, &grant).await
+}
+
+pub(crate) async fn take_dialog(visit: &Visit) -> Result<Page, Problem> {
+    let one = selected(visit).await?.ok_or_else(|| Problem::not_found("such", &"role"))?;
+    let page = FormPage {
+        section: Some(Section::Admin),
+        title: format!("Take the role {} from {}?", one.role.as_str(), one.who),
+        body: html! { p { "This applies at once, also to their tokens. The roles that their forge gives them stay." } },
+        submit: Submit::Danger("Take away"),
+        back: PEOPLE.path,
+    };
+    Ok(page.render(visit, Fields::STORED))
+}
+
+pub(crate) async fn take(visit: &Visit, form: &Form) -> Answer {
+    let [role, who] = ["role", "who"].map(|name| visit.query(name).to_owned());
+    visit.post(RemoveRole { role, who }, form, &()).await?;
+    Ok(reply::redirect(PEOPLE.path))
+}

@@ -1,0 +1,62 @@
+//! Shows a repository's last webhook, fetch and commit status, and marks the repositories where one failed.
+
+use api::dto::{ContactView, Contacts, RepoView};
+use api::query::Queries;
+use common::text::{count, shorten};
+use maud::{Markup, html};
+
+use crate::html::Status;
+use crate::html::widgets::fact;
+use crate::visit::Visit;
+
+pub(super) fn facts(visit: &Visit, repo: &RepoView) -> Markup {
+    html! {
+        dl.facts {
+            (fact("Connection", repo.connection.as_deref().unwrap_or("None")))
+            @for (name, contact) in repo.contacts.all() { (fact(&format!("Last {name}"), describe(visit, contact))) }
+        }
+    }
+}
+
+fn describe(visit: &Visit, contact: Option<&ContactView>) -> Markup {
+    let Some(ContactView { at, error }) = contact else { return html! { "None yet" } };
+    let status = if error.is_some() { Status::Failed } else { Status::Succeeded };
+    html! { (status.icon()) " " (visit.time(*at)) @if let Some(error) = error { div.muted { (error) } } }
+}
+
+/// Renders the failures for the top of the repository's page.
+pub(super) fn notices(visit: &Visit, repo: &RepoView, is_maintainer: bool) -> Markup {
+    html! {
+        @for (name, at, error) in repo.contacts.failures() {
+            p.notice.failed {
+                span.grow { strong { "The last " (name) " failed " (visit.time(at)) ": " } (error) }
+                @if is_maintainer { a href={ "/settings/" (repo.name) "#forge" } { "Try the credentials" } }
+            }
+        }
+    }
+}
+
+pub(super) fn pills(contacts: &Contacts) -> Markup {
+    html! { @for (name, ..) in contacts.failures() { " " (Status::Failed.pill_with(&format!("{name} failed"))) } }
+}
+
+/// Renders a notice for each of the first `limit` repositories with a failure.
+pub(super) fn failing_repos(visit: &Visit, queries: &Queries, limit: usize) -> Markup {
+    let all = queries.failing_repos();
+    let shown = all.iter().filter_map(|id| Some(queries.view_of_repo(*id, queries.repo(*id)?))).take(limit);
+    html! {
+        @for repo in shown {
+            @if let Some((name, at, error)) = repo.contacts.failures().next() {
+                p.notice.failed {
+                    span {
+                        a href={ "/repos/" (repo.name) } { (repo.name) }
+                        ": the last " (name) " failed " (visit.time(at)) ": " (shorten(error, 200))
+                    }
+                }
+            }
+        }
+        @if all.len() > limit {
+            p.notice.failed { a href="/repos" { (count(all.len() - limit, "more failure")) } }
+        }
+    }
+}

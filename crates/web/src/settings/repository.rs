@@ -1,0 +1,143 @@
+//! The settings of a repository as a whole: its link to the forge, who may read it, and disabling it.
+
+use api::dto::Visibility;
+use api::operations::credential_checks::CheckCredentials;
+use api::operations::forge_repos::{DisableRepo, EnableRepo};
+use api::operations::repos::PutVisibility;
+use api::{Answer, Code, Problem};
+use maud::{Markup, html};
+
+use super::Repository;
+use crate::forms::{self, Fields, FormPage, Submit, post_button, warn_or_redirect};
+use crate::html::widgets::{card, warnings};
+use crate::html::{Page, Section};
+use crate::visit::{Form, Visit};
+use crate::{contacts, reply};
+
+// The values of the query parameter `form`.
+pub(super) const VISIBILITY: &str = "visibility";
+pub(super) const DISABLE: &str = "disable";
+pub(super) const CHECK_CREDENTIALS: &str = "check-credentials";
+pub(super) const REPAIR_WEBHOOK: &str = "repair-webhook";
+
+pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
+    let (connection, queries) = (repo.view.connection.as_deref(), visit.queries());
+    let forge = html! {
+        (contacts::facts(visit, &repo.view))
+        div.more.actions {
+            (post_button(visit, &repo.form_url(CHECK_CREDENTIALS, ""), "Try credentials"))
+            @if connection.is_some_and(|name| queries.own_forges().contains(&name)) {
+                (post_button(visit, &repo.form_url(REPAIR_WEBHOOK, ""), "Repair webhook"))
+            }
+            @if connection.is_some() { a.button href=(repo.form_url(DISABLE, "")) { "Disable" } }
+        }
+    };
+    let (state, readers, label) = match repo.view.public {
+        true => {
+            ("Public", "Anyone can read its runs, logs and artifacts, without signing in.", "Make private")
+        }
+        false => ("Private", "Only people and tokens with a role see it.", "Make public"),
+    };
+    let visibility = html! {
+        div.row {
+            div.grow { strong { (state) } div.muted { (readers) } }
+            div.actions { a.button href=(repo.form_url(VISIBILITY, "")) { (label) } }
+        }
+    };
+    html! { (card("Visibility", visibility)) div #forge { (card("Forge", forge)) } }
+}
+
+pub(super) fn visibility_dialog(visit: &Visit, repo: &Repository) -> Page {
+    let (title, body, submit) = if repo.view.public {
+        let body = html! { p { "Only people and tokens with a role can then see it." } };
+        (format!("Make {} private?", repo.name), body, Submit::Primary("Make private"))
+    } else {
+        let body = html! {
+            p { "Anyone who can reach this cluster can then read its runs, logs and artifacts without signing in, also the past ones." }
+            p { "Its settings stay hidden, but logs show whatever jobs print." }
+            input type="hidden" name="public" value="true";
+        };
+        (format!("Make {} public?", repo.name), body, Submit::Danger("Make public"))
+    };
+    FormPage { section: Some(Section::Repos), title, body, submit, back: &repo.settings_url() }
+        .render(visit, Fields::STORED)
+}
+
+pub(super) async fn set_visibility(visit: &Visit, repo: &Repository, form: &Form) -> Answer {
+    let visibility = Visibility { public: form.get("public") == "true" };
+    visit.post(PutVisibility { repo: repo.name.to_string() }, form, &visibility).await?;
+    Ok(reply::redirect(&repo.settings_url()))
+}
+
+fn connection(repo: &Repository) -> Result<String, Problem> {
+    let missing =
+        || Problem::new(Code::Conflict, format!("{} was not enabled through a connection", repo.name));
+    repo.view.connection.clone().ok_or_else(missing)
+}
+
+pub(super) fn disable_dialog(visit: &Visit, repo: &Repository) -> Result<Page, Problem> {
+    let body = html! {
+        p { "Pushes then start no runs. This deletes:" }
+        ul {
+            li { "its secrets, variables and environments" }
+            li { "its caches and notifications" }
+            li { "its webhook in " (connection(repo)?) }
+        }
+        p { "Enabling it again does not bring them back. The code in the forge stays as it is." }
+    };
+    let (title, back) = (format!("Disable {}?", repo.name), &repo.settings_url());
+    Ok(FormPage { section: Some(Section::Repos), title, body, submit: Submit::Danger("Disable"), back }
+        .render(visit, Fields::STORED))
+}
+
+pub(super) async fn disable(visit: &Visit, repo: &Repository, form: &Form) -> Answer {
+    let operation = DisableRepo { connection: connection(repo)?, repo: repo.name.to_string() };
+    let disabled = visit.post(operation, form, &()).await?;
+    Ok(warn_or_redirect(
+        visit,
+        Section::Repos,
+        &format!("{} is disabled", repo.name),
+        &disabled.warnings,
+        "/repos",
+    ))
+}
+
+pub(super) async fn check_credentials(visit: &Visit, repo: &Repository, form: &Form) -> Answer {
+    let check = visit.post(CheckCredentials { repo: repo.name.to_string() }, form, &()).await?;
+    let body = html! {
+        @match &check.fetch_error {
+            Some(error) => p.notice.failed role="alert" { "Cannot fetch the repository: " (error) },
+            None => p.notice.succeeded { "The repository can be fetched." },
+        }
+        @match &check.status_error {
+            Some(error) => p.notice.failed role="alert" { "Cannot set commit statuses: " (error) },
+            None if repo.view.statuses.is_none() => p { "This repository sends no commit statuses." },
+            None => p.notice.succeeded { "The token for commit statuses is accepted." },
+        }
+        @if check.fetch_error.is_some() || check.status_error.is_some() {
+            @match &repo.view.connection {
+                Some(name) => p { "An administrator of the cluster can replace the credentials of the connection " (name) "." },
+                None => p { "An administrator of the cluster can replace the credentials with " code { "troupe repo add" } "." },
+            }
+        }
+    };
+    Ok(forms::result(
+        visit,
+        Section::Repos,
+        &format!("Credentials of {}", repo.name),
+        body,
+        &repo.settings_url(),
+    ))
+}
+
+pub(super) async fn repair_webhook(visit: &Visit, repo: &Repository, form: &Form) -> Answer {
+    let operation = EnableRepo { connection: connection(repo)?, repo: repo.name.to_string() };
+    let enabled = visit.post(operation, form, &()).await?;
+    let body = html! {
+        @if enabled.warnings.is_empty() { p.notice.succeeded { "The webhook is set up." } }
+        (warnings(&enabled.warnings))
+    };
+    // The name changes if the repository was renamed in the forge.
+    let (title, next) = (format!("Webhook of {}", enabled.name), format!("/settings/{}", enabled.name));
+    Ok(forms::result(visit, Section::Repos, &title, body, &next))
+}
