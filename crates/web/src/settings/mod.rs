@@ -78,6 +78,7 @@ impl Repository {
 
 impl Settings {
     async fn read(visit: &Visit, owner: &str) -> Result<Self, Problem> {
+        visit.require(Right::Admin, Subject::Own)?;
         // A form that starts from old settings would undo the changes since then.
         visit.api.store.linearizable().await?;
         // For a prefix, listing its secrets checks its spelling and the right.
