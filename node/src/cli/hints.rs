@@ -8,7 +8,7 @@ use api::dto::JobView;
 use api::{Code, Problem};
 
 /// Maps the resource named in a "not found" error to the subcommand that lists such resources.
-const LIST_COMMANDS: [(&str, &str); 13] = [
+const LIST_COMMANDS: [(&str, &str); 12] = [
     ("run", "runs"),
     ("job", "run show RUN"),
     ("attempt", "run show RUN --steps"),
@@ -21,7 +21,6 @@ const LIST_COMMANDS: [(&str, &str); 13] = [
     ("environment", "environment list REPO"),
     ("notification", "notify list"),
     ("connection", "connection list"),
-    ("person", "person list"),
 ];
 
 /// Suggests `troupe why`, at most once, while a command waits for queued jobs.
