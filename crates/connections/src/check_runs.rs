@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::request::Call;
-use crate::{Error, ForgeApi};
+use crate::{FailedCall, ForgeApi};
 
 const ANNOTATIONS_PER_REQUEST: usize = 50;
 const MAX_TITLE_CHARS: usize = 255;
@@ -63,12 +63,13 @@ struct StoredOutput {
 impl ForgeApi<'_> {
     /// Updates the commit's check run with this name and external id, or creates it. Needs an installation
     /// token. Can be repeated, also after a failure halfway.
-    pub async fn put_check_run(&self, check: &CheckRun<'_>) -> Result<(), Error> {
+    pub async fn put_check_run(&self, check: &CheckRun<'_>) -> Result<(), FailedCall> {
         let purpose = format!("report a check on {}", check.repository);
         let (repo, name) = (self.repo_path(check.repository)?, shorten_unique(check.name, MAX_TITLE_CHARS));
         let (commit, encoded_name) = (encode_segment(check.commit), encode_segment(&name));
         let list = format!("{repo}/commits/{commit}/check-runs?check_name={encoded_name}&filter=all");
-        let stored: Vec<StoredCheck> = self.pages(&purpose, &list).in_field("check_runs").all().await?;
+        let stored: Vec<StoredCheck> =
+            self.pages(&purpose, &list).in_field("check_runs").all_keeping_response().await?;
         let stored = stored
             .into_iter()
             .filter(|stored| stored.external_id.as_deref().unwrap_or_default() == check.external_id)
@@ -88,7 +89,9 @@ impl ForgeApi<'_> {
         } else {
             body["name"] = name.into();
             body["head_sha"] = check.commit.into();
-            self.json::<StoredCheck>(Call::post(&purpose, &format!("{repo}/check-runs"), &body)).await?.id
+            let path = format!("{repo}/check-runs");
+            let reply = self.send_keeping_response(Call::post(&purpose, &path, &body)).await?;
+            self.parse::<StoredCheck>(&purpose, &reply)?.id
         };
         for batch in batches {
             self.update_check_run(&purpose, &repo, id, &check.body(batch)).await?;
@@ -102,9 +105,11 @@ impl ForgeApi<'_> {
         repo_path: &str,
         id: u64,
         body: &Value,
-    ) -> Result<(), Error> {
+    ) -> Result<(), FailedCall> {
         let path = format!("{repo_path}/check-runs/{id}");
-        self.send(Call { method: "PATCH", ..Call::post(purpose, &path, body) }).await.map(drop)
+        self.send_keeping_response(Call { method: "PATCH", ..Call::post(purpose, &path, body) })
+            .await
+            .map(drop)
     }
 }
 

@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use forge::Forge;
-use forge::status::{Request, RetryDecision, classify_response};
+use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
 use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
 use reqwest::Client;
 
@@ -31,6 +31,16 @@ pub struct ForgeResponse {
     pub link: Option<String>,
     /// The `X-Total-Count` header: the length of the whole list on Gitea.
     pub total: Option<usize>,
+    /// Whether the forge answered 404 because it lacks the commit.
+    pub lacks_commit: bool,
+}
+
+impl ForgeResponse {
+    /// The result of a request that was not sent or not answered.
+    #[must_use]
+    pub fn unanswered(next: RetryDecision, why: String) -> Self {
+        Self { next, why, code: 0, link: None, total: None, lacks_commit: false }
+    }
 }
 
 impl ForgeClient {
@@ -52,7 +62,7 @@ impl ForgeClient {
     }
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
-        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None, total: None }, Vec::new());
+        let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
         if let Err(refused) = check_ip_literal(&request.url).await {
             let next = RetryDecision::GiveUp { why: refused.to_string() };
             return unsent(next, String::new());
@@ -76,7 +86,9 @@ impl ForgeClient {
                 let next = classify_response(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
                 let total = forge::Headers::get(&headers, "x-total-count").and_then(|text| text.parse().ok());
-                (ForgeResponse { next, why: format!("the server answered {code}"), code, link, total }, body)
+                let (why, lacks_commit) =
+                    (format!("the server answered {code}"), is_commit_missing(code, &body));
+                (ForgeResponse { next, why, code, link, total, lacks_commit }, body)
             }
             Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }

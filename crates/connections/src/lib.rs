@@ -16,6 +16,6 @@ mod webhooks;
 
 pub use activity_feed::MissedPush;
 pub use check_runs::{AnnotationLevel, CheckAnnotation, CheckRun};
-pub use error::Error;
+pub use error::{Error, FailedCall};
 pub use forge_api::{Account, ForgeApi, ForgeRepo, default_api_url};
 pub use forge_client::{ForgeClient, ForgeResponse};

@@ -7,7 +7,7 @@ use forge::status::{Request, RetryDecision};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::{Error, ForgeApi, ForgeResponse};
+use crate::{Error, FailedCall, ForgeApi, ForgeResponse};
 
 /// Bounds every list: 20,000 entries on GitHub and GitLab, and 10,000 with Gitea's default page size.
 const MAX_PAGES: usize = 200;
@@ -84,27 +84,35 @@ impl<'a> Pages<'a> {
         Self { field: Some(field), ..self }
     }
 
-    pub(crate) async fn all<T: DeserializeOwned>(mut self) -> Result<Vec<T>, Error> {
+    pub(crate) async fn all<T: DeserializeOwned>(self) -> Result<Vec<T>, Error> {
+        self.all_keeping_response().await.map_err(|failed| failed.error)
+    }
+
+    pub(crate) async fn all_keeping_response<T: DeserializeOwned>(mut self) -> Result<Vec<T>, FailedCall> {
         let mut all = Vec::new();
-        while let Some(page) = self.next().await? {
+        while let Some(page) = self.read_page().await? {
             all.extend(page);
         }
         Ok(all)
     }
 
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<Vec<T>>, Error> {
+        self.read_page().await.map_err(|failed| failed.error)
+    }
+
+    async fn read_page<T: DeserializeOwned>(&mut self) -> Result<Option<Vec<T>>, FailedCall> {
         let Self { api, purpose, path, .. } = *self;
         let Some(position) = self.next.take() else { return Ok(None) };
         if self.pages_read == MAX_PAGES {
             return Err(Error::Invalid(format!(
                 "cannot {purpose}: the list has more than {} entries, and Troupe reads at most {MAX_PAGES} pages",
                 self.entries_read
-            )));
+            )).into());
         }
         let separator = if path.contains('?') { '&' } else { '?' };
         let size = if api.is_gitea() { "limit" } else { "per_page" };
         let path = format!("{path}{separator}{size}=100{position}");
-        let reply = api.send(Call::get(purpose, &path)).await?;
+        let reply = api.send_keeping_response(Call::get(purpose, &path)).await?;
         let mut json: Value = api.parse(purpose, &reply)?;
         if let Some(field) = self.field {
             json = json.get_mut(field).map(Value::take).unwrap_or_default();
@@ -141,11 +149,17 @@ impl<'a> ForgeApi<'a> {
 
     /// Sends a request whose answer must be a success.
     pub(crate) async fn send(&self, call: Call<'_>) -> Result<Reply, Error> {
+        self.send_keeping_response(call).await.map_err(|failed| failed.error)
+    }
+
+    pub(crate) async fn send_keeping_response(&self, call: Call<'_>) -> Result<Reply, FailedCall> {
         let purpose = call.purpose;
         let reply = self.exchange(call).await?;
         match reply.head.code {
             200..=299 => Ok(reply),
-            _ => Err(self.refusal(purpose, &reply)),
+            _ => {
+                Err(FailedCall { error: self.refusal(purpose, &reply), response: Some(Box::new(reply.head)) })
+            }
         }
     }
 
@@ -214,7 +228,7 @@ impl<'a> ForgeApi<'a> {
         kind(format!("cannot {purpose}: {forge} answered {code}{quote}; {cause}"))
     }
 
-    fn parse<T: DeserializeOwned>(&self, purpose: &str, reply: &Reply) -> Result<T, Error> {
+    pub(crate) fn parse<T: DeserializeOwned>(&self, purpose: &str, reply: &Reply) -> Result<T, Error> {
         // The parser's message is left out, because it quotes the answer, which may hold a secret.
         serde_json::from_slice(&reply.body).map_err(|error| match error.is_eof() {
             true => {

@@ -156,6 +156,12 @@ impl DeliveryHistory {
         Some((ids().min()?, ids().max()?))
     }
 
+    /// Returns whether an attempt of the event got an answer that sending it again would not change.
+    #[must_use]
+    pub fn has_arrived(&self, event: &str) -> bool {
+        self.0.get(event).is_some_and(|tries| tries.iter().any(|(_, code)| !is_transient(*code)))
+    }
+
     /// Returns the events whose delivery attempts all failed with a transient error, oldest first.
     #[must_use]
     pub fn missed(self) -> Vec<MissedEvent> {

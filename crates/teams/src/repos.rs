@@ -43,10 +43,11 @@ impl Server {
                 self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
             }
         };
+        let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         Ok(EnableRepo {
             id: RepoId::from_parts(now(), rand::random()),
             connection: Arc::clone(&self.name),
-            access: self.seal_access(scope, &self.token_for(&repo.full_name).await?)?,
+            access: self.seal_access(scope, &token)?,
             webhook_secret,
             expected_version: record.map(|record| record.version),
             facts,

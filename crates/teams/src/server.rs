@@ -17,8 +17,8 @@ use crate::{Connector, Error};
 /// GitHub's installation tokens last an hour. They are replaced after half of that.
 const INSTALLATION_TOKEN_MILLIS: u64 = 30 * 60 * 1000;
 
-/// Each token with the time of its creation, by the connection's sealed secrets and by owner.
-pub(crate) type InstallationTokens = Mutex<HashMap<(Sealed, String), (String, Timestamp)>>;
+/// Each token with the time of its creation, by the connection's sealed secrets and the owner's name and id.
+pub(crate) type InstallationTokens = Mutex<HashMap<(Sealed, String, Option<u64>), (String, Timestamp)>>;
 
 /// What a connection does not use is empty.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -103,15 +103,27 @@ impl Server {
 
     /// Returns the cluster's token for an organisation, or for a repository given by its full name.
     pub async fn token_for(&self, name: &str) -> Result<String, Error> {
+        self.token_for_owner(name, self.enabled_owner_id(name)).await
+    }
+
+    /// Returns the forge's id of an enabled repository's owner. Unlike the name, it survives a rename.
+    fn enabled_owner_id(&self, name: &str) -> Option<u64> {
+        let state = self.connector.state();
+        let (id, repo) = state.find_repo(&name.parse().ok()?)?;
+        state.repo_links.get(&id).filter(|link| link.connection == self.name).and(repo.trust.forge_owner_id)
+    }
+
+    pub(crate) async fn token_for_owner(&self, name: &str, owner_id: Option<u64>) -> Result<String, Error> {
         let Some(app) = self.github_app() else { return Ok(self.secrets.token.clone()) };
         let owner = name.split('/').next().unwrap_or(name).to_lowercase();
-        let (tokens, key) = (&self.connector.0.installation_tokens, (self.settings.secrets.clone(), owner));
+        let (tokens, key) =
+            (&self.connector.0.installation_tokens, (self.settings.secrets.clone(), owner, owner_id));
         let is_fresh = |created: Timestamp| now().millis_since(created) < INSTALLATION_TOKEN_MILLIS;
         let known = lock(tokens).get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
         if let Some((token, _)) = known {
             return Ok(token);
         }
-        let token = app.installation_token(&key.1).await?;
+        let token = app.installation_token(&key.1, owner_id).await?;
         let mut tokens = lock(tokens);
         tokens.retain(|_, (_, created)| is_fresh(*created));
         tokens.insert(key, (token.clone(), now()));
@@ -121,6 +133,6 @@ impl Server {
     /// Makes the next call ask GitHub for a new token. One that is kept may have been revoked.
     pub(crate) fn forget_installation_tokens(&self) {
         lock(&self.connector.0.installation_tokens)
-            .retain(|(secrets, _), _| *secrets != self.settings.secrets);
+            .retain(|(secrets, ..), _| *secrets != self.settings.secrets);
     }
 }

@@ -1,15 +1,16 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
 //! finds missed pushes and renews people who are away.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connections::github_app::MissedWebhooks;
 use connections::{ForgeRepo, MissedPush};
 use domain::{
     ClusterState, ConnectionKind, ContactKind, DeliveryId, EventKind, Fence, Reply, RepoId, ReportConnection,
-    Timestamp, UpdateLinkedRepo,
+    SetPublic, Timestamp, UpdateLinkedRepo,
 };
 use expansion::clock::now;
 use tokio::time::Instant;
@@ -23,6 +24,11 @@ const MAX_IDLE_RENEWALS_PER_ROUND: usize = 100;
 /// The forge gets at most one regular check of a repository in this time, to stay within its rate limit.
 const TIME_PER_REPO: Duration = Duration::from_secs(3);
 const MAX_REPOS_PER_TICK: usize = 5;
+/// A new leader checks this many repositories on GitHub at once, and spreads the rest because of the rate limit.
+const MAX_REPOS_CHECKED_AT_START: usize = 100;
+/// The longest delay before an organisation or a repository that cannot be enabled is tried again.
+const MAX_RETRY_ROUNDS: u32 = 30;
+const MAX_PROBLEMS_SHOWN: usize = 3;
 const LOOKUP_FAILED: &str = "cannot check the repository in the forge";
 
 /// All delays are fractions of the interval between two checks of a repository, which is five minutes.
@@ -45,6 +51,33 @@ impl Pace {
     }
 }
 
+/// A step that failed, and is not tried in every round.
+struct Failure {
+    why: String,
+    delay: Duration,
+    retry_at: Instant,
+}
+
+impl Failure {
+    fn new(why: String, previous: Option<&Self>, pace: Pace) -> Self {
+        let delay = previous.map_or(pace.round(), |previous| previous.delay * 2);
+        let delay = delay.min(pace.round() * MAX_RETRY_ROUNDS);
+        Self { why, delay, retry_at: Instant::now() + delay }
+    }
+
+    fn is_waiting(&self) -> bool {
+        Instant::now() < self.retry_at
+    }
+}
+
+/// What keeps an organisation's repositories from being enabled.
+#[derive(Default)]
+struct OrganizationFailures {
+    listing: Option<Failure>,
+    /// By the forge's id.
+    repos: BTreeMap<u64, Failure>,
+}
+
 struct Watcher {
     connector: Connector,
     name: Arc<str>,
@@ -55,8 +88,10 @@ struct Watcher {
     checked: HashMap<RepoId, (Timestamp, Instant)>,
     /// Repositories whose webhook is missing or did not bring a push.
     lacks_webhook: HashSet<RepoId>,
-    /// See [`connections::github_app::App::resend_missed_webhooks`].
-    resent_up_to: u64,
+    organizations: HashMap<String, OrganizationFailures>,
+    missed_webhooks: MissedWebhooks,
+    /// The problem that was last committed. The state may hold it shortened.
+    reported: Option<String>,
 }
 
 impl Connector {
@@ -72,8 +107,11 @@ impl Connector {
             next_round,
             checked,
             lacks_webhook,
-            resent_up_to: 0,
+            organizations: HashMap::new(),
+            missed_webhooks: MissedWebhooks::new(pace.round()),
+            reported: None,
         };
+        watcher.spread_first_checks();
         loop {
             watcher.tick().await;
             tokio::time::sleep(pace.tick()).await;
@@ -82,25 +120,42 @@ impl Connector {
 }
 
 impl Watcher {
+    fn spread_first_checks(&mut self) {
+        let state = self.connector.state();
+        if state.connections.get(&self.name).is_none_or(|one| one.settings.kind != ConnectionKind::GitHub) {
+            return;
+        }
+        let mut repos = Vec::from_iter(state.repos_of_connection(&self.name).map(|(_, id)| id));
+        // A random order, so that frequent changes of the leader do not always leave out the same ones.
+        repos.sort_by_cached_key(|_| rand::random::<u32>());
+        for (id, turn) in repos.into_iter().skip(MAX_REPOS_CHECKED_AT_START).zip(1..) {
+            self.checked.insert(id, (now(), Instant::now() + TIME_PER_REPO * turn));
+        }
+    }
+
     async fn tick(&mut self) {
         if self.next_round <= Instant::now() {
-            let problem = self.check_connection().await.err().map(|error| error.to_string());
-            self.next_round =
-                Instant::now() + if problem.is_some() { self.pace.grace() } else { self.pace.round() };
+            let (problem, delay) = match self.check_connection().await {
+                Ok(problems) => (summarize(&problems), self.pace.round()),
+                // Trying again costs one request, and clears the problem soon after it is fixed.
+                Err(error) => (Some(error.to_string()), self.pace.grace()),
+            };
+            self.next_round = Instant::now() + delay;
             self.report(problem).await;
             self.renew_idle_people().await;
         }
         let state = self.connector.state();
         let count = state.repos_of_connection(&self.name).count() as u32;
+        let interval = self.pace.0.max(TIME_PER_REPO * count.saturating_sub(1));
         let due = state.repos_of_connection(&self.name).filter(|(_, id)| self.is_due(&state, *id));
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
             let delay = match self.check_repo(forge_id, id).await {
-                Ok(true) => self.pace.0.max(TIME_PER_REPO * (count - 1)),
+                Ok(true) => interval,
                 Ok(false) => self.pace.grace(),
                 Err(error) => {
                     let why = format!("{LOOKUP_FAILED}: {error}");
                     self.connector.report_contact(id, ContactKind::Fetch, Some(why)).await;
-                    self.pace.0
+                    interval
                 }
             };
             self.checked.insert(id, (now(), Instant::now() + delay));
@@ -116,23 +171,29 @@ impl Watcher {
             || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
     }
 
-    async fn report(&self, problem: Option<String>) {
+    async fn report(&mut self, problem: Option<String>) {
         let known =
             self.connector.state().connections.get(&self.name).and_then(|known| known.problem.clone());
-        if known.as_ref().map(|(_, why)| &**why) == problem.as_deref() {
+        let is_shortened = known.is_some() && problem.is_some() && problem == self.reported;
+        if is_shortened || known.as_ref().map(|(_, why)| &**why) == problem.as_deref() {
             return;
         }
-        let report = ReportConnection { name: Arc::clone(&self.name), version: self.version, problem };
-        if let Err(error) = self.connector.commit(report).await {
-            tracing::debug!(%error, "cannot record the state of a connection");
+        let report = ReportConnection {
+            name: Arc::clone(&self.name),
+            version: self.version,
+            problem: problem.clone(),
+        };
+        match self.connector.commit(report).await {
+            Ok(_) => self.reported = problem,
+            Err(error) => tracing::debug!(%error, "cannot record the state of a connection"),
         }
     }
 
-    /// Goes on after the failure of one repository or organisation, and returns the first error.
-    async fn check_connection(&mut self) -> Result<(), Error> {
+    /// Fails if the connection's credentials do not work. Otherwise returns the problems of its parts.
+    async fn check_connection(&mut self) -> Result<Vec<String>, Error> {
         let server = self.connector.server(&self.name).await?;
         server.check().await?;
-        let (state, mut result) = (self.connector.state(), Ok(()));
+        let (state, mut problems) = (self.connector.state(), Vec::new());
         self.checked.retain(|id, _| state.repos.contains(id));
         let mut failed_owners = HashSet::new();
         for (_, id) in state.repos_of_connection(&self.name) {
@@ -142,26 +203,63 @@ impl Watcher {
                 && let Err(error) = server.update_access(id, record).await
             {
                 failed_owners.insert(owner);
-                result = result.and(Err(error));
+                problems.push(error.to_string());
+            }
+        }
+        if let Some(app) = server.github_app() {
+            problems.extend(self.missed_webhooks.resend(&app).await.err().map(|error| error.to_string()));
+            if self.missed_webhooks.failing() > 0 {
+                problems.push(format!(
+                    "GitHub keeps failing to deliver {} of the App's webhooks; see the recent deliveries in the App's settings",
+                    self.missed_webhooks.failing()
+                ));
             }
         }
         for organization in &server.settings.enable_all {
-            result = result.and(self.enable_organization(&server, organization).await);
+            let mut failures = self.organizations.remove(organization).unwrap_or_default();
+            self.enable_organization(&server, organization, &mut failures).await;
+            problems
+                .extend(failures.listing.iter().chain(failures.repos.values()).map(|one| one.why.clone()));
+            self.organizations.insert(organization.clone(), failures);
         }
-        if let Some(app) = server.github_app() {
-            (_, self.resent_up_to) = app.resend_missed_webhooks(self.resent_up_to).await?;
-        }
-        result
+        Ok(problems)
     }
 
-    async fn enable_organization(&mut self, server: &Server, organization: &str) -> Result<(), Error> {
-        let mut result = Ok(());
-        for repo in server.organization_repos(organization).await? {
-            if !self.connector.state().linked_repos.contains(&(Arc::clone(&self.name), repo.id)) {
-                result = result.and(self.enable(server, &repo).await);
-            }
+    async fn enable_organization(
+        &mut self,
+        server: &Server,
+        organization: &str,
+        failures: &mut OrganizationFailures,
+    ) {
+        if failures.listing.as_ref().is_some_and(Failure::is_waiting) {
+            return;
         }
-        result
+        let previous = failures.listing.take();
+        let repos = match server.organization_repos(organization).await {
+            Ok(repos) => repos,
+            Err(error) => {
+                failures.listing = Some(Failure::new(error.to_string(), previous.as_ref(), self.pace));
+                return;
+            }
+        };
+        let mut earlier = std::mem::take(&mut failures.repos);
+        for repo in repos {
+            if self.connector.state().linked_repos.contains(&(Arc::clone(&self.name), repo.id)) {
+                continue;
+            }
+            let failure = match earlier.remove(&repo.id) {
+                Some(failure) if failure.is_waiting() => failure,
+                previous => {
+                    let Err(error) = self.enable(server, &repo).await else { continue };
+                    Failure::new(
+                        format!("cannot enable {}: {error}", repo.full_name),
+                        previous.as_ref(),
+                        self.pace,
+                    )
+                }
+            };
+            failures.repos.insert(repo.id, failure);
+        }
     }
 
     async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
@@ -181,26 +279,26 @@ impl Watcher {
         let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else {
             return Ok(true);
         };
-        let token = server.token_for(record.name.as_str()).await?;
-        let repo = server.api(&token)?.repo_by_id(forge_id).await.inspect_err(|error| {
-            if matches!(error, connections::Error::Rejected(_)) {
-                server.forget_installation_tokens();
-            }
-        })?;
+        let repo = self.look_up(&server, id, record.name.as_str(), forge_id).await?;
         let facts = server.facts(&repo)?;
+        let (name, is_renamed) = (facts.name.clone(), facts.name != record.name);
         let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
         if stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public) {
             let update =
                 UpdateLinkedRepo { repo: id, facts: Some(facts), access: None, pushes_checked_until: None };
             self.connector.commit(update).await?;
         }
-        let lookup_failed = |error: &Arc<str>| error.starts_with(LOOKUP_FAILED);
-        if state
-            .contacts
-            .get(&(id, ContactKind::Fetch))
-            .and_then(|fetch| fetch.error.as_ref())
-            .is_some_and(lookup_failed)
-        {
+        let state = self.connector.state();
+        let Some((record, link)) =
+            state.repos.get(&id).zip(state.repo_links.get(&id)).filter(|(record, _)| record.name == name)
+        else {
+            // The update has recorded why the repository was unlinked or keeps its old name.
+            return Ok(true);
+        };
+        let fetch_error =
+            state.contacts.get(&(id, ContactKind::Fetch)).and_then(|fetch| fetch.error.as_ref());
+        // An error from before a rename is about the old name.
+        if fetch_error.is_some_and(|error| is_renamed || error.starts_with(LOOKUP_FAILED)) {
             self.connector.report_contact(id, ContactKind::Fetch, None).await;
         }
         if state
@@ -213,6 +311,7 @@ impl Watcher {
         let mut is_complete = true;
         // GitHub and GitLab can send missed webhooks again. Gitea and Forgejo only have a feed of pushes.
         if matches!(server.settings.kind, ConnectionKind::Gitea | ConnectionKind::Forgejo) {
+            let token = server.token_for(record.name.as_str()).await?;
             let pushes =
                 server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
             is_complete = self.accept_missed_pushes(id, pushes).await?;
@@ -222,6 +321,29 @@ impl Watcher {
             self.lacks_webhook.remove(&id);
         }
         Ok(is_complete)
+    }
+
+    /// Reads a repository from the forge. Stops publishing the runs of one that the forge no longer shows, because
+    /// it may have become private.
+    async fn look_up(
+        &self,
+        server: &Server,
+        id: RepoId,
+        name: &str,
+        forge_id: u64,
+    ) -> Result<ForgeRepo, Error> {
+        let read = async { Ok(server.api(&server.token_for(name).await?)?.repo_by_id(forge_id).await?) };
+        let result = read.await;
+        match &result {
+            Err(Error::Server(connections::Error::Rejected(_))) => server.forget_installation_tokens(),
+            Err(Error::Server(connections::Error::NotFound(_)))
+                if self.connector.state().public_repos.contains(&id) =>
+            {
+                self.connector.commit(SetPublic { repo: id, is_public: false }).await?;
+            }
+            _ => {}
+        }
+        result
     }
 
     /// Returns false if some pushes are too recent to count as missed.
@@ -239,7 +361,7 @@ impl Watcher {
                 continue;
             }
             let why = format!(
-                "none came for a push to {}; it was found in the forge's feed",
+                "no webhook arrived for a push to {}; it was found in the forge's feed and built anyway",
                 delivery.event.git_ref
             );
             self.connector
@@ -277,6 +399,16 @@ impl Watcher {
         {
             self.connector.renew_if_due(id, IDLE_RENEWAL).await;
         }
+    }
+}
+
+fn summarize(problems: &[String]) -> Option<String> {
+    let shown = problems[..problems.len().min(MAX_PROBLEMS_SHOWN)].join(". Also: ");
+    match problems.len() {
+        0 => None,
+        1..=MAX_PROBLEMS_SHOWN => Some(shown),
+        // The count comes first, because a long text is cut off.
+        count => Some(format!("{count} problems, among them: {shown}")),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Reports a run or job to GitHub as a check, which has annotations and a button to run it again.
 
-use connections::{AnnotationLevel, CheckAnnotation, CheckRun, Error, ForgeApi, ForgeClient, ForgeResponse};
+use connections::{
+    AnnotationLevel, CheckAnnotation, CheckRun, Error, FailedCall, ForgeApi, ForgeClient, ForgeResponse,
+};
 use domain::Annotation;
 use forge::status::{RetryDecision, Status};
 
@@ -23,15 +25,16 @@ pub(super) async fn send(
         annotations: &annotations,
     };
     let api = ForgeApi { client, forge: status.forge, api_url: status.api_url, token: status.token };
-    let (next, why, code) = match api.put_check_run(&check).await {
-        Ok(()) => (RetryDecision::Done, String::new(), 200),
-        Err(Error::Unavailable(why)) => (RetryDecision::Retry { after_seconds: 0 }, why, 0),
-        Err(Error::Invalid(why)) => (RetryDecision::GiveUp { why }, String::new(), 422),
-        Err(Error::Rejected(why) | Error::Forbidden(why) | Error::NotFound(why)) => {
-            (RetryDecision::GiveUp { why }, String::new(), 403)
-        }
+    let Err(FailedCall { error, response }) = api.put_check_run(&check).await else {
+        return ForgeResponse { code: 200, ..ForgeResponse::unanswered(RetryDecision::Done, String::new()) };
     };
-    ForgeResponse { next, why, code, link: None, total: None }
+    let retry = RetryDecision::Retry { after_seconds: 0 };
+    let mut response = response.map_or_else(|| ForgeResponse::unanswered(retry, String::new()), |sent| *sent);
+    match error {
+        Error::Unavailable(why) => response.why = why,
+        refusal => response.next = RetryDecision::GiveUp { why: refusal.to_string() },
+    }
+    response
 }
 
 fn convert(annotation: &Annotation) -> CheckAnnotation {

@@ -237,14 +237,15 @@ async fn send(
         target_url: &target_url,
         token: &token,
     };
-    let ForgeResponse { next, why, code, .. } = match (&message.annotations, status::request(&status)) {
-        (Some(annotations), Ok(_)) => checks::send(&client, &status, &id, annotations).await,
-        (None, Ok(request)) => client.send(message.forge, request).await,
-        (_, Err(unsendable)) => {
-            let next = RetryDecision::GiveUp { why: unsendable.to_string() };
-            ForgeResponse { next, why: String::new(), code: 0, link: None, total: None }
-        }
-    };
+    let ForgeResponse { next, why, code, lacks_commit, .. } =
+        match (&message.annotations, status::request(&status)) {
+            (Some(annotations), Ok(_)) => checks::send(&client, &status, &id, annotations).await,
+            (None, Ok(request)) => client.send(message.forge, request).await,
+            (_, Err(unsendable)) => {
+                let next = RetryDecision::GiveUp { why: unsendable.to_string() };
+                ForgeResponse::unanswered(next, String::new())
+            }
+        };
     let refusal = match next {
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
@@ -265,7 +266,7 @@ async fn send(
     };
     count_outcome(message.forge, if refusal.is_some() { "never" } else { "told" });
     // A better token can help only with these answers. Forges hide a private repository behind 404.
-    let resend = matches!(code, 401 | 403 | 404).then_some(run);
+    let resend = (matches!(code, 401 | 403 | 404) && !lacks_commit).then_some(run);
     report_refusal(&queue, ReportStatus { repo, refusal, resend }).await;
     if let Some(fence) = at
         && let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await
@@ -283,7 +284,7 @@ async fn send(
 async fn report_delay(queue: &QueueContext, repo: RepoId, why: &str) {
     let report =
         ReportContact { repo, kind: ContactKind::Status, error: Some(format!("{why}; trying again")) };
-    if report.is_news(&queue.replica.state(), expansion::clock::now())
+    if report.should_record(&queue.replica.state(), expansion::clock::now())
         && let Err(error) = queue.replica.propose(report.into()).await
     {
         tracing::debug!(%error, "failed to record why a commit status waits");

@@ -200,7 +200,7 @@ async fn complete_credentials(
                 );
                 Problem::new(
                     Code::Conflict,
-                    format!("cannot create the OAuth application: {error}; mend that, {how}"),
+                    format!("cannot create the OAuth application: {error}; fix that, {how}"),
                 )
             })?;
     }
@@ -225,8 +225,7 @@ pub fn manifest_form(
 ) -> Result<ManifestForm, Problem> {
     domain::check_connection_name(name)?;
     let (settings, base) = (merge_settings(input, None)?, api.connector.base_url());
-    let title =
-        organization.map_or_else(|| "Troupe".to_owned(), |organization| format!("Troupe {organization}"));
+    let title = github_app::app_name(organization);
     let (webhook, redirect) =
         (format!("{base}/v1/connections/{name}/webhook"), format!("{base}{redirect_path}"));
     let manifest =

@@ -1,6 +1,8 @@
 //! Receives the one webhook that a GitHub App has for all its repositories.
 
-use connections::github_app::{self, RerunRequest};
+use std::collections::HashSet;
+
+use connections::github_app::{self, RerunRequest, RerunTarget};
 use domain::{ConnectionKind, JobId, Reply, RepoId, Rerun, RerunFromForge, RerunScope, RunId};
 use expansion::clock::now;
 use forge::{Forge, Webhook};
@@ -34,9 +36,10 @@ operation! {
 async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name = request.path_values.get("connection").to_owned();
     let (body, _permit) = hooks::read_body(api, request).await?;
-    let is_app =
-        api.queries(None).connection(&name).is_some_and(|one| one.settings.kind == ConnectionKind::GitHub);
-    let secret = if is_app { Some(webhook_secret(api, &name).await?) } else { None };
+    let settings = api.queries(None).connection(&name).map(|one| one.settings.clone());
+    let app = settings.filter(|settings| settings.kind == ConnectionKind::GitHub);
+    let secret = if app.is_some() { Some(webhook_secret(api, &name).await?) } else { None };
+    let client_id = app.map(|app| app.client_id.clone()).unwrap_or_default();
     let inspect = |webhook: &Webhook| {
         (
             github_app::repository_id(&webhook.json),
@@ -51,7 +54,7 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
         // The repository may have been enabled through another node a moment ago.
         api.store.linearizable().await?;
     }
-    let reason = match (find(), rerun) {
+    let reason = match (find(), rerun.filter(|rerun| rerun.is_for_app(&client_id))) {
         (Some(repo), None) => return hooks::accept_all(api, forge, repo, reported).await,
         (Some(repo), Some(rerun)) => run_again(api, repo, rerun, received.key).await?,
         (None, _) => "the event is about no repository that is enabled".to_owned(),
@@ -68,18 +71,59 @@ async fn webhook_secret(api: &Api, connection: &str) -> Result<String, Problem> 
     Ok(server.secrets.webhook_secret)
 }
 
-/// Reruns the run or job that a check stands for. Returns what happened, for GitHub's list of deliveries.
+/// Reruns the runs or the job that the checks stand for. Returns what happened, for GitHub's list of deliveries.
 async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) -> Result<String, Problem> {
-    let job = request.external_id.parse::<JobId>().ok();
-    let run = job.map(|job| job.run).or_else(|| request.external_id.parse().ok());
-    let Some(of) = run.filter(|run| api.queries(None).run_repo(*run) == Some(repo)) else {
-        return Ok("the check's run is no longer kept".to_owned());
+    let RerunRequest { target, sender } = request;
+    let command = |of, key, scope| {
+        let id = RunId::from_parts(now(), rand::random());
+        RerunFromForge { rerun: Rerun { id, of, sender: sender.clone(), key }, scope }
     };
+    let commands = match target {
+        RerunTarget::Check { external_id } => {
+            let job = external_id.parse::<JobId>().ok();
+            let run = job.map(|job| job.run).or_else(|| external_id.parse().ok());
+            let Some(of) = run.filter(|run| api.queries(None).run_repo(*run) == Some(repo)) else {
+                return Ok("the check's run is no longer kept".to_owned());
+            };
+            vec![command(of, key, job.map(|job| RerunScope::Job(job.index)))]
+        }
+        RerunTarget::AllChecks { commit, .. } => {
+            let key_for = |run| if key.is_empty() { String::new() } else { format!("{key} {run}") };
+            runs_to_repeat(api, repo, &commit)
+                .into_iter()
+                .map(|run| command(run, key_for(run), None))
+                .collect()
+        }
+    };
+    if commands.is_empty() {
+        return Ok("the commit has no finished run that can be run again".to_owned());
+    }
     api.admit_new_jobs()?;
-    let rerun = Rerun { id: RunId::from_parts(now(), rand::random()), of, sender: request.sender, key };
-    let command = RerunFromForge { rerun, scope: job.map(|job| RerunScope::Job(job.index)) };
+    let (mut started, mut first_problem) = (Vec::new(), None);
+    // One refused run must not keep the others from starting.
+    for command in commands {
+        match start_rerun(api, command).await {
+            Ok(id) => started.push(id.to_string()),
+            Err(problem) => first_problem = first_problem.or(Some(problem)),
+        }
+    }
+    let noun = if started.len() == 1 { "run" } else { "runs" };
+    first_problem.map_or_else(|| Ok(format!("it started the {noun} {}", started.join(", "))), Err)
+}
+
+async fn start_rerun(api: &Api, command: RerunFromForge) -> Result<RunId, Problem> {
     match api.store.propose(command.into()).await?.reply {
-        Reply::Run { id, .. } => Ok(format!("it started the run {id}")),
+        Reply::Run { id, .. } => Ok(id),
         other => Err(Problem::unexpected_reply(other)),
     }
+}
+
+/// Returns the commit's latest run of each workflow and event, unless it is unfinished or has no jobs.
+/// Cost: O(runs).
+fn runs_to_repeat(api: &Api, repo: RepoId, commit: &str) -> Vec<RunId> {
+    let (queries, mut seen) = (api.queries(None), HashSet::new());
+    let runs =
+        queries.runs().rev().filter(|(_, run)| run.repo == Some(repo) && run.event.status_commit() == commit);
+    let latest = runs.filter(|(_, run)| seen.insert((run.path.clone(), run.event.kind)));
+    latest.filter(|(_, run)| run.outcome.is_some() && run.jobs > 0).map(|(id, _)| *id).collect()
 }

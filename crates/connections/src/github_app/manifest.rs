@@ -24,6 +24,17 @@ const PERMISSIONS: [(&str, &str, &[&str]); 10] = [
     ("members", "read", &[]),
 ];
 
+const MAX_NAME_CHARS: usize = 34;
+
+/// Suggests a name for a new App. It has a random end, because no two Apps on GitHub may share a name.
+#[must_use]
+pub fn app_name(organization: Option<&str>) -> String {
+    let suffix = format!(" {:06x}", rand::random::<u32>() >> 8);
+    let full = format!("Troupe {}", organization.unwrap_or_default());
+    let start: String = full.chars().take(MAX_NAME_CHARS - suffix.len()).collect();
+    format!("{}{suffix}", start.trim_end_matches([' ', '-']))
+}
+
 /// The value of the form field `manifest`. GitHub sends the code to `redirect_url`, and people who sign in to
 /// `callback_url`. The App is private: only its owner can install it.
 #[must_use]

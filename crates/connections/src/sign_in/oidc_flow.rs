@@ -12,6 +12,9 @@ use super::{Challenge, Credentials, IdTokenSummary, Identity, Provider, check_su
 use crate::Error;
 use crate::forge_client::now_seconds;
 
+const MICROSOFT_DOMAINS: [&str; 4] =
+    ["login.microsoftonline.com", "login.microsoftonline.us", "sts.windows.net", "ciamlogin.com"];
+
 pub(super) struct OidcFlow<'a> {
     pub(super) provider: &'a Provider<'a>,
     pub(super) discovery: Discovery,
@@ -30,7 +33,8 @@ impl OidcFlow<'_> {
         let scope = scopes.join(" ");
         let mut extra = vec![("scope", scope.as_str()), ("nonce", &challenge.nonce)];
         // Providers may ignore this scope unless they are to ask for consent (OpenID Connect Core 1.0, 11).
-        if scopes.contains(&"offline_access") {
+        // Microsoft does not, and would then want an administrator's approval at every sign-in.
+        if scopes.contains(&"offline_access") && !is_microsoft(&self.discovery.issuer) {
             extra.push(("prompt", "consent"));
         }
         challenge.authorize_url(self.provider, &self.discovery.authorization_endpoint, &extra)
@@ -180,5 +184,23 @@ impl OidcFlow<'_> {
         let (url, authentication) =
             (self.discovery.token_endpoint.clone(), self.discovery.client_authentication()?);
         Ok(TokenEndpoint { provider: self.provider, url, authentication })
+    }
+}
+
+fn is_microsoft(issuer: &str) -> bool {
+    let Ok(url) = reqwest::Url::parse(issuer) else { return false };
+    let host = format!(".{}", url.host_str().unwrap_or_default());
+    MICROSOFT_DOMAINS.iter().any(|domain| host.ends_with(&format!(".{domain}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_microsoft;
+
+    #[test]
+    fn microsoft_is_recognized_by_the_host_of_its_issuer() {
+        assert!(is_microsoft("https://login.microsoftonline.com/tenant/v2.0"));
+        assert!(is_microsoft("https://tenant.ciamlogin.com/tenant/v2.0"));
+        assert!(!is_microsoft("https://myciamlogin.com/sts.windows.net"));
     }
 }

@@ -1,8 +1,9 @@
 //! Tests the calls to GitHub, as an App and for its users.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use connections::github_app::{self, App, RerunRequest};
+use connections::github_app::{self, App, MissedWebhooks, RerunRequest, RerunTarget};
 use connections::{AnnotationLevel, CheckAnnotation, CheckRun, Error, ForgeApi};
 use domain::Right;
 use fixtures::mock_forge::{MockForge, Role};
@@ -68,38 +69,44 @@ async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
     assert!(matches!(App { client_id: "other", ..app }.check().await, Err(Error::Rejected(_))));
     assert!(matches!(App { private_key: "no key", ..app }.check().await, Err(Error::Invalid(_))));
     assert!(
-        matches!(app.installation_token("acme").await, Err(Error::NotFound(why)) if why.contains("not installed"))
+        matches!(app.installation_token("acme", None).await, Err(Error::NotFound(why)) if why.contains("not installed"))
     );
     mock.add_user("ann");
     mock.set_installed("ann", true);
-    app.installation_token("ann").await?;
+    app.installation_token("ann", None).await?;
     mock.set_installed("acme", true);
     let [id, old] = ["acme/app", "acme/old"].map(|name| mock.add_repo(name, "http://git/x"));
     mock.change_repo(old, |repo| repo.is_archived = true)?;
-    let token = app.installation_token("acme").await?;
+    let token = app.installation_token("acme", None).await?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
     assert_eq!(rights(&api.organization_repos("ACME").await?), [("acme/app", None)]);
+
+    // The owner's id finds the installation when the name is out of date.
+    let owner_id = api.repo_by_id(id).await?.owner_id;
+    app.installation_token("former-name", Some(owner_id)).await?;
+    app.installation_token("acme", Some(u64::MAX)).await?;
 
     // A lost webhook arrives at the next check.
     mock.set_page_size(2);
     mock.set_losing_webhooks(true);
     assert_eq!(mock.push(id, "main", COMMIT, "ann")?, [0]);
     mock.set_losing_webhooks(false);
-    assert_eq!(app.resend_missed_webhooks(0).await?, (1, 0));
+    let mut missed = MissedWebhooks::new(Duration::ZERO);
+    assert_eq!(missed.resend(&app).await?, 1);
     assert_eq!(receiver.requests().len(), 1);
-    let (resent, checked_up_to) = app.resend_missed_webhooks(0).await?;
-    assert!(resent == 0 && checked_up_to > 0);
+    assert_eq!(missed.resend(&app).await?, 0);
 
-    // One that never arrives is given up, and stays so although its last attempts are read again.
+    // One that keeps failing waits between its tries, is reported, and is given up in the end.
     mock.set_losing_webhooks(true);
     mock.push(id, "main", COMMIT, "ann")?;
-    let (mut position, mut counts) = (checked_up_to, Vec::new());
-    for _ in 0..6 {
-        let resent;
-        (resent, position) = app.resend_missed_webhooks(position).await?;
-        counts.push(resent);
+    let mut patient = MissedWebhooks::new(Duration::from_secs(60));
+    assert_eq!([patient.resend(&app).await?, patient.resend(&app).await?], [1, 0]);
+    let (mut resent, mut failing) = (0, Vec::new());
+    for _ in 0..21 {
+        resent += missed.resend(&app).await?;
+        failing.push(missed.failing());
     }
-    assert_eq!(counts, [1, 1, 1, 1, 0, 0]);
+    assert_eq!((resent, failing[0], failing[1], failing[20]), (18, 0, 1, 0));
     Ok(())
 }
 
@@ -112,7 +119,7 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
     let api_url = &mock.api_url();
     let app =
         App { client: &client, api_url, client_id: &stored.client_id, private_key: &stored.private_key };
-    let token = app.installation_token("acme").await?;
+    let token = app.installation_token("acme", None).await?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
     let running = CheckRun {
         repository: "acme/app",
@@ -161,7 +168,11 @@ fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
         json!({ "action": action, "check_run": check_run, "repository": repository, "sender": sender })
     };
     let app = github_app::manifest("ci", "", "", "", "");
-    let rerun = RerunRequest { external_id: "run-1".to_owned(), sender: "ann".to_owned() };
+    let suite = |client_id: &str| {
+        let suite = json!({ "head_sha": COMMIT, "app": { "client_id": client_id, "description": app["description"] } });
+        json!({ "action": "rerequested", "check_suite": suite, "repository": repository, "sender": sender })
+    };
+    let rerun = |target| Some(RerunRequest { target, sender: "ann".to_owned() });
     for (event, body, repository_id, request) in [
         ("ping", json!({ "zen": "z", "hook": { "type": "App" } }), None, None),
         (
@@ -178,7 +189,19 @@ fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
             None,
         ),
         ("check_run", check("completed"), Some(7), None),
-        ("check_run", check("rerequested"), Some(7), Some(rerun)),
+        (
+            "check_run",
+            check("rerequested"),
+            Some(7),
+            rerun(RerunTarget::Check { external_id: "run-1".to_owned() }),
+        ),
+        (
+            "check_suite",
+            suite("own"),
+            Some(7),
+            rerun(RerunTarget::AllChecks { commit: COMMIT.to_owned(), client_id: Some("own".to_owned()) }),
+        ),
+        ("check_suite", suite("other"), Some(7), None),
     ] {
         let body = body.to_string();
         let signature = fixtures::mock_forge::github_signature("secret", &body)?;
@@ -186,7 +209,14 @@ fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
         let webhook = forge::receive(&headers, body.as_bytes(), "secret", 0)?;
         assert_eq!(webhook.deliveries().all, [], "{event}");
         assert_eq!(github_app::repository_id(&webhook.json), repository_id);
-        assert_eq!(github_app::rerun_request(event, &webhook.json), request);
+        let found = github_app::rerun_request(event, &webhook.json);
+        assert_eq!(found.filter(|found| found.is_for_app("own")), request);
     }
     Ok(())
+}
+
+#[test]
+fn app_name_fits_githubs_limit() {
+    assert_eq!(github_app::app_name(Some(&"a".repeat(39))).len(), 34);
+    assert_eq!(github_app::app_name(None).len(), "Troupe 123456".len());
 }

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::Forge;
 
 pub use dispatch::request;
-pub use response::{RetryDecision, classify_response};
+pub use response::{RetryDecision, classify_response, is_commit_missing};
 
 /// The build state to report for a commit. Some forges map several states to the same value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

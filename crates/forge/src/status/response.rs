@@ -59,6 +59,7 @@ pub fn classify_response(
         429 => RetryDecision::Retry { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) },
         401 => never("the token was not accepted"),
         403 => never("the token may not set statuses"),
+        404 if is_commit_missing(code, body) => never("the forge does not have the commit on any branch"),
         404 => never("repository or commit not found, or the token may not see it"),
         // Gitea reports an unknown commit as a 500 with this text. Most installations hide the text, and then
         // the request is retried like any other 500.
@@ -71,6 +72,25 @@ pub fn classify_response(
         408 | 409 | 425 | 500..=599 => RetryDecision::Retry { after_seconds: wait.unwrap_or(0) },
         _ => never("the forge refused the status"),
     }
+}
+
+/// Returns whether a 404 is about the commit. Any other 404 may hide a repository from the token.
+#[must_use]
+pub fn is_commit_missing(code: u16, body: &[u8]) -> bool {
+    const MESSAGES: [&str; 4] = [
+        // GitLab: "404 Commit Not Found" and "404 References for commit Not Found".
+        "commit not found",
+        // GitHub, which more often answers 422.
+        "no commit found",
+        "ref not found",
+        // Gitea and Forgejo, which more often answer 500.
+        "object does not exist [id: ",
+    ];
+    if code != 404 {
+        return false;
+    }
+    let text = String::from_utf8_lossy(&body[..body.len().min(1000)]).to_ascii_lowercase();
+    MESSAGES.iter().any(|message| text.contains(message))
 }
 
 /// Returns the delay in seconds that the response headers ask for, capped at `MAX_WAIT_SECONDS`.
