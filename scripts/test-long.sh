@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the slow tests that scripts/test.sh leaves out, and the randomized tests with many seeds: processes killed
 # during writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
-# simulation must find. Then runs jobs, services and builds on Docker 28 and Podman, tests pull requests with
-# Gitea, and fuzzes the API. Needs root and micromamba. Prints how to reproduce a failure.
+# simulation must find. Then runs jobs, services and builds on Docker 28 and Podman, tests pull requests and
+# teams with Gitea, and fuzzes the API. Needs root and micromamba. Prints how to reproduce a failure.
 #
 #     scripts/test-long.sh [KILLS] [SEEDS]      default 1000 and 1000
 set -euo pipefail
@@ -39,5 +39,7 @@ for engine in docker podman; do
 done
 echo "== pull requests in Gitea"
 scripts/dev/test-gitea.sh
+echo "== teams in Gitea and Chromium"
+scripts/dev/test-teams.sh
 echo "== generated requests to the API"
 scripts/dev/fuzz-api.sh

@@ -1,14 +1,16 @@
-//! Tokens that are limited to some repositories, against every operation of the API and every page.
+//! Limited tokens and people of each role, against every operation of the API and every page.
 
 use std::collections::BTreeSet;
 
-use fixtures::GitServer;
+use fixtures::PrivateGit;
+use fixtures::mock_forge::Role;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::cli_support::troupe_with;
 use crate::openapi_support::{Description, Operation};
-use crate::support::{Alone, SECRET, sign};
+use crate::support::Alone;
+use crate::teams_support::Connected;
 use crate::web::Browser;
 
 /// Every name of a team contains its word.
@@ -34,7 +36,7 @@ jobs:
     steps: [run: 'true']
 ";
 
-/// How an operation treats a limited token.
+/// How an operation treats a caller who has a right for only some repositories.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Rule {
     /// It takes no token.
@@ -49,17 +51,21 @@ enum Rule {
     AdHoc,
     /// It says nothing about repositories.
     Shared,
+    /// It is about the caller's person, and refuses a service token.
+    Personal,
+    /// It asks the forge about the repository in its path, and refuses a service token.
+    InForge,
 }
 
 fn rule(id: &str) -> Rule {
     let rules = [
-        (Rule::Open, "health ready describe receiveWebhook"),
+        (Rule::Open, "health ready describe receiveWebhook receiveAppWebhook"),
         (
             Rule::Refused,
             "getCluster getHealth listMembers removeMember transferLeader takeBackup drainNode listActors \
              getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
-             putRepo removeRepo getQueuePolicy putQueuePolicy listNotificationRules putNotificationRule \
-             removeNotificationRule testNotificationRule",
+             putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
+             removeRole listAudit listConnections putConnection removeConnection",
         ),
         (
             Rule::Named,
@@ -67,11 +73,14 @@ fn rule(id: &str) -> Rule {
              removeSecret listVariables putVariable removeVariable listEnvironments putEnvironment \
              removeEnvironment listCaches removeCaches getRun watchRun cancelRun pauseRun resumeRun approveRun \
              rerunRun getJob approveJob rejectJob listAttempts getAttempt explainJob readLog listRunArtifacts \
-             listArtifacts readArtifactZip readArtifact",
+             listArtifacts readArtifactZip readArtifact putVisibility checkCredentials disableRepo \
+             listNotificationRules putNotificationRule removeNotificationRule testNotificationRule",
         ),
         (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents"),
         (Rule::AdHoc, "submitRun planJob"),
-        (Rule::Shared, "createSignInLink listNodes getNode"),
+        (Rule::Shared, "createSignInLink listNodes getNode getMe"),
+        (Rule::Personal, "listOwnTokens createOwnToken revokeOwnToken listForgeRepos"),
+        (Rule::InForge, "enableRepo"),
     ];
     let found = rules.into_iter().find(|(_, ids)| ids.split_whitespace().any(|known| known == id));
     found.unwrap_or_else(|| panic!("{id} has no rule for limited tokens; add one")).0
@@ -94,6 +103,9 @@ impl Ids {
     fn fill(&self, path: &str) -> String {
         let job = format!("{}.0", self.run);
         let values = [
+            ("{connection}", "forge"),
+            ("{role}", "viewer"),
+            ("{who}", "otter-lead"),
             ("{repo}", &*self.repo),
             ("{delivery}", &self.delivery),
             ("{run}", &self.run),
@@ -120,35 +132,60 @@ impl Ids {
     }
 }
 
+struct Caller<'a> {
+    right: &'static str,
+    is_person: bool,
+    token: String,
+    browser: Browser<'a>,
+}
+
 struct World {
-    node: Alone,
+    connected: Connected,
     ours: Ids,
     theirs: Ids,
-    _servers: [GitServer; 2],
+    _servers: [PrivateGit; 2],
 }
 
 impl World {
     async fn start() -> Self {
-        let node = Alone::with(|config| config.node.slots = 2).await;
+        let connected = Connected::to_gitlab(&[OURS, THEIRS], 240).await;
+        let node = &connected.node;
         let groups =
             [OURS, THEIRS].map(|team| (format!("{team}-group"), json!({ "repos": [format!("{team}/*")] })));
         let policy = json!({ "groups": serde_json::Map::from_iter(groups) });
         assert_eq!(node.put("/v1/queue/policy", policy).await.0, StatusCode::OK);
         let ad_hoc = json!({ "name": format!("{THEIRS}-ad-hoc"), "script": "true", "labels": ["nowhere"] });
         assert_eq!(node.post("/v1/runs", ad_hoc).await.0, StatusCode::CREATED);
-        let (theirs, their_server) = add_team(&node, THEIRS).await;
-        let (ours, our_server) = add_team(&node, OURS).await;
-        Self { node, ours, theirs, _servers: [our_server, their_server] }
+        let (theirs, their_server) = add_team(&connected, THEIRS).await;
+        let (ours, our_server) = add_team(&connected, OURS).await;
+        Self { connected, ours, theirs, _servers: [our_server, their_server] }
+    }
+
+    fn node(&self) -> &Alone {
+        &self.connected.node
+    }
+
+    /// Signs in a viewer, a developer and a maintainer of our team, and a limited service token with each right.
+    async fn callers(&self) -> Vec<Caller<'_>> {
+        let mut all = Vec::new();
+        for (right, role) in RIGHTS.into_iter().zip([Role::Read, Role::Write, Role::Admin]) {
+            let token = self.token(right).await;
+            let browser = Browser::with_token(self.node(), &token).await;
+            all.push(Caller { right, is_person: false, token, browser });
+            let browser = self.connected.member(&format!("may-{right}"), OURS, role).await;
+            all.push(Caller { right, is_person: true, token: browser.token(), browser });
+        }
+        all
     }
 
     async fn token(&self, right: &str) -> String {
         let body = json!({ "name": "team", "right": right, "repos": [format!("{OURS}/*")] });
-        self.node.post("/v1/tokens", body).await.1["token"].as_str().unwrap().to_owned()
+        self.node().post("/v1/tokens", body).await.1["token"].as_str().unwrap().to_owned()
     }
 
     /// Returns the status, and the body or the problem's detail. Reads a stream until it names our team.
     async fn call(&self, token: &str, method: Method, path: &str, body: &Value) -> (u16, String) {
-        let request = self.node.http.request(method, self.node.url(path)).bearer_auth(token);
+        let request = self.node().http.request(method, self.node().url(path)).bearer_auth(token);
         let mut response = if body.is_null() { request } else { request.json(body) }.send().await.unwrap();
         let (status, mut text) = (response.status().as_u16(), String::new());
         let is_stream = response.headers()["content-type"] == "text/event-stream";
@@ -173,12 +210,36 @@ impl World {
             "repos/{repo}/variables",
             "repos/{repo}/environments",
         ] {
-            all.push(self.node.get(&self.theirs.fill(&format!("/v1/{path}"))).await.1);
+            all.push(self.node().get(&self.theirs.fill(&format!("/v1/{path}"))).await.1);
         }
         all
     }
 
-    async fn check_operation(&self, operation: &Operation, right: &str, token: &str) {
+    /// An operator reads about the cluster and manages nodes and the queue, but gets no repository.
+    async fn check_operator(&self, operations: &[Operation]) {
+        let token = self.connected.member("operator", OURS, Role::Guest).await.token();
+        assert_eq!(self.node().put("/v1/roles/operator/operator", json!({})).await.0, 200);
+        for operation in operations {
+            let id = operation.about["operationId"].as_str().unwrap();
+            let (path, is_refused) = match rule(id) {
+                Rule::Named => (self.theirs.fill(&operation.path), true),
+                Rule::Refused => {
+                    let manages =
+                        "removeMember transferLeader drainNode putQueuePolicy".split(' ').any(|it| it == id);
+                    let path = self.ours.fill(&operation.path.replace("{member}", "absent"));
+                    (path, !manages && operation.right() != Some("read"))
+                }
+                _ => continue,
+            };
+            // The body is invalid, so that a change that is allowed does not happen.
+            let (status, text) = self.call(&token, operation.method(), &path, &json!(0)).await;
+            let is_allowed = if rule(id) == Rule::Named { status < 400 } else { status != 403 };
+            assert_eq!(is_allowed, !is_refused, "{id} as an operator: {status} {text}");
+        }
+    }
+
+    async fn check_operation(&self, operation: &Operation, caller: &Caller<'_>) {
+        let Caller { right, is_person, ref token, .. } = *caller;
         let id = operation.about["operationId"].as_str().unwrap();
         let body = match id {
             "dispatch" => json!({ "workflow": "ci.yml", "git_ref": "main" }),
@@ -186,22 +247,51 @@ impl World {
             "putSecret" | "putVariable" => json!({ "value": "v" }),
             "putEnvironment" => json!({}),
             "submitRun" | "planJob" => json!({ "script": "true" }),
+            "putVisibility" => json!({ "public": false }),
+            "putNotificationRule" => json!({ "url": self.node().url("/chat") }),
+            "createOwnToken" => json!({ "name": "own", "right": "read" }),
             _ => Value::Null,
         };
         let rule = rule(id);
         assert_eq!(rule == Rule::Open, operation.right().is_none(), "{id}");
         let Some(needed) = operation.right() else { return };
-        let path = if id == "watchEvents" { "/v1/events?after=0-0" } else { &operation.path };
-        let call = async |ids: &Ids| self.call(token, operation.method(), &ids.fill(path), &body).await;
-        let (status, text) = call(&self.ours).await;
-        let what = format!("{id} with {right}: {status} {text}");
-        assert!(!text.to_lowercase().contains(THEIRS), "{what}");
+        let path = match id {
+            "watchEvents" => "/v1/events?after=0-0".to_owned(),
+            _ if id.contains("NotificationRule") => format!("{}?repo={{repo}}", operation.path),
+            _ => operation.path.clone(),
+        };
+        let call = async |ids: &Ids| self.call(token, operation.method(), &ids.fill(&path), &body).await;
         let rank = |name| RIGHTS.iter().position(|right| *right == name);
-        if matches!(rule, Rule::Refused | Rule::AdHoc) || rank(right) < rank(needed) {
+        let has_right = rank(right) >= rank(needed);
+        if matches!(rule, Rule::Named | Rule::InForge) {
+            // A person's token allows everything, so the repository decides.
+            let wanted = if is_person || has_right && rule == Rule::Named { 404 } else { 403 };
+            let (hidden, missing) = (call(&self.theirs).await, call(&Ids::missing()).await);
+            let is_refused_alike = hidden.0 == 403 && operation.method == "post" && is_person;
+            assert!(hidden.0 == wanted || is_refused_alike, "{id} with {right}: {hidden:?}");
+            let blank =
+                |ids: &Ids, (status, text): (u16, String)| (status, ids.blank(&text.replace("%2F", "/")));
+            assert_eq!(blank(&self.theirs, hidden), blank(&Ids::missing(), missing), "{id}");
+        }
+        // It would remove the repository that the other operations need. The tests of `teams` call it.
+        if id == "disableRepo" && has_right {
+            return;
+        }
+        let (status, text) = call(&self.ours).await;
+        let what = format!("{id} with {right}, as a person: {is_person}: {status} {text}");
+        assert!(!text.to_lowercase().contains(THEIRS), "{what}");
+        let needs_person = matches!(rule, Rule::Personal | Rule::InForge);
+        let is_allowed =
+            if rule == Rule::Personal { is_person } else { has_right && (is_person || !needs_person) };
+        if matches!(rule, Rule::Refused | Rule::AdHoc) || !is_allowed {
             assert_eq!(status, 403, "{what}");
         } else {
-            // The run may be in the wrong state for a change.
-            let is_too_late = status == 409 && operation.method == "post" && !text.contains("token");
+            // The run may be in the wrong state for a change, and another caller may have removed a setting.
+            let is_too_late = match operation.method.as_str() {
+                "post" => status == 409 && !text.contains("token"),
+                "delete" => status == 404 && is_person,
+                _ => false,
+            };
             assert!(status < 300 || is_too_late, "{what}");
             assert!(
                 rule != Rule::Filtered
@@ -210,57 +300,47 @@ impl World {
             );
             assert!(!text.contains(&self.theirs.run) && !text.contains(&self.theirs.delivery), "{what}");
         }
-        if rule == Rule::Named {
-            let (hidden, missing) = (call(&self.theirs).await, call(&Ids::missing()).await);
-            assert_eq!(hidden.0, if status == 403 { 403 } else { 404 }, "{id} with {right}: {hidden:?}");
-            assert_eq!(
-                (hidden.0, self.theirs.blank(&hidden.1)),
-                (missing.0, Ids::missing().blank(&missing.1)),
-                "{id}"
-            );
-        }
     }
 }
 
-/// Registers a repository with settings, and pushes a run that has a finished, a queued and a held job.
-async fn add_team(node: &Alone, team: &str) -> (Ids, GitServer) {
-    let (git, repo) = (GitServer::start(&WORKFLOW.replace("TEAM", team)).unwrap(), format!("{team}/app"));
-    let upper = team.to_uppercase();
+/// Enables a repository, gives it settings, and pushes a run that has a finished, a queued and a held job.
+async fn add_team(connected: &Connected, team: &str) -> (Ids, PrivateGit) {
+    let (node, repo, upper) = (&connected.node, format!("{team}/app"), team.to_uppercase());
+    let source = connected.add_repo(&repo, &WORKFLOW.replace("TEAM", team));
     for (path, body) in [
-        (String::new(), json!({ "clone_url": git.url(), "webhook_secret": SECRET })),
-        (format!("/secrets/{upper}"), json!({ "value": "hidden-value" })),
-        (format!("/variables/{upper}"), json!({ "value": team })),
-        (format!("/environments/{team}-live"), json!({ "approval": true })),
+        (format!("connections/forge/repos/{repo}"), Value::Null),
+        (format!("repos/{repo}/secrets/{upper}"), json!({ "value": "hidden-value" })),
+        (format!("repos/{team}/*/secrets/ALL_{upper}"), json!({ "value": "hidden-value" })),
+        (format!("repos/{repo}/variables/{upper}"), json!({ "value": team })),
+        (format!("repos/{repo}/environments/{team}-live"), json!({ "approval": true })),
+        (format!("notifications/{team}-chat?repo={repo}"), json!({ "url": node.url("/chat") })),
     ] {
-        assert_eq!(node.put(&format!("/v1/repos/{repo}{path}"), body).await.0, StatusCode::CREATED, "{path}");
+        assert_eq!(node.put(&format!("/v1/{path}"), body).await.0, StatusCode::CREATED, "{path}");
     }
-    let push = json!({ "ref": "refs/heads/main", "after": git.head().unwrap(), "sender": { "login": team } })
-        .to_string();
-    let receipt: Value =
-        node.hook(&repo, &push, team, "push", Some(&sign(SECRET, &push))).await.json().await.unwrap();
-    let run = node.runs_of(&receipt["delivery"]).await.remove(0);
-    node.run_until(|last| last["id"] == run && last["jobs"][0]["outcome"] == "succeeded").await;
-    (Ids { repo, delivery: receipt["delivery"].as_str().unwrap().to_owned(), run }, git)
+    connected.member(&format!("{team}-lead"), team, Role::Admin).await;
+    connected.push(&source, &format!("{team}-lead"));
+    let run = node.run_until(|last| last["repo"] == repo && last["jobs"][0]["outcome"] == "succeeded").await;
+    let run = run["id"].as_str().unwrap().to_owned();
+    let delivery =
+        node.store().state().runs.get(&run.parse().unwrap()).unwrap().delivery.unwrap().to_string();
+    (Ids { repo, delivery, run }, source.1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_operation_shows_or_changes_another_teams_repository() {
     let world = World::start().await;
     let before = world.their_state().await;
-    let operations = Description::of(&world.node).await.operations();
-    let mut tokens = Vec::new();
-    for right in RIGHTS {
-        tokens.push((right, world.token(right).await));
-    }
+    let operations = Description::of(world.node()).await.operations();
+    let callers = world.callers().await;
     // Reads come first, while our run is still open. A PUT creates what a DELETE removes.
     for method in ["get", "put", "post", "delete"] {
-        for (right, token) in &tokens {
+        for caller in &callers {
             for operation in operations.iter().filter(|operation| operation.method == method) {
-                world.check_operation(operation, right, token).await;
+                world.check_operation(operation, caller).await;
             }
         }
     }
-    let (_, variables) = world.node.get(&world.ours.fill("/v1/repos/{repo}/variables")).await;
+    let (_, variables) = world.node().get(&world.ours.fill("/v1/repos/{repo}/variables")).await;
     assert_eq!(variables["items"].as_array().unwrap().len(), 1, "the new variable was not removed");
     for (path, body) in [
         ("/v1/runs?repo={repo}", Value::Null),
@@ -272,20 +352,22 @@ async fn no_operation_shows_or_changes_another_teams_repository() {
     ] {
         let answer = async |ids: &Ids| {
             let method = if body.is_null() { Method::GET } else { Method::POST };
-            let (status, text) = world.call(&tokens[2].1, method, &ids.fill(path), &body).await;
+            let (status, text) = world.call(&callers[5].token, method, &ids.fill(path), &body).await;
             (status, ids.blank(&text))
         };
         assert_eq!(answer(&world.theirs).await, answer(&Ids::missing()).await, "{path}");
     }
+    world.check_operator(&operations).await;
     assert_eq!(world.their_state().await, before);
-    world.node.stop().await;
+    drop(callers);
+    world.connected.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_works_with_its_own_runs_and_ad_hoc_jobs_need_their_own_grant() {
     let world = World::start().await;
     let token = world.token("submit").await;
-    let queue = troupe_with(&[&world.node.url("")], &token, &["queue"], b"").await.text();
+    let queue = troupe_with(&[&world.node().url("")], &token, &["queue"], b"").await.text();
     assert!(queue.contains(" 33% "), "the hidden shares do not count: {queue}");
     let approve = format!("job approve {}.2", world.ours.run);
     for words in [
@@ -297,10 +379,11 @@ async fn team_works_with_its_own_runs_and_ad_hoc_jobs_need_their_own_grant() {
         "logs otter/app#1/otter-build",
         &approve,
     ] {
-        let done = troupe_with(&[&world.node.url("")], &token, &Vec::from_iter(words.split(' ')), b"").await;
+        let done =
+            troupe_with(&[&world.node().url("")], &token, &Vec::from_iter(words.split(' ')), b"").await;
         assert!(done.code == 0 && !done.text().contains(THEIRS), "{words}: {}{}", done.text(), done.stderr);
     }
-    world.node.run_until(|run| run["jobs"][2]["outcome"] == "succeeded").await;
+    world.node().run_until(|run| run["jobs"][2]["outcome"] == "succeeded").await;
 
     let get = async |token: &str, path: &str| world.call(token, Method::GET, path, &Value::Null).await;
     for (ids, status) in [(&world.ours, 200), (&world.theirs, 404)] {
@@ -308,16 +391,16 @@ async fn team_works_with_its_own_runs_and_ad_hoc_jobs_need_their_own_grant() {
         assert_eq!(get(&token, &format!("/v1/runs/{number}")).await.0, status);
     }
     let body = json!({ "name": "scripts", "right": "read", "ad_hoc": true });
-    let (_, ad_hoc) = world.node.post("/v1/tokens", body).await;
+    let (_, ad_hoc) = world.node().post("/v1/tokens", body).await;
     let (_, runs) = get(ad_hoc["token"].as_str().unwrap(), "/v1/runs").await;
     let runs: Value = serde_json::from_str(&runs).unwrap();
     let [run] = &runs["items"].as_array().unwrap()[..] else { panic!("{runs}") };
     assert_eq!(run["name"], "zebra-ad-hoc");
     assert_eq!(get(&token, &format!("/v1/runs/{}", run["id"].as_str().unwrap())).await.0, 404);
 
-    world.node.delete(&world.ours.fill("/v1/repos/{repo}")).await;
+    world.node().delete(&world.ours.fill("/v1/repos/{repo}")).await;
     assert_eq!(get(&token, &world.ours.fill("/v1/runs/{run}")).await.0, 404);
-    world.node.stop().await;
+    world.connected.node.stop().await;
 }
 
 fn links(page: &str) -> impl Iterator<Item = String> {
@@ -329,8 +412,7 @@ fn links(page: &str) -> impl Iterator<Item = String> {
 async fn no_page_shows_or_changes_another_teams_repository() {
     let world = World::start().await;
     let before = world.their_state().await;
-    for right in RIGHTS {
-        let browser = Browser::with_token(&world.node, &world.token(right).await).await;
+    for Caller { right, is_person, browser, .. } in world.callers().await {
         let mut unread =
             vec!["/".to_owned(), "/cctray.xml".to_owned(), world.ours.fill("/deliveries/{delivery}")];
         let mut known = BTreeSet::from_iter(unread.clone());
@@ -363,24 +445,32 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             assert_eq!(browser.get(&hidden).await.status(), browser.get(&missing).await.status(), "{path}");
             assert_eq!(browser.get(&hidden).await.status(), 404, "{path}");
             let status = browser.post(&hidden, &fields).await.status();
-            assert!(status == 404 || status == 403 && right == "read", "{path}: {status}");
+            assert!(status == 404 || status == 403 && (right == "read" || is_person), "{path}: {status}");
         }
         for ids in [&world.theirs, &Ids::missing()] {
             let (path, status) = (
                 ids.fill("/settings/{repo}?form=remove-secret&name=ZEBRA"),
-                if right == "admin" { 404 } else { 403 },
+                if right == "admin" || is_person { 404 } else { 403 },
             );
             assert_eq!(browser.get(&path).await.status(), status);
             assert_eq!(browser.post(&path, &fields).await.status(), status);
         }
         assert_eq!(known.contains(&world.ours.fill("/settings/{repo}")), right == "admin");
-        for path in ["/nodes/alone/drain", "/cluster"] {
+        for path in [
+            "/nodes/alone/drain",
+            "/cluster",
+            "/connections",
+            "/connections/new",
+            "/people",
+            "/audit",
+            "/settings/zebra/*",
+        ] {
             assert_eq!(browser.get(path).await.status(), 403, "{path}");
         }
         assert_eq!(browser.post("/nodes/alone/drain", &fields).await.status(), 403);
     }
     assert_eq!(world.their_state().await, before);
-    world.node.stop().await;
+    world.connected.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

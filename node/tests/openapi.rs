@@ -114,10 +114,11 @@ async fn the_copy_in_docs_is_fresh() {
     node.stop().await;
 }
 
-/// Requests and rights from the first two columns of the table in `docs/reference/api.md`.
+/// Requests and rights from the first two columns of the tables in `docs/reference/`.
 fn requests_in_docs() -> BTreeMap<String, String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/api.md");
-    let text = std::fs::read_to_string(path).unwrap();
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
+    let text =
+        ["api.md", "api-teams.md"].map(|page| std::fs::read_to_string(folder.join(page)).unwrap()).concat();
     let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let requests = rows.filter(|(request, _)| request.contains(" /"));
     requests

@@ -36,7 +36,7 @@ async fn token(node: &Alone, right: &str) -> (String, String) {
 }
 
 impl<'a> Browser<'a> {
-    fn new(node: &'a Alone) -> Self {
+    pub fn new(node: &'a Alone) -> Self {
         let http =
             reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).pool_max_idle_per_host(0);
         Self { node, http: http.build().unwrap(), cookie: String::new() }
@@ -48,6 +48,31 @@ impl<'a> Browser<'a> {
         let answer = browser.post("/sign-in", &format!("token=+{secret}%0A")).await;
         browser.keep_cookie(&answer);
         browser
+    }
+
+    /// Goes through a sign-in with a connection whose provider asks nothing. Returns the error page if it fails.
+    pub async fn with_connection(node: &'a Alone, connection: &str) -> Result<Self, String> {
+        let mut browser = Self::new(node);
+        let begun = browser.get(&format!("/login/{connection}")).await;
+        browser.keep_cookie(&begun);
+        let authorized = browser.http.get(header(&begun, "location")).send().await.unwrap();
+        let done = browser.get(header(&authorized, "location").strip_prefix(&node.url("")).unwrap()).await;
+        let cookies =
+            done.headers().get_all("set-cookie").iter().map(|line| line.to_str().unwrap().to_owned());
+        match cookies.into_iter().find(|line| line.contains("Path=/;")) {
+            Some(line) => browser.cookie = line.split(';').next().unwrap().to_owned(),
+            None => return Err(done.text().await.unwrap()),
+        }
+        Ok(browser)
+    }
+
+    /// Works out the secret of the session's token, which only a node could do.
+    pub fn token(&self) -> String {
+        use base64::Engine;
+        let code = self.cookie.split_once('=').unwrap().1;
+        let pad = self.node.store().state().sessions.get(&::api::auth::hash(code)).unwrap().pad.clone();
+        let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(code).unwrap();
+        bytes.iter().zip(pad.iter()).map(|(byte, pad)| char::from(byte ^ pad)).collect()
     }
 
     fn keep_cookie(&mut self, answer: &Response) {

@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 79;
+const COMMANDS: usize = 104;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -293,6 +293,7 @@ fn commands() -> Result<Vec<Command>> {
             prevent_self_review: None.into(),
             refs: None.into(),
             wait_seconds: None.into(),
+            reviewers: None.into(),
         }),
         Command::from(domain::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() }),
         Command::from(domain::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
@@ -378,6 +379,7 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
         pools: [("p".into(), Strategy::Pack)].into(),
         machines: Default::default(),
         missing_labels: Default::default(),
+        pool_repos: Default::default(),
     };
     let traits = NodeProperties {
         pool: "p".into(),
@@ -406,7 +408,7 @@ fn commands_of_health() -> Vec<Command> {
     vec![
         AnnounceSettings { node: NodeId(1), values: Arc::new(values.into()) }.into(),
         AdoptSettings { nodes: vec![NodeId(1), NodeId(2)] }.into(),
-        ReportStatus { repo: RepoId(1), refusal: Some("r".to_owned()) }.into(),
+        ReportStatus { resend: None, repo: RepoId(1), refusal: Some("r".to_owned()) }.into(),
         RecordBackup { node: NodeId(1) }.into(),
     ]
 }
@@ -435,6 +437,106 @@ fn commands_of_trust() -> Vec<Command> {
     vec![
         domain::PutLimitedSecret { repo: RepoId(1), environment, name, value: Some(sealed()), limits }.into(),
     ]
+}
+
+fn commands_of_teams() -> Result<Vec<Command>> {
+    use domain::{
+        ConnectionKind, ConnectionSettings, ContactKind, Grant, PersonId, Principal, Profile, Role,
+    };
+    let text = || "t".to_owned();
+    let (name, person, repo, node) = (Arc::<str>::from("c"), PersonId(1), RepoId(2), NodeId(3));
+    let settings = Arc::new(ConnectionSettings {
+        kind: ConnectionKind::GitLab,
+        url: "u".to_owned(),
+        api_url: "a".to_owned(),
+        client_id: "i".to_owned(),
+        secrets: sealed(),
+        groups: vec!["g".to_owned()],
+        enable_all: vec!["e".to_owned()],
+        groups_claim: "c".to_owned(),
+        scopes: vec!["s".to_owned()],
+        app_url: "p".to_owned(),
+    });
+    let profile =
+        Arc::new(Profile { name: "n".into(), groups: vec![text()], roles: vec![(repo, Right::Submit)] });
+    let (address, repos_version) = (Some([192, 0, 2, 1].into()), Fence(4));
+    let grant = Arc::new(Grant { repos: vec![text()], ad_hoc: true });
+    let token = domain::CreateToken {
+        id: TokenId(5),
+        name: text(),
+        hash: [6; 32],
+        right: Right::Read,
+        expires_at: Some(Timestamp(7)),
+        grant: None.into(),
+    };
+    let facts =
+        domain::ForgeFacts { id: 8, owner_id: 9, name: "a/b".parse()?, clone_url: text(), is_public: true };
+    let access = domain::ForgeAccess { clone: domain::CloneCredential::Token(sealed()), status: None };
+    let rerun = domain::Rerun { id: RunId(1), of: RunId(2), sender: text(), key: text() };
+    let (blob, places) = (domain::Blob { digest: [1; 32], size: 2 }, vec![domain::CopyLocation::Bucket]);
+    Ok(vec![
+        domain::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }.into(),
+        domain::RemoveConnection { name: name.clone() }.into(),
+        domain::ReportConnection { name: name.clone(), version: Fence(1), problem: Some(text()) }.into(),
+        domain::SignIn {
+            person,
+            connection: name.clone(),
+            subject: "s".into(),
+            profile: profile.clone(),
+            repos_version,
+            credentials: sealed(),
+            token: TokenId(5),
+            hash: [6; 32],
+            address,
+        }
+        .into(),
+        domain::RenewPerson { person, profile: Some(profile), repos_version }.into(),
+        domain::ReplaceCredentials { person, old: sealed(), new: Sealed::default() }.into(),
+        domain::RemovePerson { person }.into(),
+        domain::CreateOwnToken(token).into(),
+        domain::RevokeOwnToken { id: TokenId(5) }.into(),
+        domain::PutRole {
+            principal: Principal::Group { connection: name.clone(), name: text() },
+            role: Role::Maintainer,
+            grant,
+        }
+        .into(),
+        domain::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
+        domain::EnableRepo {
+            id: repo,
+            connection: name.clone(),
+            facts: facts.clone(),
+            webhook_secret: sealed(),
+            access: access.clone(),
+            expected_version: Some(Fence(1)),
+        }
+        .into(),
+        domain::DisableRepo { repo }.into(),
+        domain::UpdateLinkedRepo {
+            repo,
+            facts: Some(facts),
+            access: Some(access),
+            pushes_checked_until: Some(Timestamp(1)),
+        }
+        .into(),
+        domain::SetPublic { repo, is_public: true }.into(),
+        domain::ReportContact { repo, kind: ContactKind::Status, error: Some(text()) }.into(),
+        domain::RerunFromForge { rerun, scope: Some(domain::RerunScope::Job(1)) }.into(),
+        domain::PutPrefixSecret {
+            prefix: text(),
+            name: text(),
+            value: Some(sealed()),
+            limits: Some(Default::default()),
+        }
+        .into(),
+        domain::RemovePrefixSecret { prefix: text(), name: text() }.into(),
+        domain::PutPrefixVariable { prefix: text(), name: text(), value: text() }.into(),
+        domain::RemovePrefixVariable { prefix: text(), name: text() }.into(),
+        domain::RecordAction { action: text(), target: text(), refusal: Some(text()) }.into(),
+        domain::RecordRefusedSignIn { connection: name, name: text(), address, refusal: text() }.into(),
+        domain::RecordJobSecrets { node, attempt: ATTEMPT, names: vec![text()] }.into(),
+        domain::ArchiveAudit { node, first: 1, last: 2, blob, places }.into(),
+    ])
 }
 
 fn reply_name(reply: &Reply) -> &'static str {
@@ -532,6 +634,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_repair(),
         commands_like_github(),
         commands_of_trust(),
+        commands_of_teams()?,
     ]
     .concat()
     {

@@ -313,6 +313,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             prevent_self_review: None.into(),
             refs: None.into(),
             wait_seconds: None.into(),
+            reviewers: None.into(),
         }),
         Command::from(domain::AcceptDelivery {
             id: delivery,

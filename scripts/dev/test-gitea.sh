@@ -10,36 +10,15 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-readonly ROOT PROGRAM=test-gitea FORGE=http://127.0.0.1:3000 LOGIN=team:a-password SECRET=a-secret-for-webhooks
-readonly GITEA=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}/gitea
+readonly ROOT PROGRAM=test-gitea SECRET=a-secret-for-webhooks
 readonly REQUIRED='troupe / CI / test (pull_request)'
 # shellcheck source=scripts/lib/common.sh
 source "$ROOT/scripts/lib/common.sh"
+# shellcheck source=scripts/lib/gitea.sh
+source "$ROOT/scripts/lib/gitea.sh"
 
-# Arguments: METHOD PATH [JSON]
-api() {
-    curl --silent --show-error --fail-with-body --user "$LOGIN" -X "$1" -H 'Content-Type: application/json' \
-        ${3:+--data "$3"} "$FORGE/api/v1/$2"
-}
-
-# Arguments: WHAT COMMAND...
-wait_for() {
-    local deadline=$((SECONDS + 120))
-    until "${@:2}" >last 2>&1; do
-        ((SECONDS < deadline)) || die "timed out waiting for $1" "$(cat last)" "$(tail node.log)"
-        sleep 0.2
-    done
-}
-
-start_gitea() {
-    # It refuses to run as root.
-    local gitea=(unshare --user --map-user=65534 --map-group=65534 "$GITEA/bin/gitea" --work-path "$PWD/gitea" --config "$PWD/app.ini")
-    printf '%s\n' 'RUN_USER = nobody' '[server]' 'HTTP_ADDR = 127.0.0.1' "ROOT_URL = $FORGE" 'DISABLE_SSH = true' '[database]' 'DB_TYPE = sqlite3' \
-        '[security]' 'INSTALL_LOCK = true' '[webhook]' 'ALLOWED_HOST_LIST = loopback' '[actions]' 'ENABLED = false' >app.ini
-    "${gitea[@]}" migrate >gitea.log || die "cannot set up Gitea" "$(tail gitea.log)"
-    "${gitea[@]}" admin user create --admin --username team --password "${LOGIN#*:}" --email team@example.com >>gitea.log
-    "${gitea[@]}" web >>gitea.log 2>&1 &
-    wait_for Gitea api POST user/repos '{"name": "app"}'
+create_repository() {
+    api POST user/repos '{"name": "app"}' >/dev/null
     api POST users/team/tokens '{"name": "troupe", "scopes": ["write:repository"]}' | jq -r .sha1 >token
     api POST repos/team/app/hooks "$(jq -n --arg secret "$SECRET" '{type: "gitea", active: true, events: ["push", "pull_request"],
         config: {url: "http://127.0.0.1:7070/v1/hooks/team/app", content_type: "json", secret: $secret}}')" >/dev/null
@@ -74,8 +53,8 @@ merge() { api POST repos/team/app/pulls/1/merge '{"Do": "merge"}'; }
 is_merge_refused() { [[ $(merge) == *'required status'* ]]; }
 
 check() {
-    ip link set lo up
     start_gitea
+    create_repository
     start_node
     git init --quiet --initial-branch main app
     mkdir -p app/.github/workflows app/tests
@@ -106,19 +85,4 @@ check() {
     say "it can be merged when the required job is green, although another job is red"
 }
 
-main() {
-    local work
-    [[ -x $GITEA/bin/gitea ]] || micromamba create -q -y -p "$GITEA" -c conda-forge gitea || die "cannot install Gitea with micromamba"
-    if [[ -z ${TROUPE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build --locked -p node)
-        TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
-    fi
-    work=$(mktemp -d)
-    # shellcheck disable=SC2064
-    trap "rm -rf '$work'" EXIT
-    # All processes end with the first one of the namespace.
-    TROUPE_BIN=$(realpath "$TROUPE_BIN") TROUPE_BUILD_CACHE=${GITEA%/gitea} HOME=$work \
-        unshare --net --pid --fork --kill-child --mount-proc --wd "$work" "$ROOT/scripts/dev/test-gitea.sh" --inside
-}
-
-if [[ ${1:-} == --inside && $$ -eq 1 ]]; then check; else main; fi
+if is_in_namespace "$@"; then check; else run_in_namespace "$ROOT/scripts/dev/test-gitea.sh"; fi

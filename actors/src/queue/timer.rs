@@ -179,7 +179,12 @@ fn missed_and_next_times(
     if last < now {
         // The backward search only skips a long outage. The time itself comes from the forward search that also
         // finds `coming`, so that both agree when the clocks change.
-        let previous = cron.find_previous_occurrence(&at(now)?, false).map_or(now, stamp);
+        let is_long_ago = now.millis_since(last) > DAY_MILLIS;
+        let previous = if is_long_ago {
+            cron.find_previous_occurrence(&at(now)?, false).map_or(now, stamp)
+        } else {
+            last
+        };
         let from = last.max(Timestamp(previous.0.saturating_sub(DAY_MILLIS)));
         missed = cron.iter_after(at(from)?).map(stamp).take_while(|time| *time <= now).last();
     }

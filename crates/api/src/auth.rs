@@ -8,6 +8,8 @@ use domain::{ClusterState, Denial, Permissions, PersonId, Right, Subject, TokenI
 use expansion::clock::now;
 use raft_store::Bearer;
 use sha2::{Digest, Sha256};
+use teams::Renewal;
+use warp::http::Method;
 
 use super::problem::{Code, Problem};
 use super::request::Request;
@@ -64,6 +66,10 @@ fn unauthorized(what: &str, why: &str) -> Problem {
     Problem::new(Code::Unauthorized, why)
 }
 
+pub(crate) fn no_token(what: &str) -> Problem {
+    unauthorized(what, "no token: send Authorization: Bearer TOKEN")
+}
+
 /// Turns a denial into a 403. `subject` is what the right was needed for.
 pub(crate) fn forbidden(denial: Denial, subject: Subject) -> Problem {
     let detail = match denial {
@@ -85,14 +91,13 @@ impl Api {
     /// # Errors
     /// Fails with 401 without a valid token.
     pub async fn authenticate(&self, request: &Request, what: &str) -> Result<Caller, Problem> {
-        let header = request
-            .header("authorization")
-            .ok_or_else(|| unauthorized(what, "no token: send Authorization: Bearer TOKEN"))?;
+        let header = request.header("authorization").ok_or_else(|| no_token(what))?;
         // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
         let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let (_, secret) =
             bearer.ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
-        self.authenticate_secret(secret, request.address, what).await
+        self.find_caller(secret, request.address, what, !matches!(request.method, Method::GET | Method::HEAD))
+            .await
     }
 
     /// Like [`Self::authenticate`], for a secret that is not in the `Authorization` header. Renews a person's
@@ -103,6 +108,17 @@ impl Api {
         address: Option<IpAddr>,
         what: &str,
     ) -> Result<Caller, Problem> {
+        self.find_caller(secret, address, what, false).await
+    }
+
+    /// A change must wait for a slow renewal. A read goes on with the stored roles.
+    async fn find_caller(
+        &self,
+        secret: &str,
+        address: Option<IpAddr>,
+        what: &str,
+        is_change: bool,
+    ) -> Result<Caller, Problem> {
         let (secret, mut state) = (secret.trim(), self.store.state());
         let (token, record) =
             state.find_token(&hash(secret)).ok_or_else(|| unauthorized(what, "unknown token"))?;
@@ -110,7 +126,14 @@ impl Api {
             return Err(unauthorized(what, "the token has expired"));
         }
         if let Some(person) = record.person() {
-            self.connector.renew_if_due(person, self.http.role_renewal()).await;
+            let why = match self.connector.renew_if_due(person, self.http.role_renewal()).await {
+                Renewal::Failed(why) => Some(why),
+                Renewal::Pending if is_change => Some("the provider has not answered yet".to_owned()),
+                Renewal::Pending | Renewal::Settled => None,
+            };
+            if let Some(why) = why {
+                return Err(Problem::new(Code::Unavailable, format!("cannot confirm your roles: {why}")));
+            }
             state = self.store.state();
         }
         let permissions =
@@ -159,7 +182,9 @@ impl Api {
                 // A person's permissions take too long to work out after every log entry.
                 if let Some((person, _)) = caller.person {
                     tokio::time::sleep(ROLE_CHECK_INTERVAL.min(max_age)).await;
-                    connector.renew_if_due(person, max_age).await;
+                    if let Renewal::Failed(_) = connector.renew_if_due(person, max_age).await {
+                        return;
+                    }
                     continue;
                 }
                 let expiry = store.state().tokens.get(&caller.token).and_then(|token| token.expires_at);

@@ -317,6 +317,7 @@ mod tests {
             path_values: PathValues::default(),
             query: Vec::new(),
             headers,
+            address: None,
             body,
             budget: None,
             permit: None,
@@ -363,5 +364,18 @@ mod tests {
         assert_eq!(read(&[b"abc", b"defghi"]).await.map(drop), Err(Code::TooLarge));
         assert_eq!(read(&[b"abcd", b"efgh"]).await.map(drop), Ok(()));
         assert_eq!(budget.available_permits(), 10);
+    }
+
+    #[test]
+    fn forwarded_address_counts_only_behind_a_listed_proxy() {
+        let address = |peer: &str, forwarded: &'static str| {
+            let mut request = request_with_body(&[]);
+            request.headers.insert("x-forwarded-for", header::HeaderValue::from_static(forwarded));
+            let proxies = ["10.0.0.1", "10.0.0.2"].map(|text| text.parse().unwrap());
+            request.with_peer(peer.parse().unwrap(), &proxies).address.unwrap().to_string()
+        };
+        assert_eq!(address("10.0.0.9", "192.0.2.1"), "10.0.0.9");
+        assert_eq!(address("::ffff:10.0.0.1", "192.0.2.7, 192.0.2.1, 10.0.0.2"), "192.0.2.1");
+        assert_eq!(address("10.0.0.1", "192.0.2.7, unknown"), "10.0.0.1");
     }
 }

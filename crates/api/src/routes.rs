@@ -6,7 +6,7 @@ use domain::Right;
 use warp::http::{HeaderValue, Method, header};
 use warp::reply::Response;
 
-use crate::auth::Caller;
+use crate::auth::{self, Caller};
 use crate::context::Context;
 use crate::declaration::{Access, Declaration, TokenHandler};
 use crate::operations::audit;
@@ -48,7 +48,9 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             };
             match call(api, operation, (right, handler), &caller, &mut request).await {
                 Ok(response) => Ok(disable_proxy_buffering(response)),
-                Err(problem) if is_anonymous && problem.code == Code::NotFound => Err(needs_token()),
+                Err(problem) if is_anonymous && problem.code == Code::NotFound => {
+                    Err(auth::no_token(&operation.id()))
+                }
                 Err(problem) => {
                     if problem.code == Code::Forbidden
                         && (request.method != Method::GET || right == Right::Admin)
@@ -75,10 +77,6 @@ async fn call(
     }
     request.check_query(&operation.query_names())?;
     handler(Context { api, caller, request, needed: (!operation.is_public).then_some(right) }).await
-}
-
-pub(crate) fn needs_token() -> Problem {
-    Problem::new(Code::Unauthorized, "no token: send Authorization: Bearer TOKEN")
 }
 
 /// Tells nginx not to buffer an event stream, as it does by default.

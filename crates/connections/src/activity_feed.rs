@@ -73,7 +73,7 @@ impl ForgeApi<'_> {
             let previous = entries[..index].iter().rfind(|other| other.ref_name == entry.ref_name);
             let is_new = previous.is_some_and(|previous| previous.content.is_empty());
             let Some(payload) = entry.push_payload(&repository, is_new) else { continue };
-            let id = format!("feed-{repo_id}-{}", entry.id);
+            let id = format!("{}{repo_id}-{}", domain::RECOVERED_PUSH, entry.id);
             // A ref that Troupe refuses would not have started a run by webhook either.
             let Ok(webhook) = forge::recover(self.forge, &id, "push", payload.to_string().as_bytes()) else {
                 continue;

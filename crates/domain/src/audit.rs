@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Actor, AuditRecord, Authority, ClusterState, Command, Entry, Grant, LogIndex, Principal, Release, Reply,
-    Subject, TokenId, shared_str, split_rule_name,
+    Actor, AuditRecord, Authority, ClusterState, Command, Entry, Grant, LogIndex, Principal, PutEnvironment,
+    Release, Reply, Subject, TokenId, shared_str, split_rule_name,
 };
 
 /// Long enough for the names of a job's secrets.
@@ -76,7 +76,7 @@ impl ClusterState {
                 address: sign_in.address,
             }),
             Command::RecordRefusedSignIn(record) => {
-                Some(Actor { address: record.address, ..Actor::default() })
+                Some(Actor { name: shorten(&record.name), address: record.address, ..Actor::default() })
             }
             Command::RerunFromForge(asked) => named(asked.rerun.sender.clone()),
             Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
@@ -140,7 +140,7 @@ impl ClusterState {
                 ("variable.remove", within(&remove.environment, &remove.name))
             }
             C::RemovePrefixVariable(remove) => ("variable.remove", of_prefix(&remove.prefix, &remove.name)),
-            C::PutEnvironment(put) => ("environment.put", format!("{} approval={}", put.name, put.approval)),
+            C::PutEnvironment(put) => ("environment.put", self.describe_environment(put)),
             C::RemoveEnvironment(remove) => ("environment.remove", remove.name.clone()),
             C::RemoveCaches(remove) => ("cache.remove", format!("{} {}", remove.scope, remove.key_prefix)),
             C::PutRule(put) => ("notification.put", split_rule_name(&put.name).1.to_owned()),
@@ -191,12 +191,32 @@ impl ClusterState {
             C::SetDrain(set) => (if set.drain { "node.drain" } else { "node.undrain" }, node(set.node)),
             C::Join(join) => ("node.join", join.cluster_addr.clone()),
             C::RemoveMember(remove) => ("node.remove", remove.name.to_string()),
-            C::PutPolicy(_) => ("policy.put", String::new()),
+            C::PutPolicy(put) => {
+                let pools =
+                    put.policy.pool_repos.iter().map(|(pool, repos)| format!("{pool}={}", repos.join(",")));
+                ("policy.put", Vec::from_iter(pools).join(" "))
+            }
             C::ForgetLostOutput(_) => ("storage.forget_lost", String::new()),
             C::RecordAction(record) => (&record.action, record.target.clone()),
             // A new command gets a record even if nobody has described it here.
             other => (other.name(), String::new()),
         })
+    }
+}
+
+impl ClusterState {
+    /// Lists the rules that the command sets.
+    fn describe_environment(&self, put: &PutEnvironment) -> String {
+        let names =
+            |all: &Vec<Principal>| Vec::from_iter(all.iter().map(|one| self.principal_name(one))).join(",");
+        let rules = [
+            Some(format!("{} approval={}", put.name, put.approval)),
+            put.prevent_self_review.map(|is_on| format!("prevent_self_review={is_on}")),
+            put.reviewers.as_ref().map(|all| format!("reviewers={}", names(all))),
+            put.refs.as_ref().map(|refs| format!("refs={}", refs.join(","))),
+            put.wait_seconds.map(|seconds| format!("wait_seconds={seconds}")),
+        ];
+        Vec::from_iter(rules.into_iter().flatten()).join(" ")
     }
 }
 

@@ -84,7 +84,7 @@ ulid_id!(
     TokenId, "token id"
 );
 ulid_id!(
-    /// Identifies a person. A hash of the connection and the provider's id, so every sign-in finds the same record.
+    /// Identifies a person. A hash of the provider and its id for them, so every sign-in finds the same record.
     PersonId, "person id"
 );
 ulid_id!(
@@ -94,6 +94,18 @@ ulid_id!(
 
 /// The number of low bits that are dropped from a run id to get its numeric form.
 const NON_NUMERIC_BITS: u32 = 72;
+
+/// The number of low bits that a person's tokens share with the person's id.
+const PERSON_BITS: u32 = 48;
+
+impl TokenId {
+    /// Returns this id with its end replaced by that of the person's id. Runs remember the token that started
+    /// them, so the person is then known even after the token is gone.
+    #[must_use]
+    pub fn for_person(self, person: PersonId) -> Self {
+        Self((self.0 >> PERSON_BITS << PERSON_BITS) | (person.0 % (1 << PERSON_BITS)))
+    }
+}
 
 impl RepoId {
     /// Returns the id's last 52 bits, which are random. A number of this size is exact in JavaScript.

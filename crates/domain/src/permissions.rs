@@ -40,7 +40,7 @@ impl Permissions {
         self.grant.is_none() && self.roles.is_none()
     }
 
-    /// Returns the right for all repositories whose names begin with `prefix`, also future ones. The forge's roles
+    /// Returns the right for all repositories whose names begin with `prefix`, including future ones. The forge's roles
     /// are for single repositories, so they do not count.
     #[must_use]
     pub fn right_for_prefix(&self, prefix: &str) -> Option<Right> {

@@ -98,6 +98,7 @@ mod tests {
             resources: Resources::default(),
             needs: Arc::new([]),
             sizing: Default::default(),
+            closed_pools: None.into(),
         };
         Job { state: JobState::Queued, ..Job::new(kind) }
     }

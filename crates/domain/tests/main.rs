@@ -24,4 +24,5 @@ mod sessions;
 mod settings;
 mod simulation;
 mod support;
+mod teams;
 mod trust;

@@ -76,6 +76,7 @@ fn environment(approval: bool, refs: Option<&[&str]>, wait_seconds: Option<u32>)
         prevent_self_review,
         refs,
         wait_seconds,
+        reviewers: None.into(),
     })
 }
 

@@ -80,15 +80,15 @@ impl Message {
     }
 
     pub(crate) fn test(rule: &str, at: DateTime<Utc>, random: u128, base_url: &str) -> Self {
-        let url = format!("{base_url}/runs");
+        let (url, name) = (format!("{base_url}/runs"), domain::split_rule_name(rule).1);
         Self {
             id: format!("msg_{random:032x}"),
             rule: rule.to_owned(),
             at,
-            subject: format!("Test of the notification rule {rule}"),
+            subject: format!("Test of the notification rule {name}"),
             kind: "rule.test",
             lines: vec![format!("Runs: {url}")],
-            data: json!({ "rule": rule, "url": url }),
+            data: json!({ "rule": name, "url": url }),
         }
     }
 

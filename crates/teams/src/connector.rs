@@ -103,7 +103,7 @@ impl Connector {
     /// already.
     pub async fn report_contact(&self, repo: RepoId, kind: ContactKind, error: Option<String>) {
         let report = ReportContact { repo, kind, error };
-        if report.is_news(&self.state(), now())
+        if report.should_record(&self.state(), now())
             && let Err(error) = self.commit(report).await
         {
             tracing::debug!(%error, "cannot record a contact with a forge");

@@ -14,4 +14,5 @@ mod watcher;
 pub use connector::Connector;
 pub use deliveries::accept_command;
 pub use error::Error;
+pub use people::Renewal;
 pub use server::{ConnectionSecrets, Server, forge_of};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use connections::Error::Rejected;
 use connections::ForgeRepo;
 use connections::sign_in::{Challenge, Credentials, Identity};
+use domain::limits::MAX_GROUPS;
 use domain::{
     ConnectionKind, Digest, Fence, Person, PersonId, Profile, RenewPerson, ReplaceCredentials, Sealed,
     SignIn, TokenId,
@@ -24,14 +25,31 @@ use crate::{Connector, Error, Server};
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node does not ask about a person again after the provider could not tell.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The same while the person has no access, because only their own renewal fails.
+const SHORT_RETRY_DELAY: Duration = Duration::from_secs(3);
+/// A refresh token works once, so storing its successor is tried this often.
+const STORE_TRIES: usize = 3;
 
-/// One lock for each person, so that a node renews a person once at a time. It holds the earliest time for the
-/// next try.
-pub(crate) type Renewals = Mutex<HashMap<PersonId, Arc<tokio::sync::Mutex<Option<Instant>>>>>;
+/// One lock for each person, so that a node renews a person once at a time. After a failure, it holds the result
+/// and the time until which that stands.
+pub(crate) type Renewals = Mutex<HashMap<PersonId, RenewalLock>>;
+type RenewalLock = Arc<tokio::sync::Mutex<Option<(Instant, Renewal)>>>;
 
-fn person_id(connection: &str, subject: &str) -> PersonId {
-    let hash: Digest =
-        Sha256::new().chain_update(connection).chain_update([0]).chain_update(subject).finalize().into();
+/// How far a person's stored roles can be trusted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Renewal {
+    /// They are recent, or the provider is down or cannot tell. They apply until they expire.
+    Settled,
+    /// The provider has not answered yet.
+    Pending,
+    /// The provider works, but not for this person. Holds the reason. Otherwise people could keep their roles by
+    /// using up their own rate limit.
+    Failed(String),
+}
+
+/// Includes the provider's address, so that a later connection of the same name has other people.
+fn person_id(connection: &str, url: &str, subject: &str) -> PersonId {
+    let hash: Digest = Sha256::digest(format!("{connection}\0{url}\0{subject}")).into();
     PersonId(hash.iter().take(16).fold(0, |id, byte| id << 8 | u128::from(*byte)))
 }
 
@@ -48,14 +66,15 @@ impl Server {
         let (identity, credentials) = self.provider().finish(challenge, query).await?;
         let subject: Arc<str> = identity.subject.as_str().into();
         let (profile, repos_version) = self.read_profile(identity, &credentials).await?;
+        let person = person_id(&self.name, &self.settings.url, &subject);
         Ok(SignIn {
-            person: person_id(&self.name, &subject),
+            person,
             connection: Arc::clone(&self.name),
             credentials: self.connector.seal_json(Purpose::Person(&self.name, &subject), &credentials)?,
             subject,
             profile: Arc::new(profile),
             repos_version,
-            token: TokenId::from_parts(now(), rand::random()),
+            token: TokenId::from_parts(now(), rand::random()).for_person(person),
             hash,
             address,
         })
@@ -72,9 +91,14 @@ impl Server {
     }
 
     async fn access_token_of(&self, id: PersonId) -> Result<String, Error> {
-        let renewal = self.connector.renewal_lock(id);
-        let _guard = renewal.lock().await;
-        Ok(self.fresh_credentials(id, &mut self.connector.person(id)?).await?.access_token)
+        if self.credentials(&self.connector.person(id)?)?.needs_refresh(now().0 / 1000) {
+            self.connector.renew_if_due(id, Duration::ZERO).await;
+        }
+        Ok(self.credentials(&self.connector.person(id)?)?.access_token)
+    }
+
+    fn credentials(&self, person: &Person) -> Result<Credentials, Error> {
+        self.connector.open_json(Purpose::Person(&self.name, &person.subject), &person.credentials)
     }
 
     async fn read_profile(
@@ -83,8 +107,10 @@ impl Server {
         credentials: &Credentials,
     ) -> Result<(Profile, Fence), Error> {
         let mut groups: Vec<_> = identity.groups.iter().map(|group| group.to_lowercase()).collect();
-        groups.sort();
+        // Listed groups come first, so that they are kept if there are too many.
+        groups.sort_by_cached_key(|group| (!self.settings.groups.contains(group), group.clone()));
         groups.dedup();
+        groups.truncate(MAX_GROUPS);
         let has_roles = self.settings.kind != ConnectionKind::Oidc && self.settings.admits(&groups);
         let repos =
             if has_roles { self.api(&credentials.access_token)?.own_repos().await? } else { Vec::new() };
@@ -98,46 +124,69 @@ impl Server {
         Ok((Profile { name, groups, roles }, version.unwrap_or_default()))
     }
 
-    /// Returns the person's tokens, after refreshing and storing them if they are about to expire.
-    async fn fresh_credentials(&self, id: PersonId, person: &mut Person) -> Result<Credentials, Error> {
-        let purpose = Purpose::Person(&self.name, &person.subject);
-        let stored: Credentials = self.connector.open_json(purpose, &person.credentials)?;
-        if !stored.needs_refresh(now().0 / 1000) || stored.refresh_token.is_none() {
-            return Ok(stored);
+    /// Gets new tokens for a person, and stores them.
+    async fn refresh(&self, id: PersonId, person: &mut Person) -> Result<Credentials, Error> {
+        let fresh = self.provider().refresh(&self.credentials(person)?).await?;
+        let new = self.connector.seal_json(Purpose::Person(&self.name, &person.subject), &fresh)?;
+        let command = ReplaceCredentials { person: id, old: person.credentials.clone(), new: new.clone() };
+        let mut stored = self.connector.commit(command.clone()).await;
+        for _ in 1..STORE_TRIES {
+            if matches!(stored, Err(Error::Propose(_))) {
+                stored = self.connector.commit(command.clone()).await;
+            }
         }
-        let fresh = self.provider().refresh(&stored).await?;
-        let (old, new) = (person.credentials.clone(), self.connector.seal_json(purpose, &fresh)?);
-        self.connector.commit(ReplaceCredentials { person: id, old, new: new.clone() }).await?;
         person.credentials = new;
-        Ok(fresh)
+        stored.map(|_| fresh)
     }
 
     /// Asks the provider about a person, and stores the answer. Returns false if the provider cannot tell.
     async fn renew(&self, id: PersonId, person: &mut Person) -> Result<bool, Error> {
-        let credentials = self.fresh_credentials(id, person).await?;
+        let stored = self.credentials(person)?;
+        let can_refresh = stored.refresh_token.is_some();
+        if !stored.needs_refresh(now().0 / 1000) {
+            match self.store_profile(id, person, &stored).await {
+                // Only a refresh shows that the sign-in has ended. Gitea rejects every token while its database
+                // is down.
+                Err(Error::Server(Rejected(_))) if can_refresh => {}
+                result => return result,
+            }
+        }
         // Some providers give no refresh token. The roles then last until they expire.
-        if credentials.refresh_token.is_none() && credentials.needs_refresh(now().0 / 1000) {
+        if !can_refresh {
             return Ok(false);
         }
-        let Some(identity) = self.provider().identity(&credentials, &person.subject).await? else {
+        let fresh = self.refresh(id, person).await?;
+        self.store_profile(id, person, &fresh).await
+    }
+
+    async fn store_profile(
+        &self,
+        id: PersonId,
+        person: &Person,
+        credentials: &Credentials,
+    ) -> Result<bool, Error> {
+        let Some(identity) = self.provider().identity(credentials, &person.subject).await? else {
             return Ok(false);
         };
-        let (profile, repos_version) = self.read_profile(identity, &credentials).await?;
+        let (profile, repos_version) = self.read_profile(identity, credentials).await?;
         let profile = (profile != *person.profile).then(|| Arc::new(profile));
-        self.connector.commit(RenewPerson { person: id, profile, repos_version }).await?;
-        Ok(true)
+        self.connector.commit(RenewPerson { person: id, profile, repos_version }).await.map(|_| true)
     }
 }
 
 impl Connector {
-    /// Renews a person's roles if they are older than `max_age`, or if a repository was enabled since. If the
-    /// provider is down, the stored roles stay until they expire.
-    pub async fn renew_if_due(&self, id: PersonId, max_age: Duration) {
-        if self.is_due(id, max_age) {
-            // A task of its own, because a refresh token is lost if the work stops halfway.
-            let connector = self.clone();
-            let renewal = self.0.tasks.spawn(async move { connector.renew_once(id, max_age).await });
-            drop(tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await);
+    /// Renews a person's roles if they are older than `max_age`, or if a repository was enabled since.
+    pub async fn renew_if_due(&self, id: PersonId, max_age: Duration) -> Renewal {
+        if !self.is_due(id, max_age) {
+            return Renewal::Settled;
+        }
+        // A task of its own, because a refresh token is lost if the work stops halfway.
+        let connector = self.clone();
+        let renewal = self.0.tasks.spawn(async move { connector.renew_once(id, max_age).await });
+        match tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await {
+            Ok(Ok(renewal)) => renewal,
+            _ if self.has_problem(id) => Renewal::Settled,
+            _ => Renewal::Pending,
         }
     }
 
@@ -153,17 +202,47 @@ impl Connector {
         lacks_repos || u128::from(now().millis_since(person.renewed_at)) >= max_age.as_millis()
     }
 
-    async fn renew_once(&self, id: PersonId, max_age: Duration) {
-        let renewal = self.renewal_lock(id);
-        let mut not_before = renewal.lock().await;
-        if not_before.is_some_and(|time| Instant::now() < time) || !self.is_due(id, max_age) {
-            return;
+    /// Returns whether the leader has found the person's connection broken.
+    fn has_problem(&self, id: PersonId) -> bool {
+        let state = self.state();
+        state
+            .people
+            .get(&id)
+            .and_then(|person| state.connections.get(&person.connection))
+            .is_some_and(|one| one.problem.is_some())
+    }
+
+    async fn renew_once(&self, id: PersonId, max_age: Duration) -> Renewal {
+        let lock = self.renewal_lock(id);
+        let mut last = lock.lock().await;
+        if !self.is_due(id, max_age) {
+            return Renewal::Settled;
         }
-        let is_settled = self.renew_or_sign_out(id, max_age).await.unwrap_or_else(|error| {
-            tracing::info!(person = %id, %error, "cannot renew the roles of a person");
-            false
-        });
-        *not_before = (!is_settled).then(|| Instant::now() + RETRY_DELAY);
+        if let Some((_, renewal)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
+            return renewal.clone();
+        }
+        let (delay, renewal) = match self.renew_or_sign_out(id, max_age).await {
+            Ok(true) => (Duration::ZERO, Renewal::Settled),
+            Ok(false) => (RETRY_DELAY, Renewal::Settled),
+            Err(error) => {
+                tracing::info!(person = %id, %error, "cannot renew the roles of a person");
+                match matches!(error, Error::Server(_)) && self.works_for_others(id).await {
+                    true => (SHORT_RETRY_DELAY, Renewal::Failed(error.to_string())),
+                    false => (RETRY_DELAY, Renewal::Settled),
+                }
+            }
+        };
+        *last = Some((Instant::now() + delay, renewal.clone()));
+        renewal
+    }
+
+    async fn works_for_others(&self, id: PersonId) -> bool {
+        let check = async {
+            let server = self.server(&self.person(id)?.connection).await?;
+            server.check().await?;
+            Ok::<_, Error>(server.provider().check().await?)
+        };
+        check.await.is_ok()
     }
 
     async fn renew_or_sign_out(&self, id: PersonId, max_age: Duration) -> Result<bool, Error> {
@@ -184,7 +263,7 @@ impl Connector {
         }
     }
 
-    fn renewal_lock(&self, id: PersonId) -> Arc<tokio::sync::Mutex<Option<Instant>>> {
+    fn renewal_lock(&self, id: PersonId) -> RenewalLock {
         Arc::clone(lock(&self.0.renewals).entry(id).or_default())
     }
 

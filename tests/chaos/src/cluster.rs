@@ -37,6 +37,8 @@ pub struct Plan {
     pub raft: String,
     /// More settings for the section `cluster`, each starting with a comma.
     pub cluster: String,
+    /// More settings for the section `http`, each starting with a comma.
+    pub http: String,
     /// Give the first node the CA's key, so that it can sign certificates of joining machines.
     pub signs: bool,
     /// Parent of the cluster's directory. None for the system's temporary directory.
@@ -69,6 +71,7 @@ impl Plan {
             binary: None,
             raft: String::new(),
             cluster: String::new(),
+            http: String::new(),
             signs: false,
             within: None,
             wires: false,
@@ -106,7 +109,7 @@ impl Plan {
     }
 
     fn config(&self, network: Network, dir: &Path, number: usize) -> String {
-        let Self { size, slots, labels, executor, raft, cluster, more, .. } = self;
+        let Self { size, slots, labels, executor, raft, cluster, http, more, .. } = self;
         let key = dir.join("ca/ca-key.pem");
         let signs =
             if self.signs && number == 1 { format!(", ca_key = '{}'", text(&key)) } else { String::new() };
@@ -117,7 +120,7 @@ impl Plan {
         format!(
             "node = {{ name = '{name}', data_dir = '{home}/data', slots = {slots}, labels = ['linux', '{name}'{labels}], \
                        cpu_millis = 4000, memory_mib = 2048 }}\n\
-             http = {{ listen = '{address}:7070' }}\n\
+             http = {{ listen = '{address}:7070'{http} }}\n\
              metrics = {{ listen = '{address}:7072' }}\n\
              runner = {{ executor = '{executor}', default_image = '{IMAGE}', grace_ms = 1000 }}\n\
              secrets = {{ key_file = '{keys}/secrets.key' }}\n\

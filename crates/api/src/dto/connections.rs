@@ -79,7 +79,7 @@ pub struct PutConnection {
     /// Organisations, teams (`ORGANISATION/TEAM`) or groups whose members may sign in; at least one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<String>>,
-    /// Organisations whose repositories are all enabled, also future ones.
+    /// Organisations whose repositories are all enabled, including future ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enable_all: Option<Vec<String>>,
     /// For Gitea, Forgejo and GitLab: the token of an account that administers the repositories.

@@ -171,7 +171,7 @@ fn old_backup_and_fresh_lack_of_copies_are_only_notices() {
 #[test]
 fn refused_status_counts_until_the_repository_is_corrected() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
-    apply(&mut facts, ReportStatus { repo: RepoId(1), refusal: Some("401".to_owned()) });
+    apply(&mut facts, ReportStatus { resend: None, repo: RepoId(1), refusal: Some("401".to_owned()) });
     assert_eq!(found(&facts), ["warning statuses: the forge refuses commit statuses of app-1: 401"]);
     put_repo(&mut facts, 1, RIGHT);
     assert!(found(&facts).is_empty());

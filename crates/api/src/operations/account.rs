@@ -58,7 +58,7 @@ operation! {
 }
 
 async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<CreatedToken, Problem> {
-    call.person()?;
+    let person = call.person()?;
     let NewOwnToken { name, right, expires_in_seconds, repos, ad_hoc, secret_sha256 } = call.body().await?;
     let input = NewToken {
         name,
@@ -68,6 +68,8 @@ async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<Created
         ad_hoc,
     };
     let (mut command, mut created) = tokens::new_api_token(call, input)?;
+    command.id = command.id.for_person(person);
+    created.id = command.id.to_string();
     let own = call.queries().me_view().map(|me| me.token).filter(|token| !token.is_browser);
     if let Some(end) = own.and_then(|token| token.expires_at).filter(|_| expires_in_seconds.is_none()) {
         command.expires_at = command.expires_at.min(Some(domain::Timestamp(end)));

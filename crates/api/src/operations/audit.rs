@@ -17,8 +17,9 @@ use crate::services::Api;
 
 /// A request that finds nothing returns an empty page after this many archives, with a cursor to go on.
 const MAX_ARCHIVES_PER_PAGE: usize = 4;
-/// Anyone can fail to sign in. A node records this many failures a minute, and only logs the others.
-const MAX_REFUSED_SIGN_INS_PER_MINUTE: u64 = 60;
+/// Anyone can fail to sign in, and any token can be refused. A node records this many of each in a minute, and only
+/// logs the others.
+const MAX_REFUSALS_PER_MINUTE: u64 = 120;
 
 const SINCE: Parameter = Parameter::new(
     "Only records from this time on, in milliseconds since 1970.",
@@ -98,7 +99,10 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
                 found.extend(matching.take(limit + 1 - found.len()));
             }
             Some(Err(error)) if found.is_empty() => {
-                let why = format!("cannot read the audit records up to {last}: {error}");
+                let why = format!(
+                    "cannot read the audit records {0} to {last}: {error}; older ones follow the cursor {0}",
+                    archive.first
+                );
                 return Err(Problem::new(crate::Code::OutputUnavailable, why));
             }
             // Return what was found. If the archive is unreadable, the next page says so.
@@ -113,11 +117,6 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
     Ok(Page::take(limit, found.into_iter()))
 }
 
-/// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
-pub(crate) async fn record(api: &Api, caller: &Caller, action: &str, target: String) -> Result<(), Problem> {
-    propose(api, caller, RecordAction { action: action.to_owned(), target, refusal: None }).await
-}
-
 /// Records a request that was answered with 403.
 pub(crate) async fn record_denial(
     api: &Api,
@@ -126,36 +125,52 @@ pub(crate) async fn record_denial(
     request: &Request,
     problem: &Problem,
 ) {
+    static RECORDED: RefusalCounter = RefusalCounter::new();
     // Leave out the id of a token, because people paste secrets there by mistake.
     let values = request.path_values.0.iter().filter(|(name, _)| *name != "token");
     let values = values.map(|(_, value)| common::text::shorten(value, 200).to_string());
     let target = Vec::from_iter([operation.id()].into_iter().chain(values)).join(" ");
     let command = RecordAction { action: "denied".to_owned(), target, refusal: Some(problem.detail.clone()) };
     tracing::warn!(what = operation.id(), token = %caller.token, why = problem.detail, "refused a request");
-    if let Err(error) = propose(api, caller, command).await {
+    if RECORDED.try_count()
+        && let Err(error) = record(api, caller, command).await
+    {
         tracing::info!(%error, "cannot write a refused request to the audit log");
     }
 }
 
-async fn propose(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
+/// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
+pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
     if api.store.state().release >= Release::THIRD {
         api.store.on_behalf_of(&caller.bearer).propose(command.into()).await?;
     }
     Ok(())
 }
 
-pub(super) async fn record_anonymous(api: &Api, command: RecordRefusedSignIn) {
-    /// The current minute times 1000, plus the number of records in it.
-    static RECORDED: AtomicU64 = AtomicU64::new(0);
+pub(super) async fn record_sign_in(api: &Api, command: RecordRefusedSignIn) {
+    static RECORDED: RefusalCounter = RefusalCounter::new();
     tracing::info!(address = ?command.address, why = command.refusal, "refused a sign-in");
-    let minute = now().0 / 60_000 * 1000;
-    let count = |known: u64| {
-        Some(known.max(minute) + 1).filter(|next| next - minute <= MAX_REFUSED_SIGN_INS_PER_MINUTE)
-    };
     if api.store.state().release >= Release::THIRD
-        && RECORDED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).is_ok()
+        && RECORDED.try_count()
         && let Err(error) = api.store.propose(command.into()).await
     {
         tracing::info!(%error, "cannot write a refused sign-in to the audit log");
+    }
+}
+
+/// Holds the current minute times 1000, plus the number of records in it.
+struct RefusalCounter(AtomicU64);
+
+impl RefusalCounter {
+    const fn new() -> Self {
+        Self(AtomicU64::new(0))
+    }
+
+    /// Returns false if this minute has its limit of records.
+    fn try_count(&self) -> bool {
+        let minute = now().0 / 60_000 * 1000;
+        let count =
+            |known: u64| Some(known.max(minute) + 1).filter(|next| next - minute <= MAX_REFUSALS_PER_MINUTE);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).is_ok()
     }
 }

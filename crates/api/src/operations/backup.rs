@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use domain::RecordBackup;
+use domain::{RecordAction, RecordBackup};
 use expansion::clock::now;
 use futures::StreamExt;
 use raft_store::backup::CapturedState;
@@ -45,7 +45,13 @@ operation! {
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
     let target = if blobs { "with blobs" } else { "" }.to_owned();
-    match super::audit::record(call.api, call.caller, "backup", target).await {
+    match super::audit::record(
+        call.api,
+        call.caller,
+        RecordAction { action: "backup".to_owned(), target, refusal: None },
+    )
+    .await
+    {
         Err(problem) if problem.code != Code::NoSpace => {
             return Err(Problem::new(Code::Unavailable, problem.detail));
         }

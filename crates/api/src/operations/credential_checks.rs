@@ -24,7 +24,7 @@ operation! {
     access: Admin,
     limited_tokens: true,
     tag: "repositories",
-    answer: CredentialCheck { 200 => "The result, also if a server refused." },
+    answer: CredentialCheck { 200 => "The result, even if a server refused." },
     errors: [NotFound],
     handler: check_credentials,
 }

@@ -71,9 +71,21 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
         Some(name) => Some(find_member(call, &name).await?.id),
         None => None,
     };
-    let target = to.map(|id| id.to_string()).unwrap_or_default();
-    super::audit::record(call.api, call.caller, "leader.transfer", target).await?;
-    let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await?;
+    let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await;
+    let queries = call.queries();
+    let target =
+        leader.as_ref().ok().or(to.as_ref()).and_then(|id| queries.member_name(*id)).map(ToString::to_string);
+    let refusal = leader.as_ref().err().map(ToString::to_string);
+    let record = domain::RecordAction {
+        action: "leader.transfer".to_owned(),
+        target: target.unwrap_or_default(),
+        refusal,
+    };
+    // Leadership must be able to leave a node whose disk is full.
+    if let Err(error) = super::audit::record(call.api, call.caller, record).await {
+        tracing::warn!(%error, "cannot write a transfer of the leadership to the audit log");
+    }
+    let leader = leader?;
     let members = call.api.store.members().await;
     let name = members.into_iter().find(|member| member.id == leader).map(|member| member.name);
     Ok(NewLeader { leader: leader.to_string(), name: name.unwrap_or_default() })

@@ -50,7 +50,8 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
         [unmatched_names(queries, &policy), oversized_machines(queries, &policy), zero_limits(&policy)]
             .concat()
     };
-    let warnings = call.queries().scan(warn).await?;
+    // Operators see no repository, but the policy names them all the same.
+    let warnings = call.api.queries(None).scan(warn).await?;
     call.commit(command.into()).await?;
     Ok(PutPolicyReply { warnings })
 }
@@ -65,9 +66,12 @@ fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
         warnings.push(format!("repos: no repository is named \"{name}\""));
     }
     for (name, group) in &policy.groups {
-        for pattern in group.repos.iter().filter(|pattern| !queries.has_repo_matching(pattern)) {
-            warnings.push(format!("groups.{name}.repos: no repository matches {pattern:?}"));
-        }
+        warnings.extend(
+            queries
+                .unmatched_patterns(&group.repos)
+                .iter()
+                .map(|warning| format!("groups.{name}.repos: {warning}")),
+        );
     }
     for label in policy.labels.keys().filter(|label| !labels.contains(&***label)) {
         warnings.push(format!("labels: no node has the label {label:?}"));

@@ -71,7 +71,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let filter = RunFilter::from_request(&queries, call.request)?;
     // A list of only the public runs would puzzle somebody who has forgotten their token.
     if call.caller.is_anonymous() && filter.repo.flatten().is_none() {
-        return Err(crate::routes::needs_token());
+        return Err(crate::auth::no_token("listRuns"));
     }
     let id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));

@@ -36,14 +36,16 @@ pub async fn find(api: &Api, code: &str, address: Option<IpAddr>) -> Result<Opti
     if !api.store.state().sessions.contains(&key) {
         api.store.linearizable().await?;
     }
-    Ok(authenticate(api, key, code, address).await)
-}
-
-async fn authenticate(api: &Api, key: Digest, code: &str, address: Option<IpAddr>) -> Option<SignedIn> {
-    let session = api.store.state().sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
-    let secret = String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok()?;
-    let caller = api.authenticate_secret(&secret, address, "session").await.ok()?;
-    Some(SignedIn { key, session, caller })
+    let session = api.store.state().sessions.get(&key).filter(|session| session.is_valid(now())).cloned();
+    let secret =
+        |session: &Session| String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok();
+    let Some((secret, session)) = session.and_then(|session| Some((secret(&session)?, session))) else {
+        return Ok(None);
+    };
+    match api.authenticate_secret(&secret, address, "session").await {
+        Err(problem) if problem.code == Code::Unauthorized => Ok(None),
+        caller => Ok(Some(SignedIn { key, session, caller: caller? })),
+    }
 }
 
 /// Creates a session, or a sign-in link if `link_until` is set. Returns the code for the browser.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use connections::sign_in::Challenge;
-use domain::Digest;
+use domain::{Denial, Digest, RecordRefusedSignIn};
 
 use super::{audit, sessions};
 use crate::auth;
@@ -45,12 +45,23 @@ pub async fn finish(
             return Err(problem);
         }
     };
-    expect_done(api.store.propose(command.into()).await?.reply).map_err(|problem| match problem.code {
-        Code::Invalid => {
-            Problem::new(Code::Forbidden, problem.detail.trim_start_matches("sign-in is not acceptable: "))
-        }
-        _ => problem,
-    })?;
+    // The state machine checks this too, but outsiders must not fill the log.
+    if api
+        .queries(None)
+        .connection(connection)
+        .is_some_and(|one| !one.settings.admits(&command.profile.groups))
+    {
+        let (name, refusal) =
+            (command.profile.name.to_string(), Denial::NotAdmitted(connection.into()).to_string());
+        let problem = Problem::new(Code::Forbidden, &refusal);
+        audit::record_sign_in(
+            api,
+            RecordRefusedSignIn { connection: command.connection, name, address: request.address, refusal },
+        )
+        .await;
+        return Err(problem);
+    }
+    expect_done(api.store.propose(command.into()).await?.reply)?;
     api.store.linearizable().await?;
     let caller = api.authenticate_secret(&secret, request.address, "sign-in").await?;
     sessions::open(api, &caller, None, None).await
@@ -85,9 +96,9 @@ async fn verify(
 
 /// Writes a failed sign-in to the audit log. `connection` is empty for a sign-in with a token.
 pub async fn record_refusal(api: &Api, connection: Arc<str>, address: Option<IpAddr>, problem: &Problem) {
-    audit::record_anonymous(
+    audit::record_sign_in(
         api,
-        domain::RecordRefusedSignIn { connection, address, refusal: problem.detail.clone() },
+        RecordRefusedSignIn { connection, name: String::new(), address, refusal: problem.detail.clone() },
     )
     .await;
 }

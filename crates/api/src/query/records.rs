@@ -104,7 +104,7 @@ impl Queries {
     }
 
     /// Returns whether a name, or a prefix followed by `*`, matches a repository.
-    pub(crate) fn has_repo_matching(&self, pattern: &str) -> bool {
+    fn has_repo_matching(&self, pattern: &str) -> bool {
         self.repo_names().any(|(name, _)| domain::names::matches(pattern, name.as_str()))
     }
 

@@ -48,6 +48,21 @@ impl Queries {
         self.state.repo_links.get(&repo)
     }
 
+    /// Returns the repositories whose last webhook, fetch or commit status failed. Only those with a role see that.
+    pub fn failing_repos(&self) -> std::collections::BTreeSet<RepoId> {
+        let failed = self.state.contacts.iter().filter(|(_, contact)| contact.error.is_some());
+        failed
+            .map(|((repo, _), _)| *repo)
+            .filter(|repo| self.has_right(Right::Read, Subject::Repo(*repo)))
+            .collect()
+    }
+
+    /// Returns a person as `CONNECTION:NAME`, for administrators only.
+    pub fn person_name(&self, id: PersonId) -> Option<String> {
+        let is_visible = self.has_right(Right::Admin, Subject::Cluster) && self.state.people.contains(&id);
+        is_visible.then(|| self.principal_name(&Principal::Person(id)))
+    }
+
     pub fn has_public_repos(&self) -> bool {
         !self.state.public_repos.is_empty()
     }
@@ -60,16 +75,29 @@ impl Queries {
     pub(crate) fn me_view(&self) -> Option<MeView> {
         let id = self.viewer?;
         let person = self.state.person_of_token(id);
+        let is_limited = self.state.tokens.get(&id)?.grant.is_some();
+        let view = |(id, person)| {
+            let view = PersonView::from_state(&self.state, id, person, now());
+            // They name what lies outside the token's grant.
+            if is_limited { PersonView { groups: Vec::new(), roles: Vec::new(), ..view } } else { view }
+        };
         Some(MeView {
             name: self.state.holder_name(id)?.to_string(),
             token: TokenView::from_token(id, self.state.tokens.get(&id)?),
-            person: person.map(|(id, person)| PersonView::from_state(&self.state, id, person, now())),
+            person: person.map(view),
             forges: self.own_forges().into_iter().map(str::to_owned).collect(),
         })
     }
 
+    /// A token with limits sees only itself.
     pub(crate) fn own_token_views(&self, person: PersonId) -> Vec<TokenView> {
-        self.state.tokens_of(Some(person)).map(|(id, token)| TokenView::from_token(id, token)).collect()
+        let sees_all =
+            self.viewer.and_then(|id| self.state.tokens.get(&id)).is_some_and(|own| own.is_unlimited());
+        self.state
+            .tokens_of(Some(person))
+            .filter(|(id, _)| sees_all || Some(*id) == self.viewer)
+            .map(|(id, token)| TokenView::from_token(id, token))
+            .collect()
     }
 
     pub(crate) fn people_page(&self, page: PageRequest<PersonId>, search: &str) -> Page<PersonView> {
@@ -166,6 +194,7 @@ impl Queries {
         let is_forgotten = |archive: &AuditArchive| {
             self.state.copies.get(&archive.blob.digest).is_some_and(|copies| *copies.forgotten)
         };
-        all.map(|(last, archive)| (*last, *archive)).filter(move |(_, archive)| !is_forgotten(archive))
+        all.map(|(last, archive)| (*last, *archive))
+            .filter(move |(_, archive)| archive.first < index && !is_forgotten(archive))
     }
 }

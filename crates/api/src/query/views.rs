@@ -78,9 +78,10 @@ impl Queries {
 
     pub fn view_of_repo(&self, id: RepoId, repo: &Repo) -> RepoView {
         let mut view = RepoView::from_state(&self.state, id, repo);
-        // Errors can name servers and accounts, so they are not for the public.
+        // These can name servers, accounts and private repositories, so they are not for the public.
         if !self.has_right(Right::Read, Subject::Repo(id)) {
-            view.contacts = Contacts::default();
+            (view.contacts, view.labels) = (Contacts::default(), Vec::new());
+            (view.submodules, view.shares_actions_with) = (Some(Vec::new()), Some(Vec::new()));
         }
         view
     }

@@ -15,7 +15,7 @@ impl SecretMentions {
 
     pub(super) fn names(&self, secret: &str) -> bool {
         self.after_each_mention().any(|rest| {
-            let after = rest.strip_prefix('.').and_then(|rest| rest.strip_prefix(secret));
+            let after = after_dot(rest).and_then(|rest| rest.strip_prefix(secret));
             after.is_some_and(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_'))
         })
     }
@@ -23,7 +23,8 @@ impl SecretMentions {
     /// Also true if an expression takes the secrets as a whole or by index, as `toJSON(secrets)` does.
     pub(super) fn may_read(&self, secret: &str) -> bool {
         let takes_any = |rest: &str| {
-            rest.starts_with(".*") || rest.trim_start().starts_with(['[', ')', '}', ',', '|', '&'])
+            after_dot(rest).is_some_and(|rest| rest.starts_with('*'))
+                || rest.trim_start().starts_with(['[', ')', '}', ',', '|', '&'])
         };
         self.names(secret) || self.after_each_mention().any(takes_any)
     }
@@ -31,6 +32,11 @@ impl SecretMentions {
     fn after_each_mention(&self) -> impl Iterator<Item = &str> {
         self.0.match_indices("SECRETS").map(|(at, word)| &self.0[at + word.len()..])
     }
+}
+
+/// Expressions may have spaces around a dot.
+fn after_dot(text: &str) -> Option<&str> {
+    text.trim_start().strip_prefix('.').map(str::trim_start)
 }
 
 #[cfg(test)]
@@ -41,7 +47,7 @@ mod tests {
     fn secret_is_read_by_name_or_with_all_others() {
         for (text, is_read) in [
             ("${{ secrets.KEY }}", true),
-            ("${{ secrets.key}}", true),
+            ("${{ secrets . key}}", true),
             ("${{ secrets.KEY_2 }}", false),
             ("${{ toJSON(secrets) }}", true),
             ("${{ secrets[matrix.name] }}", true),

@@ -30,11 +30,13 @@ impl ApplyCommand for RecordAction {
     }
 }
 
-/// Records a sign-in that failed before anybody was identified.
+/// Records a sign-in that failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordRefusedSignIn {
     /// Empty for a sign-in with a token.
     pub connection: Arc<str>,
+    /// Empty if nobody was identified.
+    pub name: String,
     pub address: Option<IpAddr>,
     pub refusal: String,
 }
@@ -94,7 +96,7 @@ impl ApplyCommand for ArchiveAudit {
         for index in Vec::from_iter(state.audit.range(..=self.last).map(|(index, _)| *index)) {
             state.audit.remove(&index);
         }
-        state.audit_archives.insert(self.last, AuditArchive { blob: self.blob, until });
+        state.audit_archives.insert(self.last, AuditArchive { blob: self.blob, first: self.first, until });
         state.use_blob(self.blob, self.node);
         self.places.iter().for_each(|place| state.add_copy(&self.blob.digest, *place));
         if state.audit_archives.len() > MAX_AUDIT_ARCHIVES

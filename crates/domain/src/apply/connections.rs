@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
+use super::{
+    ApplyCommand, ApplyContext, ApplyResult, changed_meanwhile, invalid, not_found, truncate_reason,
+};
 use crate::limits::{MAX_CONNECTIONS, MAX_NAME_BYTES, MAX_SEALED_BYTES, check_list};
 use crate::{
     Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal, Reply,
@@ -30,11 +32,7 @@ impl ApplyCommand for PutConnection {
         self.settings.check()?;
         let known = context.state.connections.get(&self.name);
         if known.map(|known| known.version) != self.expected_version {
-            return Err(wrong_state(
-                format!("connection {}", self.name),
-                "changed meanwhile",
-                "this; ask again",
-            ));
+            return Err(changed_meanwhile(format!("connection {}", self.name)));
         }
         if let Some(known) = known {
             known.settings.check_same_server(&self.settings)?;
@@ -131,6 +129,20 @@ impl ApplyCommand for RemoveConnection {
             if matches!(&key.0, Principal::Group { connection, .. } if connection == name) {
                 context.state.roles.remove(key);
             }
+        }
+        // A later connection of this name must not inherit reviewers. An empty list would allow everybody.
+        let is_its_group =
+            |one: &Principal| matches!(one, Principal::Group { connection, .. } if connection == name);
+        for (key, _) in before.environments.iter().filter(|(_, one)| one.reviewers.iter().any(is_its_group)) {
+            context.state.environments.update(key, |environment| {
+                for reviewer in environment.reviewers.iter_mut() {
+                    if let Principal::Group { connection, .. } = reviewer
+                        && connection == name
+                    {
+                        *connection = "(removed)".into();
+                    }
+                }
+            });
         }
         for (key, repo) in before.linked_repos.range((Arc::clone(name), 0)..=(Arc::clone(name), u64::MAX)) {
             context.state.linked_repos.remove(key);

@@ -1,5 +1,5 @@
 //! Remembers each repository's last webhook, fetch and commit status, and retries what failed once the
-//! credentials are mended.
+//! credentials are fixed.
 
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +35,7 @@ impl ApplyCommand for ReportContact {
 impl ReportContact {
     /// Returns whether the report is worth a log entry. Anyone can send bad webhooks, as often as they like.
     #[must_use]
-    pub fn is_news(&self, state: &ClusterState, now: Timestamp) -> bool {
+    pub fn should_record(&self, state: &ClusterState, now: Timestamp) -> bool {
         let is_outdated = |known: &Contact| {
             known.error.is_some() != self.error.is_some()
                 || now.millis_since(known.at) >= REPORT_INTERVAL_MILLIS

@@ -87,6 +87,11 @@ pub(super) fn wrong_state(
     Refusal::WrongState { what: what.to_string(), state: state.to_string(), wanted: wanted.to_owned() }
 }
 
+/// Refuses a command that was built from a record that has changed since.
+pub(super) fn changed_meanwhile(what: impl std::fmt::Display) -> Refusal {
+    wrong_state(what, "newer than this request", "changing it; try again")
+}
+
 /// Cuts a reason to the 2,000 characters that are kept.
 pub(super) fn truncate_reason(reason: &str) -> std::sync::Arc<str> {
     crate::shared_str(&reason.chars().take(2000).collect::<String>())

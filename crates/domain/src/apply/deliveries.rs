@@ -11,6 +11,11 @@ use crate::{
     Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
 };
 
+/// The delivery id of a push that was found in a forge's feed, and not sent by a webhook, begins with this text.
+pub const RECOVERED_PUSH: &str = "feed-";
+/// How long after a push was recovered its late webhook counts as a duplicate.
+const LATE_WEBHOOK_MILLIS: u64 = 10 * 60 * 1000;
+
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
 /// delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,12 +93,19 @@ impl ApplyCommand for AcceptDelivery {
             }
             context.release_key(&by_body, known);
         }
+        let by_commit: Arc<str> = format!("found:{repo}:{}:{}", event.git_ref, event.commit).into();
+        if let Some(known) = context.find_recovered_push(&by_commit).filter(|_| event.kind == EventKind::Push)
+        {
+            return Ok(Reply::Delivery { id: known, duplicate: true });
+        }
         if context.state.deliveries.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
         }
         let by_id = Some(by_id).filter(|_| !key.is_empty());
         let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
-        for key in [Some(by_body), by_id, by_ref].into_iter().flatten() {
+        let is_recovered = key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH));
+        let by_commit = Some(by_commit).filter(|_| is_recovered && context.has_release_0_3());
+        for key in [Some(by_body), by_id, by_ref, by_commit].into_iter().flatten() {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
@@ -105,6 +117,13 @@ impl ApplyCommand for AcceptDelivery {
 }
 
 impl ApplyContext<'_> {
+    fn find_recovered_push(&self, by_commit: &Arc<str>) -> Option<DeliveryId> {
+        let at = self.state.keys.get(by_commit)?.at;
+        self.find_delivery_by_key(by_commit)
+            .filter(|_| self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS)
+            .map(|(id, _)| id)
+    }
+
     /// Returns whether a push whose body was seen before is still a new push. It is new if it starts at the
     /// commit where the ref's last push ended, as when someone moves a branch back and forth.
     fn continues_last_push(&self, known: DeliveryId, by_ref: &Arc<str>, event: &Event) -> bool {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ApplyCommand, ApplyContext, ApplyResult, PutRepo, invalid, is_same_source, not_found, wrong_state,
+    ApplyCommand, ApplyContext, ApplyResult, PutRepo, changed_meanwhile, invalid, is_same_source, not_found,
+    wrong_state,
 };
 use crate::{
-    Authority, CheckSettings, ClusterState, Fence, ForgeAccess, PersonId, Refusal, Reply, RepoId, RepoLink,
-    RepoName, Right, Sealed, Subject, Timestamp, TrustSettings,
+    Authority, CheckSettings, ClusterState, ContactKind, Fence, ForgeAccess, PersonId, Refusal, Reply,
+    RepoId, RepoLink, RepoName, Right, Sealed, Subject, Timestamp, TrustSettings,
 };
 
 /// What the forge says about a repository.
@@ -23,7 +24,8 @@ pub struct ForgeFacts {
 }
 
 /// Registers a repository of a connection with the default settings. A repository that was registered by hand
-/// under the same name and source keeps its settings and secrets.
+/// under the same name and source keeps its settings and secrets, if an administrator enables it or it has the
+/// forge's id.
 ///
 /// The node that proposes it has asked the forge whether the person administers the repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,13 +51,15 @@ impl ApplyCommand for EnableRepo {
         let Self { connection, facts, .. } = self;
         let person = if context.is_by_administrator() { None } else { Some(self.check_person(context)?) };
         let known = context.state.repo_to_enable(connection, facts)?;
-        if known.and_then(|id| context.state.repos.get(&id)).map(|repo| repo.version) != self.expected_version
-        {
-            return Err(wrong_state(
-                format!("repository {}", facts.name),
-                "changed meanwhile",
-                "this; ask again",
-            ));
+        let record = known.and_then(|id| context.state.repos.get(&id));
+        if record.map(|repo| repo.version) != self.expected_version {
+            return Err(changed_meanwhile(format!("repository {}", facts.name)));
+        }
+        // The name may have passed to a new repository in the forge, which must not get the old one's secrets.
+        let is_by_administrator = context.token.is_some() && person.is_none();
+        if record.is_some_and(|repo| repo.trust.forge_id.is_none()) && !is_by_administrator {
+            let (what, state) = (format!("repository {}", facts.name), "registered by hand");
+            return Err(wrong_state(what, state, "enabling it unless you are an administrator"));
         }
         let key = (Arc::clone(connection), facts.id);
         if context.token.is_none() && context.state.linked_repos.get(&key) == Some(&None) {
@@ -74,7 +78,7 @@ impl ApplyCommand for EnableRepo {
             context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
         let (forge_id, is_public) = (facts.id, facts.is_public);
         let link = RepoLink { connection: Arc::clone(connection), forge_id, is_public, pushes_checked_until };
-        context.state.repo_links.insert(id, link);
+        let is_new_link = context.state.repo_links.insert(id, link).is_none();
         context.state.linked_repos.insert(key, Some(id));
         context
             .state
@@ -82,7 +86,13 @@ impl ApplyCommand for EnableRepo {
             .update(&id, |repo| (repo.webhook_secret, repo.version) = (self.webhook_secret.clone(), fence));
         context.follow_forge(id, facts);
         context.replace_access(id, &self.access);
-        context.state.connections.update(connection, |connection| connection.repos_version = fence);
+        if is_new_link {
+            context.state.connections.update(connection, |connection| connection.repos_version = fence);
+            // Prefixes were allowed for the repository's own token. The connection's token can read far more.
+            context.state.repos.update(&id, |repo| {
+                repo.trust.submodules.get_or_insert_default().retain(|path| !path.ends_with('*'))
+            });
+        }
         if let Some(person) = person {
             context.make_maintainer(person, id);
         }
@@ -167,6 +177,15 @@ impl ApplyCommand for DisableRepo {
         if !context.state.repo_links.contains(&self.repo) {
             return Err(wrong_state("the repository", "registered by an administrator", "disabling it"));
         }
+        // Otherwise disabling and enabling it would shed the labels that keep its jobs on certain nodes.
+        let has_labels = context.state.repos.get(&self.repo).is_some_and(|repo| !repo.labels.is_empty());
+        if has_labels && !context.is_by_administrator() {
+            return Err(wrong_state(
+                "the repository",
+                "given labels",
+                "disabling it unless you are an administrator",
+            ));
+        }
         context.remove_repo(self.repo)
     }
 }
@@ -190,11 +209,10 @@ impl ApplyCommand for UpdateLinkedRepo {
         let link =
             context.state.repo_links.get(&self.repo).ok_or_else(|| not_found("repository", self.repo))?;
         if let Some(facts) = self.facts.as_ref().filter(|facts| facts.id == link.forge_id) {
-            if context.state.repo_names.get(&facts.name).is_some_and(|other| *other != self.repo) {
-                return Err(name_taken(&facts.name));
-            }
-            context.follow_forge(self.repo, facts);
-            context.retry_with_new_credentials(self.repo);
+            context.update_facts(self.repo, facts);
+        }
+        if !context.state.repo_links.contains(&self.repo) {
+            return Ok(Reply::Done);
         }
         if let Some(access) = &self.access {
             context.replace_access(self.repo, access);
@@ -233,7 +251,7 @@ impl ApplyCommand for SetPublic {
             None if !context.is_by_administrator() => Err(wrong_state(
                 "the repository",
                 "registered by an administrator",
-                "others to publish its runs",
+                "publishing its runs unless you are one",
             )),
             _ => {
                 context.state.public_repos.insert(self.repo, ());
@@ -244,6 +262,44 @@ impl ApplyCommand for SetPublic {
 }
 
 impl ApplyContext<'_> {
+    /// Follows a rename or a transfer, unless the new name is taken or leads out of the connection's organisations.
+    /// A name decides which prefix secrets, pools and roles a repository gets.
+    fn update_facts(&mut self, id: RepoId, facts: &ForgeFacts) {
+        let Some((repo, link)) = self.state.repos.get(&id).zip(self.state.repo_links.get(&id)) else {
+            return;
+        };
+        let (name, connection) = (&facts.name, Arc::clone(&link.connection));
+        let is_listed = self
+            .state
+            .connections
+            .get(&connection)
+            .is_some_and(|one| one.settings.lists_owner_of(name.as_str()));
+        let stays = repo.name.as_str().split('/').next() == name.as_str().split('/').next();
+        let why = if !is_listed && !stays && repo.trust.forge_owner_id != Some(facts.owner_id) {
+            self.unlink_repo(id);
+            self.state.repos.update(&id, |repo| repo.access = ForgeAccess::default());
+            format!(
+                "it was moved to {name}, outside the organisations of {connection}, so it is no longer built"
+            )
+        } else if !is_listed && !stays {
+            format!("it is now named {name}; an administrator must add that organisation to {connection}")
+        } else if self.state.repo_names.get(name).is_some_and(|other| *other != id) {
+            format!("it is now named {name}, but {}", name_taken(name))
+        } else {
+            self.follow_forge(id, facts);
+            return self.retry_with_new_credentials(id);
+        };
+        self.follow_visibility(id, facts);
+        self.record_contact(id, ContactKind::Fetch, Some(&why));
+    }
+
+    fn follow_visibility(&mut self, id: RepoId, facts: &ForgeFacts) {
+        self.state.repo_links.update(&id, |link| link.is_public = facts.is_public);
+        if !facts.is_public {
+            self.state.public_repos.remove(&id);
+        }
+    }
+
     /// Adopts the forge's name, address and visibility. The name must be free.
     fn follow_forge(&mut self, id: RepoId, facts: &ForgeFacts) {
         let fence = self.fence;
@@ -251,10 +307,7 @@ impl ApplyContext<'_> {
             (repo.clone_url, repo.version) = (facts.clone_url.clone(), fence);
             (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
         });
-        self.state.repo_links.update(&id, |link| link.is_public = facts.is_public);
-        if !facts.is_public {
-            self.state.public_repos.remove(&id);
-        }
+        self.follow_visibility(id, facts);
         self.rename_repo(id, &facts.name);
     }
 

@@ -132,7 +132,7 @@ pub use variables::*;
 pub use verdicts::*;
 
 pub(crate) use context::{ApplyCommand, ApplyContext, ApplyResult};
-use context::{invalid, not_found, truncate_reason, wrong_state};
+use context::{changed_meanwhile, invalid, not_found, truncate_reason, wrong_state};
 
 use crate::{Change, ClusterState, Effect, Entry, Fence, LogIndex, Reply};
 

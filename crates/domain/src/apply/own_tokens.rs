@@ -36,20 +36,21 @@ impl ApplyCommand for CreateOwnToken {
                 "the new token would allow more or last longer than this one; create it on the page /account";
             return Err(invalid("token", why));
         }
-        context.forget_expired_tokens();
-        let count = context.state.tokens_of(Some(person)).filter(|(_, token)| !token.is_sign_in()).count();
+        let is_counted = |token: &Token| !token.is_sign_in() && token.expires_at > Some(now);
+        let count = context.state.tokens_of(Some(person)).filter(|(_, token)| is_counted(token)).count();
         if count >= MAX_TOKENS_PER_PERSON {
             return Err(invalid(
                 "tokens",
                 format!("you have {count}, which is the limit; revoke some first"),
             ));
         }
+        context.forget_expired_tokens();
         context.state.insert_token(id, token);
         Ok(Reply::Done)
     }
 }
 
-/// Revokes a token of the person who asks.
+/// Revokes a token of the person who asks. A token with limits can revoke only itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokeOwnToken {
     pub id: TokenId,
@@ -61,8 +62,9 @@ impl ApplyCommand for RevokeOwnToken {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (person, _) = context.asking_person()?;
-        if context.state.tokens.get(&self.id).and_then(Token::person) != Some(person) {
+        let (person, asking) = context.asking_person()?;
+        let is_own = context.state.tokens.get(&self.id).and_then(Token::person) == Some(person);
+        if !is_own || !asking.is_unlimited() && context.token != Some(self.id) {
             return Err(not_found("token", self.id));
         }
         context.state.remove_token(self.id);
@@ -75,6 +77,6 @@ impl ApplyContext<'_> {
     pub(super) fn asking_person(&self) -> Result<(PersonId, &Token), Refusal> {
         let token = self.token.and_then(|id| self.state.tokens.get(&id));
         let found = token.and_then(|token| Some((token.person()?, token)));
-        found.ok_or_else(|| wrong_state("this token", "a service token", "what only people can do"))
+        found.ok_or_else(|| wrong_state("this token", "a service token", "this; sign in as a person"))
     }
 }

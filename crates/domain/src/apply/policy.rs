@@ -74,7 +74,7 @@ impl ClusterState {
     }
 
     /// Applies the policy's pools to the jobs that may still be placed.
-    fn refresh_closed_pools(&mut self) {
+    pub(super) fn refresh_closed_pools(&mut self) {
         let before = self.clone();
         for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
             let name = run.repo.and_then(|repo| before.repos.get(&repo)).map(|repo| &repo.name);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::ApplyContext;
-use crate::{Grant, Policy, RepoId, RepoName};
+use crate::{Grant, Policy, RepoGroup, RepoId, RepoName};
 
 impl ApplyContext<'_> {
     /// The new name must be free. Cost: O(tokens + roles + rules + repositories).
@@ -44,6 +44,9 @@ impl ApplyContext<'_> {
         }
         state.stored_policy.update(&(), |policy| Arc::make_mut(policy).rename_repo(old, new));
         state.refresh_scopes();
+        if !state.policy().pool_repos.is_empty() {
+            state.refresh_closed_pools();
+        }
     }
 }
 
@@ -55,7 +58,10 @@ impl Policy {
         if let Some(machine) = self.machines.repos.remove(old) {
             self.machines.repos.insert(new.clone(), machine);
         }
-        let groups = self.groups.values_mut().map(|group| &mut group.repos);
+        // A name may be in only one group.
+        let has_new = |group: &RepoGroup| group.repos.iter().any(|entry| entry == new.as_str());
+        let is_grouped = self.groups.values().any(has_new);
+        let groups = self.groups.values_mut().filter(|_| !is_grouped).map(|group| &mut group.repos);
         groups.chain(self.pool_repos.values_mut()).for_each(|list| replace(list, old, new));
     }
 }

@@ -159,6 +159,6 @@ impl ClusterState {
         let Some((person, record)) = self.person_of_token(token) else { return asker == Some(token) };
         let mut senders = [Some(run.event.sender.as_str()), run.rerun_by.as_deref()].into_iter().flatten();
         senders.any(|sender| sender.eq_ignore_ascii_case(&record.profile.name))
-            || asker.and_then(|asker| self.tokens.get(&asker)?.person()) == Some(person)
+            || asker.is_some_and(|asker| asker.for_person(person) == asker)
     }
 }

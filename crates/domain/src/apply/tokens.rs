@@ -72,9 +72,7 @@ impl ApplyCommand for RevokeToken {
             context.state.join_tokens.remove(&id);
             return Ok(Reply::Done);
         }
-        let lasting = |token: &Token| {
-            token.right == Right::Admin && token.expires_at.is_none() && token.grant.is_none()
-        };
+        let lasting = |token: &Token| token.is_unlimited() && token.expires_at.is_none();
         let token = context.state.tokens.get(&id).ok_or_else(|| not_found("token", id))?;
         if lasting(token) && context.state.tokens_of(None).filter(|(_, token)| lasting(token)).count() == 1 {
             return Err(wrong_state(format!("token {id}"), "the last admin token", "revoking it"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Blob, PersonId, RepoName, Timestamp, TokenId};
+use crate::{Blob, LogIndex, PersonId, RepoName, Timestamp, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AuditRecord {
@@ -35,6 +35,8 @@ pub struct Actor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AuditArchive {
     pub blob: Blob,
+    /// The index of the first record.
+    pub first: LogIndex,
     /// The time of the last record.
     pub until: Timestamp,
 }

@@ -59,6 +59,12 @@ impl Token {
         self.owner.map(|owner| owner.person)
     }
 
+    /// Returns whether the token has neither a lower right nor a grant.
+    #[must_use]
+    pub fn is_unlimited(&self) -> bool {
+        self.right == Right::Admin && self.grant.is_none()
+    }
+
     #[must_use]
     pub fn is_sign_in(&self) -> bool {
         self.owner.is_some_and(|owner| owner.is_sign_in)

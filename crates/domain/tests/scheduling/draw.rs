@@ -125,6 +125,7 @@ impl Draw {
             pools: [("big".to_owned(), self.pick(&[Strategy::Pack, Strategy::Spread]))].into(),
             machines: Default::default(),
             missing_labels: Default::default(),
+            pool_repos: Default::default(),
         })
     }
 }

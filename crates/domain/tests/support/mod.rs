@@ -240,6 +240,7 @@ pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<b
         prevent_self_review,
         refs: None.into(),
         wait_seconds: None.into(),
+        reviewers: None.into(),
     })
 }
 

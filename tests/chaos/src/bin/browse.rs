@@ -1,11 +1,11 @@
-//! `browse`: measures or photographs the pages of a cluster that it starts.
+//! `browse`: measures, photographs or tests the pages of a cluster that it starts.
 
 use std::path::PathBuf;
 
-use chaos::browser::{bench, picture};
+use chaos::browser::{bench, picture, teams};
 use clap::Parser;
 
-/// Start three nodes and Chromium, and open their pages.
+/// Start a cluster and Chromium, and open their pages.
 #[derive(Debug, Parser)]
 enum Task {
     /// Measure the overview, and the time from a click to the failing line.
@@ -19,6 +19,21 @@ enum Task {
     },
     /// Save a picture of a failed run as PNG.
     Screenshot { file: PathBuf },
+    /// Take two teams through the pages, with a new Gitea that is running.
+    Teams {
+        /// Gitea's URL, on 127.0.0.1.
+        #[arg(long)]
+        gitea: String,
+        /// Gitea's administrator.
+        #[arg(long, value_name = "NAME:PASSWORD")]
+        administrator: String,
+        /// Directory for the pictures of the pages.
+        #[arg(long)]
+        pictures: PathBuf,
+        /// The node's `http.role_renewal_seconds`.
+        #[arg(long)]
+        renewal_seconds: Option<u64>,
+    },
 }
 
 #[tokio::main]
@@ -26,5 +41,8 @@ async fn main() {
     match Task::parse() {
         Task::Bench { runs, lines } => Box::pin(bench::run(runs, lines)).await,
         Task::Screenshot { file } => Box::pin(picture::take(&file)).await,
+        Task::Teams { gitea, administrator, pictures, renewal_seconds } => {
+            Box::pin(teams::run(teams::Gitea::new(gitea, administrator), pictures, renewal_seconds)).await;
+        }
     }
 }

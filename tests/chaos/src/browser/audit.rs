@@ -17,6 +17,8 @@ const SERIOUS: &str =
 pub struct Audit {
     axe: String,
     pictures: PathBuf,
+    /// Whether a picture shows the whole page, or only what is on the screen.
+    has_whole_pages: bool,
     /// Of all pages so far, so that one run of a test shows them all.
     pub faults: Vec<String>,
 }
@@ -29,7 +31,12 @@ impl Audit {
         assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
         let axe = fs::read_to_string(String::from_utf8(installed.stdout).unwrap().trim()).unwrap();
         fs::create_dir_all(&pictures).unwrap();
-        Self { axe, pictures, faults: Vec::new() }
+        Self { axe, pictures, has_whole_pages: false, faults: Vec::new() }
+    }
+
+    #[must_use]
+    pub fn with_whole_pages(self) -> Self {
+        Self { has_whole_pages: true, ..self }
     }
 
     /// Checks the open page. An element with the class `injected` counts as a user's text that became HTML.
@@ -48,6 +55,10 @@ impl Audit {
             let form = format!("{name}-{device}-{scheme}");
             browser.resize(size).await;
             browser.prefer(scheme).await;
+            if self.has_whole_pages {
+                let height = browser.eval("document.documentElement.scrollHeight").await;
+                browser.resize((size.0, height.as_u64().unwrap() as u32)).await;
+            }
             browser.screenshot(&self.pictures.join(format!("{form}.png"))).await;
             if browser.eval("document.documentElement.scrollWidth > innerWidth").await == true {
                 self.faults.push(format!("{form}: scrolls sideways"));

@@ -4,6 +4,7 @@ pub mod audit;
 pub mod bench;
 mod driver;
 pub mod picture;
+pub mod teams;
 
 use std::fs;
 

@@ -48,6 +48,7 @@ impl World {
                 prevent_self_review: None.into(),
                 refs: None.into(),
                 wait_seconds: None.into(),
+                reviewers: None.into(),
             }),
         };
         self.apply(command).map(drop)

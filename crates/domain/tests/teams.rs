@@ -1,0 +1,337 @@
+//! People, their roles, enabled repositories and the audit log.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::sync::Arc;
+
+use domain::limits::{MAX_TOKENS_PER_PERSON, ROLE_MILLIS};
+use domain::{
+    Command, ConnectionKind, ConnectionSettings, CreateOwnToken, CreateToken, Denial, Event, Fence,
+    ForgeAccess, ForgeFacts, Grant, NewJob, PersonId, Policy, Principal, Profile, Reply, RepoId, Right, Role,
+    RunId, Sealed, Subject, Timestamp, TokenId, WaitReason,
+};
+
+use crate::support::{Cluster, NODE, REPO, START, job, push_to_main, put_environment, put_named_repo, run};
+
+const ADA: u128 = 21;
+const BOB: u128 = 22;
+const APP: RepoId = RepoId(7);
+
+fn sealed(byte: u8) -> Sealed {
+    Sealed([byte].into())
+}
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::of_third_release();
+    let settings = ConnectionSettings {
+        kind: ConnectionKind::Gitea,
+        url: "https://forge.example".to_owned(),
+        api_url: String::new(),
+        client_id: String::new(),
+        secrets: sealed(1),
+        groups: vec!["acme".to_owned()],
+        enable_all: Vec::new(),
+        groups_claim: String::new(),
+        scopes: Vec::new(),
+        app_url: String::new(),
+    };
+    cluster.done(domain::PutConnection {
+        name: "forge".into(),
+        settings: settings.into(),
+        expected_version: None,
+    });
+    cluster.done(sign_in(ADA, ADA, "ada", Some(Right::Submit)));
+    cluster.done(sign_in(BOB, BOB, "bob", None));
+    cluster
+}
+
+fn profile(name: &str, groups: &[&str], right: Option<Right>) -> Arc<Profile> {
+    let (groups, roles) =
+        (groups.iter().map(ToString::to_string).collect(), Vec::from_iter(right.map(|it| (REPO, it))));
+    Arc::new(Profile { name: name.into(), groups, roles })
+}
+
+fn sign_in(person: u128, token: u128, name: &str, right: Option<Right>) -> domain::SignIn {
+    domain::SignIn {
+        person: PersonId(person),
+        connection: "forge".into(),
+        subject: name.into(),
+        profile: profile(name, &["acme"], right),
+        repos_version: Fence(0),
+        credentials: sealed(1),
+        token: TokenId(token),
+        hash: [token as u8; 32],
+        address: None,
+    }
+}
+
+fn grant(repos: &[&str]) -> Arc<Grant> {
+    Arc::new(Grant { repos: repos.iter().map(ToString::to_string).collect(), ad_hoc: false })
+}
+
+fn give(cluster: &mut Cluster, person: u128, role: Role, repos: &[&str]) {
+    cluster.done(domain::PutRole {
+        principal: Principal::Person(PersonId(person)),
+        role,
+        grant: grant(repos),
+    });
+}
+
+fn right(cluster: &Cluster, token: u128, subject: Subject) -> Option<Right> {
+    let state = &cluster.state;
+    state.right_for(&state.permissions(TokenId(token), state.now).unwrap(), subject)
+}
+
+fn refusal(reply: Reply) -> String {
+    let Reply::Refused(refusal) = reply else { panic!("{reply:?}") };
+    refusal.to_string()
+}
+
+fn own_token(id: u128, right: Right, millis: u64, repos: Option<&[&str]>) -> Command {
+    let (expires_at, grant) = (Some(Timestamp(START + millis)), repos.map(grant).into());
+    CreateOwnToken(CreateToken {
+        id: TokenId(id),
+        name: "t".to_owned(),
+        hash: [id as u8; 32],
+        right,
+        expires_at,
+        grant,
+    })
+    .into()
+}
+
+fn facts(name: &str) -> ForgeFacts {
+    let clone_url = format!("https://forge.example/{name}.git");
+    ForgeFacts { id: 70, owner_id: 1, name: name.parse().unwrap(), clone_url, is_public: true }
+}
+
+fn enable(name: &str) -> Command {
+    let (webhook_secret, access) = (sealed(2), ForgeAccess::default());
+    domain::EnableRepo {
+        id: APP,
+        connection: "forge".into(),
+        facts: facts(name),
+        webhook_secret,
+        access,
+        expected_version: None,
+    }
+    .into()
+}
+
+fn follow(facts: ForgeFacts) -> domain::UpdateLinkedRepo {
+    domain::UpdateLinkedRepo { repo: APP, facts: Some(facts), access: None, pushes_checked_until: None }
+}
+
+#[test]
+fn right_is_the_highest_of_the_forge_and_the_given_roles() {
+    let cluster = &mut cluster();
+    let rights = |cluster: &Cluster| {
+        [Subject::Repo(REPO), Subject::AdHocJobs, Subject::Operations, Subject::Cluster]
+            .map(|it| right(cluster, ADA, it))
+    };
+    assert_eq!(rights(cluster), [Some(Right::Submit), None, None, None]);
+    give(cluster, ADA, Role::Viewer, &["*"]);
+    give(cluster, ADA, Role::Operator, &[]);
+    assert_eq!(rights(cluster), [Some(Right::Submit), None, Some(Right::Admin), Some(Right::Read)]);
+    let principal = Principal::Group { connection: "forge".into(), name: "acme".to_owned() };
+    cluster.done(domain::PutRole { principal, role: Role::Administrator, grant: grant(&[]) });
+    assert_eq!(rights(cluster), [Some(Right::Admin); 4]);
+}
+
+#[test]
+fn access_ends_with_the_membership_the_credentials_or_a_day_without_renewal() {
+    let (cluster, person) = (&mut cluster(), PersonId(ADA));
+    let denial = |cluster: &Cluster, at| cluster.state.permissions(TokenId(ADA), Timestamp(at)).err();
+    assert_eq!(denial(cluster, START + ROLE_MILLIS - 1), None);
+    assert_eq!(denial(cluster, START + ROLE_MILLIS), Some(Denial::SignInExpired("forge".into())));
+    let renew = |groups| domain::RenewPerson {
+        person,
+        profile: Some(profile("ada", groups, None)),
+        repos_version: Fence(0),
+    };
+    cluster.done(renew(&["other"]));
+    assert_eq!(denial(cluster, START), Some(Denial::NotAdmitted("forge".into())));
+    cluster.done(renew(&["acme"]));
+    // One node has refreshed the credentials. The provider rejects the old ones when another node tries too.
+    cluster.done(domain::ReplaceCredentials { person, old: sealed(1), new: sealed(2) });
+    cluster.done(domain::ReplaceCredentials { person, old: sealed(1), new: Sealed::default() });
+    assert_eq!(denial(cluster, START), None);
+    cluster.done(domain::ReplaceCredentials { person, old: sealed(2), new: Sealed::default() });
+    assert_eq!(denial(cluster, START), Some(Denial::SignInExpired("forge".into())));
+    cluster.done(domain::RemoveConnection { name: "forge".into() });
+    assert!(cluster.state.people.is_empty() && cluster.state.tokens.is_empty());
+}
+
+#[test]
+fn own_token_is_limited_by_its_person_and_cannot_widen_itself() {
+    let cluster = &mut cluster();
+    assert_eq!(cluster.apply_by(ADA, own_token(31, Right::Admin, 1000, Some(&["*"]))), Reply::Done);
+    assert_eq!(cluster.apply_by(ADA, own_token(32, Right::Read, 1000, None)), Reply::Done);
+    assert_eq!(
+        [31, 32].map(|id| right(cluster, id, Subject::Repo(REPO))),
+        [Some(Right::Submit), Some(Right::Read)]
+    );
+    for (by, command) in [
+        (31, own_token(33, Right::Read, 1000, None)),
+        (32, own_token(33, Right::Submit, 1000, None)),
+        (32, own_token(33, Right::Read, 1001, None)),
+    ] {
+        assert!(refusal(cluster.apply_by(by, command)).contains("allow more or last longer"));
+    }
+    assert!(
+        refusal(cluster.apply_by(BOB, domain::RevokeOwnToken { id: TokenId(31) }.into()))
+            .contains("no token")
+    );
+    for token in 100..=100 + MAX_TOKENS_PER_PERSON as u128 {
+        cluster.done(sign_in(ADA, token, "ada", None));
+    }
+    assert_eq!(cluster.state.tokens_of(Some(PersonId(ADA))).count(), MAX_TOKENS_PER_PERSON + 2);
+}
+
+#[test]
+fn only_reviewers_review_and_not_their_own_push() {
+    let cluster = &mut cluster();
+    give(cluster, BOB, Role::Developer, &["*"]);
+    let environment = |reviewer: Principal| {
+        let Command::PutEnvironment(put) = put_environment("live", true, Some(true)) else { unreachable!() };
+        domain::PutEnvironment { reviewers: Some(vec![reviewer]).into(), ..put }
+    };
+    cluster.done(environment(Principal::Person(PersonId(ADA))));
+    let deploy = NewJob { environment: Some("live".to_owned()), ..NewJob::named("deploy") };
+    cluster.event(Event { sender: "Ada".to_owned(), ..push_to_main() }, vec![run(1, vec![deploy])], None);
+    let review =
+        |approve| Command::from(domain::ReviewJob { job: job(1, 0), approve, sender: "x".to_owned() });
+    assert!(refusal(cluster.apply_by(BOB, review(false))).contains("the reviewers forge:ada"));
+    assert!(refusal(cluster.apply_by(ADA, review(true))).contains("approving it yourself"));
+    cluster.done(environment(Principal::Group { connection: "forge".into(), name: "acme".to_owned() }));
+    assert_eq!(cluster.apply_by(BOB, review(true)), Reply::Done);
+}
+
+#[test]
+fn enabled_repository_keeps_its_id_and_exact_grants_through_a_rename() {
+    let cluster = &mut cluster();
+    assert!(refusal(cluster.apply_by(ADA, enable("ada/app"))).contains("only an administrator"));
+    assert_eq!(cluster.apply_by(ADA, enable("acme/app")), Reply::Repo { id: APP, existed: false });
+    give(cluster, BOB, Role::Viewer, &["acme/app"]);
+    assert_eq!(cluster.apply_by(ADA, domain::SetPublic { repo: APP, is_public: true }.into()), Reply::Done);
+    cluster.done(follow(ForgeFacts { is_public: false, ..facts("acme/shop") }));
+    let (id, repo) = cluster.state.find_repo(&"acme/shop".parse().unwrap()).unwrap();
+    assert_eq!(
+        (id, repo.sealing_name(), cluster.state.is_public(Subject::Repo(APP))),
+        (APP, "acme/app", false)
+    );
+    assert_eq!(
+        [ADA, BOB].map(|who| right(cluster, who, Subject::Repo(APP))),
+        [Some(Right::Admin), Some(Right::Read)]
+    );
+    cluster.reply(put_named_repo(RepoId(8), "acme/taken"));
+    for (name, why) in
+        [("acme/taken", "a different repository"), ("payments/shop", "must add that organisation")]
+    {
+        cluster.done(follow(facts(name)));
+        assert!(
+            fetch_error(cluster).contains(why)
+                && cluster.state.repos.get(&APP).unwrap().name.as_str() == "acme/shop"
+        );
+    }
+    assert_eq!(cluster.apply_by(ADA, domain::DisableRepo { repo: APP }.into()), Reply::Done);
+    assert!(cluster.refused(enable("acme/shop")).contains("enabling it by a rule"));
+}
+
+fn fetch_error(cluster: &Cluster) -> Arc<str> {
+    cluster.state.contacts.get(&(APP, domain::ContactKind::Fetch)).unwrap().error.clone().unwrap()
+}
+
+#[test]
+fn repository_that_is_moved_to_an_outsider_is_no_longer_built() {
+    let cluster = &mut cluster();
+    cluster.apply_by(ADA, enable("acme/app"));
+    cluster.done(follow(ForgeFacts { owner_id: 2, ..facts("eve/app") }));
+    assert!(fetch_error(cluster).contains("no longer built") && cluster.state.repo_links.is_empty());
+}
+
+#[test]
+fn only_an_administrator_enables_a_repository_that_was_registered_by_hand() {
+    let cluster = &mut cluster();
+    cluster.reply(
+        domain::PutRepo::new(APP, "acme/app".parse().unwrap(), facts("acme/app").clone_url, sealed(3)).into(),
+    );
+    let Command::EnableRepo(new) = enable("acme/app") else { unreachable!() };
+    let adopt = Command::from(domain::EnableRepo {
+        expected_version: cluster.state.repos.get(&APP).map(|it| it.version),
+        ..new
+    });
+    assert!(refusal(cluster.apply_by(ADA, adopt.clone())).contains("registered by hand"));
+    assert!(cluster.refused(adopt.clone()).contains("registered by hand"));
+    give(cluster, ADA, Role::Administrator, &[]);
+    assert_eq!(cluster.apply_by(ADA, adopt), Reply::Repo { id: APP, existed: true });
+    assert_eq!(cluster.state.repos.get(&APP).unwrap().trust.submodules, Some(Vec::new()));
+}
+
+#[test]
+fn late_webhook_of_a_recovered_push_is_a_duplicate() {
+    let cluster = &mut cluster();
+    let mut is_new = |id, key: &str| {
+        let reply = cluster.apply(crate::support::accept(id, key, id as u8, push_to_main()));
+        matches!(reply, Reply::Delivery { duplicate: false, .. })
+    };
+    assert_eq!([is_new(1, "gitea:feed-1"), is_new(2, "gitea:a")], [true, false]);
+}
+
+#[test]
+fn pool_takes_only_the_jobs_of_its_repositories_and_only_an_administrator_says_which() {
+    let cluster = &mut cluster();
+    give(cluster, ADA, Role::Operator, &[]);
+    cluster.push(vec![run(1, vec![NewJob::named("a")])]);
+    let serve = |pattern: &str| {
+        let pool_repos =
+            std::collections::BTreeMap::from([("default".to_owned(), vec![pattern.to_owned()])]).into();
+        Command::from(domain::PutPolicy { policy: Arc::new(Policy { pool_repos, ..Policy::default() }) })
+    };
+    assert!(refusal(cluster.apply_by(ADA, serve("other/*"))).contains("only an administrator"));
+    cluster.done(serve("other/*"));
+    assert_eq!(cluster.why(job(1, 0)), Some(WaitReason::ClosedPool { pool: "default".to_owned() }));
+    assert!(cluster.plan().is_empty() && !cluster.try_place(job(1, 0)));
+    cluster.done(serve("*"));
+    assert_eq!(cluster.plan().placements.len(), 1);
+}
+
+#[test]
+fn each_request_leaves_one_audit_record_until_it_is_archived() {
+    let cluster = &mut cluster();
+    cluster.push(vec![run(1, vec![NewJob::named("a")])]);
+    let rerun = |id| {
+        Command::from(domain::Rerun {
+            id: RunId(id),
+            of: RunId(1),
+            sender: String::new(),
+            key: "k".to_owned(),
+        })
+    };
+    for command in [rerun(2), domain::CancelRun { run: RunId(1), force: false }.into(), rerun(2), rerun(3)] {
+        cluster.apply_by(ADA, command);
+    }
+    let records = |cluster: &Cluster| {
+        let all = cluster
+            .state
+            .audit
+            .iter()
+            .map(|(_, it)| format!("{} {} {}", it.actor.name, it.action, it.refusal.is_none()));
+        Vec::from_iter(all)
+    };
+    let wanted = [
+        "ada sign_in true",
+        "bob sign_in true",
+        "ada run.rerun false",
+        "ada run.cancel true",
+        "ada run.rerun true",
+    ];
+    assert_eq!(records(cluster), wanted);
+    let indexes = Vec::from_iter(cluster.state.audit.iter().map(|(index, _)| *index));
+    let blob = domain::Blob { digest: [1; 32], size: 1 };
+    let archive =
+        domain::ArchiveAudit { node: NODE, first: indexes[0], last: indexes[2], blob, places: Vec::new() };
+    cluster.done(archive.clone());
+    assert!(cluster.refused(archive).contains("was done already"));
+    assert_eq!(records(cluster), wanted[3..]);
+}

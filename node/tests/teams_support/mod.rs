@@ -1,0 +1,84 @@
+//! A node that is connected to a mock forge.
+
+use domain::ClusterState;
+use fixtures::PrivateGit;
+use fixtures::mock_forge::{MockForge, Role};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::support::Alone;
+use crate::web::Browser;
+
+pub struct Connected {
+    pub node: Alone,
+    pub forge: MockForge,
+    /// The token with which the cluster calls the forge.
+    pub token: String,
+}
+
+impl Connected {
+    pub async fn node(renewal_seconds: u64) -> Alone {
+        Alone::with(|config| {
+            config.node.slots = 2;
+            config.http.role_renewal_seconds = renewal_seconds;
+            (config.http.max_hook_bytes, config.http.max_body_bytes) = (1 << 20, 1 << 20);
+        })
+        .await
+    }
+
+    /// Connects GitLab under the name `forge`. Members of `groups` may sign in.
+    pub async fn to_gitlab(groups: &[&str], renewal_seconds: u64) -> Self {
+        let (node, forge) = (Self::node(renewal_seconds).await, MockForge::gitlab().unwrap());
+        forge.add_administrator("bot");
+        groups.iter().for_each(|group| forge.set_member(group, "bot", Some(Role::Admin)));
+        let token = forge.personal_token("bot");
+        let body = json!({ "kind": "gitlab", "url": forge.url(), "token": token, "groups": groups });
+        let (status, answer) = node.put("/v1/connections/forge", body).await;
+        assert_eq!(status, 201, "{answer}");
+        Self { node, forge, token }
+    }
+
+    /// Adds a private repository to the forge. Returns its id there, and the server that has its sources.
+    pub fn add_repo(&self, name: &str, workflow: &str) -> (u64, PrivateGit) {
+        let git = PrivateGit::start(workflow, "x-access-token", &self.token).unwrap();
+        let id = self.forge.add_repo(name, &git.url());
+        self.forge.set_head(id, "main", &git.commit("README", name).unwrap()).unwrap();
+        (id, git)
+    }
+
+    /// Adds a person to a group of the forge, and signs them in.
+    pub async fn member(&self, name: &str, group: &str, role: Role) -> Browser<'_> {
+        self.forge.add_user(name);
+        self.forge.set_member(group, name, Some(role));
+        self.forge.sign_in_as(name);
+        Browser::with_connection(&self.node, "forge").await.unwrap()
+    }
+
+    /// Commits a change, and has the forge send its webhook. Returns the commit.
+    pub fn push(&self, (id, git): &(u64, PrivateGit), user: &str) -> String {
+        let commit = git.commit("change", &rand::random::<u64>().to_string()).unwrap();
+        assert_eq!(self.forge.push(*id, "main", &commit, user).unwrap(), [202]);
+        commit
+    }
+}
+
+/// Sends a request such as `GET /v1/me` with a token. An empty token is not sent.
+pub async fn call(node: &Alone, token: &str, request: &str, body: Value) -> (u16, Value) {
+    let (method, path) = request.split_once(' ').unwrap();
+    let mut request = node.http.request(Method::from_bytes(method.as_bytes()).unwrap(), node.url(path));
+    if !token.is_empty() {
+        request = request.bearer_auth(token);
+    }
+    let response = if body.is_null() { request } else { request.json(&body) }.send().await.unwrap();
+    (response.status().as_u16(), response.json().await.unwrap_or_default())
+}
+
+/// Waits until the state matches. nextest ends a test that waits forever.
+pub async fn until(node: &Alone, wanted: impl Fn(&ClusterState) -> bool) {
+    node.store().applied().wait_for(|_| wanted(&node.store().state())).await.map(drop).unwrap();
+}
+
+/// Waits until every person's roles are older than a second, so that their next request renews them.
+pub async fn let_roles_age() {
+    tokio::time::sleep(std::time::Duration::from_millis(1010)).await;
+}
