@@ -57,7 +57,7 @@ pub async fn run(gitea: Gitea, pictures: PathBuf, renewal_seconds: Option<u64>) 
     story.log_in_terminal(&ada).await;
     story.rename(&ada).await;
     story.push_while_stopped(&ada).await;
-    story.read_public_run(&adas_run).await;
+    story.read_public_run(&administrator, &adas_run).await;
     story.tour_maintainer_pages(&ada).await;
     story.remove_person(&bob).await;
     story.tour_administrator_pages(&administrator, &ada).await;
@@ -277,7 +277,10 @@ impl Story {
         self.check(lead, "repo-missed-webhook").await;
     }
 
-    async fn read_public_run(&mut self, private_run: &str) {
+    async fn read_public_run(&mut self, administrator: &Visitor, private_run: &str) {
+        administrator.go(&format!("/settings/{PUBLIC_REPO}")).await;
+        administrator.click("a", "Make public").await;
+        administrator.click("button", "Make public").await;
         let stranger = Visitor::start("eve", self.node()).await;
         let commit = self.gitea.push(PUBLIC_REPO, None, "Publish the site");
         let (run, _) = self.open_green_run(&stranger, PUBLIC_REPO, &commit).await;

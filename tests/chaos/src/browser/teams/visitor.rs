@@ -74,7 +74,7 @@ impl Visitor {
     /// Prints the steps since the last call.
     pub(super) fn print_steps(&self, goal: &str) {
         let steps = self.steps.take();
-        println!("{} needs {} steps {goal}: {}", self.name, steps.len(), steps.join(", "));
+        println!("steps of {} {goal}: {} ({})", self.name, steps.len(), steps.join(", "));
     }
 
     pub(super) fn forget_steps(&self) {
