@@ -162,8 +162,9 @@ async fn every_operation_is_answered_and_takes_the_right_that_is_described() {
         let Some(right) = operation.right() else {
             let answer = description.send(&operation, request()).await;
             assert!(!["no_route", "method_not_allowed"].contains(&answer.is().1), "{name}: {answer:?}");
-            // Only the webhook is refused, because it lacks its headers here.
-            assert_eq!(answer.status == 400, operation.path.starts_with("/v1/hooks"), "{name}: {answer:?}");
+            // Only webhooks are refused, because they lack their headers here.
+            let is_webhook = operation.path.starts_with("/v1/hooks") || operation.path.ends_with("/webhook");
+            assert_eq!(answer.status == 400, is_webhook, "{name}: {answer:?}");
             continue;
         };
         let bare = description.send(&operation, request()).await;
@@ -176,7 +177,9 @@ async fn every_operation_is_answered_and_takes_the_right_that_is_described() {
         }
         let answer = description.send(&operation, request().bearer_auth(&tokens[right])).await;
         let refused = ["unauthorized", "forbidden", "no_route", "method_not_allowed", "internal"];
-        assert!(!refused.contains(&answer.is().1), "{name} with {right}: {answer:?}");
+        // These are service tokens. node/tests/grants.rs calls every operation as people.
+        let needs_person = answer.text.contains("this is only for people");
+        assert!(needs_person || !refused.contains(&answer.is().1), "{name} with {right}: {answer:?}");
     }
     node.stop().await;
 }
@@ -186,7 +189,7 @@ async fn every_operation_is_answered_and_takes_the_right_that_is_described() {
 fn beside(paths: &BTreeMap<String, (String, BTreeSet<String>)>) -> Vec<String> {
     let takes_more = |path: &str| {
         let named = |other: &String| other.strip_prefix(path).is_some_and(|rest| rest.starts_with("/{"));
-        path.contains("{repo}") || path.contains("{path}") || paths.keys().any(named)
+        ["{repo}", "{path}", "{who}"].iter().any(|name| path.contains(name)) || paths.keys().any(named)
     };
     let longer = paths.iter().filter(|(path, _)| !takes_more(path));
     let shorter = paths.iter().filter_map(|(path, (example, _))| {

@@ -56,6 +56,9 @@ async fn maintainer_enables_a_repository_that_then_builds_and_survives_a_rename(
     ] {
         assert_eq!(call(node, &ada, &format!("PUT /v1/repos/acme/*/{path}"), value(text)).await.0, 201);
     }
+    let warnings = node.put("/v1/repos/Acme/*/secrets/TYPO", value("x")).await.1["warnings"].clone();
+    assert_eq!(warnings, json!(["no repository matches \"Acme/*\"; case matters, as in acme/app"]));
+    assert_eq!(audit(node, "repo=acme/app&action=variable.").await.len(), 1);
     let commit = world.push(&repo, "bob");
     world.forge.wait_for_status(|told| told.commit == commit && told.state == "success").unwrap();
 
@@ -115,6 +118,10 @@ async fn roles_follow_the_forge_and_outlast_its_outage() {
     forge.set_down(true);
     let_roles_age().await;
     assert_eq!(statuses().await, [200, 403, 401, 401]);
+    forge.set_down(false);
+    let warnings =
+        node.put("/v1/connections/forge", json!({ "groups": ["acmee"] })).await.1["warnings"].to_string();
+    assert!(warnings.contains("acmee") && warnings.contains("lose access"), "{warnings}");
     world.node.stop().await;
 }
 
@@ -153,7 +160,7 @@ async fn github_app_reports_checks_with_annotations_and_reruns_them() {
     let app = forge.register_application(&urls[0], &urls[1]).unwrap();
     let workflow =
         "on: push\njobs: {lint: {runs-on: linux, steps: [run: 'echo ::error file=a.rs,line=3::bad; false']}}";
-    let git = PrivateGit::start(workflow, "", "").unwrap();
+    let git = PrivateGit::named("acme/app", workflow, "", "").unwrap();
     let id = forge.add_repo("acme/app", &git.url());
     forge.set_installed("acme", true);
     let body = json!({
@@ -180,6 +187,10 @@ async fn github_app_reports_checks_with_annotations_and_reruns_them() {
     forge
         .wait_for_check_run(|check| rerun["id"] == check.external_id && check.conclusion == "failure")
         .unwrap();
+    forge.add_user("bob");
+    forge.set_member("acme", "bob", Some(Role::Write));
+    assert_eq!(forge.request_rerun_of_all(&check, "bob").unwrap(), [200]);
+    node.run_until(|run| run["rerun_by"] == "bob").await;
     assert!(forge.statuses().is_empty());
     node.stop().await;
 }

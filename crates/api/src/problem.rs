@@ -251,12 +251,12 @@ impl From<teams::Error> for Problem {
 
 impl From<connections::Error> for Problem {
     fn from(error: connections::Error) -> Self {
-        use connections::Error::{Forbidden, Invalid, NotFound, Rejected, Unavailable};
+        use connections::Error::{Forbidden, Invalid, NotFound, RateLimited, Rejected, Unavailable};
         // A forge's 401 or 403 is not about the caller's token for Troupe.
         let code = match error {
             Rejected(_) | Forbidden(_) | Invalid(_) => Code::Conflict,
             NotFound(_) => Code::NotFound,
-            Unavailable(_) => Code::Unavailable,
+            RateLimited(_) | Unavailable(_) => Code::Unavailable,
         };
         Self::new(code, error.to_string())
     }

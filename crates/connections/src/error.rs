@@ -14,7 +14,10 @@ pub enum Error {
     /// It does not exist, or is hidden from this credential.
     #[error("{0}")]
     NotFound(String),
-    /// A network failure, a server error or a rate limit. Try again later.
+    /// The credential has used up its requests. Try again later.
+    #[error("{0}")]
+    RateLimited(String),
+    /// A network failure or a server error. Try again later.
     #[error("{0}")]
     Unavailable(String),
     /// An unexpected answer, a redirect, a wrong URL or a refused request.

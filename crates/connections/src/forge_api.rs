@@ -232,7 +232,7 @@ impl ForgeApi<'_> {
             match anonymous.json::<IgnoredAny>(Call::get("find out whether the forge is public", path)).await
             {
                 Ok(_) => {}
-                Err(error @ Error::Unavailable(_)) => return Err(error),
+                Err(error @ (Error::Unavailable(_) | Error::RateLimited(_))) => return Err(error),
                 Err(_) => repos.iter_mut().for_each(|repo| repo.is_public = false),
             }
         }

@@ -209,7 +209,7 @@ impl<'a> ForgeApi<'a> {
                     )),
                 };
             }
-            403 | 429 if is_transient => (Error::Unavailable, "its rate limit was reached"),
+            403 | 429 if is_transient => (Error::RateLimited, "its rate limit was reached"),
             _ if is_transient => (Error::Unavailable, "it may be down or overloaded"),
             300..=399 => (Error::Invalid, "it was renamed or moved, or the URL of the API is wrong"),
             401 => (Error::Rejected, "the credential is wrong, has expired or was revoked"),

@@ -11,6 +11,16 @@ use crate::{
 /// Long enough for the names of a job's secrets.
 const MAX_TEXT_CHARS: usize = 8000;
 
+impl AuditRecord {
+    /// Returns the name prefix whose secret or variable was changed.
+    #[must_use]
+    pub fn prefix(&self) -> Option<&str> {
+        let is_setting = self.action.starts_with("secret.") || self.action.starts_with("variable.");
+        let (_, prefix) = self.target.strip_suffix('*')?.rsplit_once(" of ")?;
+        (is_setting && self.repo.is_none()).then_some(prefix)
+    }
+}
+
 impl ClusterState {
     /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
     pub(crate) fn audit_record(&self, entry: &Entry) -> Option<AuditRecord> {
@@ -117,7 +127,10 @@ impl ClusterState {
             C::RemoveRepo(_) => ("repo.remove", String::new()),
             C::EnableRepo(enable) => ("repo.enable", enable.connection.to_string()),
             C::DisableRepo(_) => ("repo.disable", String::new()),
-            C::UpdateLinkedRepo(update) => ("repo.update", update.facts.as_ref()?.name.to_string()),
+            C::UpdateLinkedRepo(update) => {
+                let facts = update.facts.as_ref()?;
+                (self.update_action(update.repo, facts)?, facts.name.to_string())
+            }
             C::SetPublic(set) => {
                 (if set.is_public { "repo.publish" } else { "repo.unpublish" }, String::new())
             }
@@ -168,10 +181,12 @@ impl ClusterState {
             C::RemovePerson(remove) => {
                 ("person.remove", self.principal_name(&Principal::Person(remove.person)))
             }
-            C::PutConnection(put) => (
-                "connection.put",
-                format!("{} {} groups={}", put.name, put.settings.url, put.settings.groups.join(",")),
-            ),
+            C::PutConnection(put) => {
+                let (name, url) = (&put.name, &put.settings.url);
+                let [groups, all] =
+                    [&put.settings.groups, &put.settings.enable_all].map(|list| list.join(","));
+                ("connection.put", format!("{name} {url} groups={groups} enable_all={all}"))
+            }
             C::RemoveConnection(remove) => ("connection.remove", remove.name.to_string()),
             C::SignIn(sign_in) => ("sign_in", sign_in.connection.to_string()),
             C::RecordRefusedSignIn(record) => ("sign_in", record.connection.to_string()),

@@ -1,6 +1,6 @@
 //! The list of commands: every possible change of the replicated state. Each is a struct in `apply/`.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -228,7 +228,9 @@ fn enabled_repository_keeps_its_id_and_exact_grants_through_a_rename() {
     for (name, why) in
         [("acme/taken", "a different repository"), ("payments/shop", "must add that organisation")]
     {
+        let records = cluster.state.audit.len();
         cluster.done(follow(facts(name)));
+        assert_eq!(cluster.state.audit.len(), records);
         assert!(
             fetch_error(cluster).contains(why)
                 && cluster.state.repos.get(&APP).unwrap().name.as_str() == "acme/shop"
@@ -271,11 +273,14 @@ fn only_an_administrator_enables_a_repository_that_was_registered_by_hand() {
 #[test]
 fn late_webhook_of_a_recovered_push_is_a_duplicate() {
     let cluster = &mut cluster();
-    let mut is_new = |id, key: &str| {
-        let reply = cluster.apply(crate::support::accept(id, key, id as u8, push_to_main()));
+    let mut is_new = |id, key: &str, [before, commit]: [&str; 2]| {
+        let event = domain::Event { before: before.to_owned(), commit: commit.to_owned(), ..push_to_main() };
+        let reply = cluster.apply(crate::support::accept(id, key, id as u8, event));
         matches!(reply, Reply::Delivery { duplicate: false, .. })
     };
-    assert_eq!([is_new(1, "gitea:feed-1"), is_new(2, "gitea:a")], [true, false]);
+    assert!(is_new(1, "gitea:feed-1", ["0", "a"]) && is_new(2, "gitea:x", ["a", "b"]));
+    assert!(!is_new(3, "gitea:y", ["0", "a"]));
+    assert!(is_new(4, "gitea:z", ["b", "a"]), "the branch was forced back");
 }
 
 #[test]

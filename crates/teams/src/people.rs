@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use connections::Error::Rejected;
+use connections::Error::{Rejected, Unavailable};
 use connections::ForgeRepo;
 use connections::sign_in::{Challenge, Credentials, Identity};
 use domain::limits::MAX_GROUPS;
@@ -19,10 +19,13 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use crate::connector::lock;
+use crate::watcher::CHECK_FAILED;
 use crate::{Connector, Error, Server};
 
 /// How long a request waits for a renewal. After that it goes on with the roles that are stored.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same while the leader cannot use the connection.
+const OUTAGE_RENEWAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node does not ask about a person again after the provider could not tell.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The same while the person has no access, because only their own renewal fails.
@@ -183,10 +186,13 @@ impl Connector {
         // A task of its own, because a refresh token is lost if the work stops halfway.
         let connector = self.clone();
         let renewal = self.0.tasks.spawn(async move { connector.renew_once(id, max_age).await });
-        match tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await {
+        let (timeout, late) = match self.is_connection_down(id) {
+            true => (OUTAGE_RENEWAL_TIMEOUT, Renewal::Settled),
+            false => (RENEWAL_TIMEOUT, Renewal::Pending),
+        };
+        match tokio::time::timeout(timeout, renewal).await {
             Ok(Ok(renewal)) => renewal,
-            _ if self.has_problem(id) => Renewal::Settled,
-            _ => Renewal::Pending,
+            _ => late,
         }
     }
 
@@ -202,14 +208,15 @@ impl Connector {
         lacks_repos || u128::from(now().millis_since(person.renewed_at)) >= max_age.as_millis()
     }
 
-    /// Returns whether the leader has found the person's connection broken.
-    fn has_problem(&self, id: PersonId) -> bool {
+    /// Returns whether the leader cannot use the person's connection at all.
+    fn is_connection_down(&self, id: PersonId) -> bool {
         let state = self.state();
         state
             .people
             .get(&id)
             .and_then(|person| state.connections.get(&person.connection))
-            .is_some_and(|one| one.problem.is_some())
+            .and_then(|one| one.problem.as_ref())
+            .is_some_and(|(_, why)| why.starts_with(CHECK_FAILED))
     }
 
     async fn renew_once(&self, id: PersonId, max_age: Duration) -> Renewal {
@@ -226,7 +233,9 @@ impl Connector {
             Ok(false) => (RETRY_DELAY, Renewal::Settled),
             Err(error) => {
                 tracing::info!(person = %id, %error, "cannot renew the roles of a person");
-                match matches!(error, Error::Server(_)) && self.works_for_others(id).await {
+                // An outage may be limited to the requests that a renewal needs.
+                let is_refused = matches!(&error, Error::Server(error) if !matches!(error, Unavailable(_)));
+                match is_refused && self.works_for_others(id).await {
                     true => (SHORT_RETRY_DELAY, Renewal::Failed(error.to_string())),
                     false => (RETRY_DELAY, Renewal::Settled),
                 }

@@ -1,17 +1,20 @@
 //! Enables repositories: gives them the connection's credentials, creates their webhooks and reads their workflows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use connections::ForgeRepo;
 use domain::{
-    AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess,
-    ForgeFacts, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
+    AcceptDelivery, CloneCredential, ConnectionKind, ContactKind, DeliveryId, EnableRepo, Event, EventKind,
+    ForgeAccess, ForgeFacts, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
 };
 use expansion::clock::now;
 use secrets::Purpose;
 use sha2::{Digest, Sha256};
 
 use crate::{Error, Server};
+
+const WEBHOOK_FAILED: &str = "cannot create the webhook";
 
 impl Server {
     /// Returns a repository as the connection's own token sees it.
@@ -57,7 +60,7 @@ impl Server {
     /// Creates the webhook of an enabled repository, and has its workflows read.
     pub async fn set_up(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
         if let Err(error) = self.put_webhook(id, repo).await {
-            let why = format!("cannot create the webhook: {error}");
+            let why = format!("{WEBHOOK_FAILED}: {error}");
             self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
             return Err(error);
         }
@@ -87,7 +90,41 @@ impl Server {
         let secret = self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)?;
         // The URL has the id, so it survives a rename.
         let hooks = self.hooks_url();
-        Ok(self.api(&self.secrets.token)?.put_webhook(repo, &format!("{hooks}{id}"), &secret, &hooks).await?)
+        self.api(&self.secrets.token)?.put_webhook(repo, &format!("{hooks}{id}"), &secret, &hooks).await?;
+        if self.has_failed_to_create_webhook(id) {
+            self.connector.report_contact(id, ContactKind::Webhook, None).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_failed_to_create_webhook(&self, id: RepoId) -> bool {
+        let state = self.connector.state();
+        let error =
+            state.contacts.get(&(id, ContactKind::Webhook)).and_then(|contact| contact.error.as_ref());
+        error.is_some_and(|error| error.starts_with(WEBHOOK_FAILED))
+    }
+
+    /// Tries the token in each listed organisation. Returns what it cannot do there. An App is installed only later,
+    /// so GitHub is not asked.
+    pub async fn organization_problems(&self) -> Vec<String> {
+        if matches!(self.settings.kind, ConnectionKind::GitHub | ConnectionKind::Oidc) {
+            return Vec::new();
+        }
+        let listed = self.settings.groups.iter().chain(&self.settings.enable_all);
+        let organizations: BTreeSet<_> = listed.filter_map(|group| group.split('/').next()).collect();
+        let mut problems = Vec::new();
+        for organization in organizations {
+            problems.extend(self.try_organization(organization).await.err().map(|error| error.to_string()));
+        }
+        problems
+    }
+
+    async fn try_organization(&self, organization: &str) -> Result<(), Error> {
+        let repos = self.organization_repos(organization).await?;
+        if let Some(repo) = repos.iter().find(|repo| repo.right == Some(Right::Admin)) {
+            self.api(&self.secrets.token)?.check_status_token(&repo.full_name).await?;
+        }
+        Ok(())
     }
 
     fn hooks_url(&self) -> String {

@@ -29,6 +29,7 @@ const MAX_REPOS_CHECKED_AT_START: usize = 100;
 /// The longest delay before an organisation or a repository that cannot be enabled is tried again.
 const MAX_RETRY_ROUNDS: u32 = 30;
 const MAX_PROBLEMS_SHOWN: usize = 3;
+pub(crate) const CHECK_FAILED: &str = "the check failed";
 const LOOKUP_FAILED: &str = "cannot check the repository in the forge";
 
 /// All delays are fractions of the interval between two checks of a repository, which is five minutes.
@@ -138,7 +139,7 @@ impl Watcher {
             let (problem, delay) = match self.check_connection().await {
                 Ok(problems) => (summarize(&problems), self.pace.round()),
                 // Trying again costs one request, and clears the problem soon after it is fixed.
-                Err(error) => (Some(error.to_string()), self.pace.grace()),
+                Err(error) => (Some(format!("{CHECK_FAILED}: {error}")), self.pace.grace()),
             };
             self.next_round = Instant::now() + delay;
             self.report(problem).await;
@@ -194,6 +195,12 @@ impl Watcher {
         let server = self.connector.server(&self.name).await?;
         server.check().await?;
         let (state, mut problems) = (self.connector.state(), Vec::new());
+        // For an identity provider, that was the check above.
+        if server.settings.kind != ConnectionKind::Oidc
+            && let Err(error) = server.provider().check().await
+        {
+            problems.push(format!("nobody can sign in, and roles are not renewed: {error}"));
+        }
         self.checked.retain(|id, _| state.repos.contains(id));
         let mut failed_owners = HashSet::new();
         for (_, id) in state.repos_of_connection(&self.name) {
@@ -244,7 +251,12 @@ impl Watcher {
         };
         let mut earlier = std::mem::take(&mut failures.repos);
         for repo in repos {
-            if self.connector.state().linked_repos.contains(&(Arc::clone(&self.name), repo.id)) {
+            let state = self.connector.state();
+            let known = repo.full_name.parse().ok().and_then(|name| state.find_repo(&name));
+            // Only an administrator may enable a repository that was registered by hand.
+            if known.is_some_and(|(_, known)| known.trust.forge_id.is_none())
+                || state.linked_repos.contains(&(Arc::clone(&self.name), repo.id))
+            {
                 continue;
             }
             let failure = match earlier.remove(&repo.id) {
@@ -316,7 +328,7 @@ impl Watcher {
                 server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
             is_complete = self.accept_missed_pushes(id, pushes).await?;
         }
-        if self.lacks_webhook.contains(&id) {
+        if self.lacks_webhook.contains(&id) || server.has_failed_to_create_webhook(id) {
             server.put_webhook(id, &repo).await?;
             self.lacks_webhook.remove(&id);
         }

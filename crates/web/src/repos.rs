@@ -178,7 +178,9 @@ fn registration(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
     html! {
         dl.facts {
             (fact("Clone URL", html! { code { (repo.clone_url) } }))
-            (fact("Webhook path", html! { code { "/v1/hooks/" (repo.name) } }))
+            @if repo.connection.is_none() {
+                (fact("Webhook path", html! { code { "/v1/hooks/" (repo.name) } }))
+            }
             (fact("Commit statuses", repo.statuses.as_ref().map_or("Not sent", |to| &to.forge)))
             (fact("Forks need approval", yes_or_no(repo.approve_forks)))
             (fact("Jobs get Docker", yes_or_no(repo.docker)))

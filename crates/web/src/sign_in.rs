@@ -49,7 +49,8 @@ pub(super) fn local_path(path: &str) -> &str {
 }
 
 pub(super) async fn page(api: &Api, request: &Request) -> Answer {
-    let (is_signed_in, next) = (session(api, request).await?.is_some(), next_path(request));
+    // Somebody whose roles cannot be confirmed may want to sign in with a token.
+    let (is_signed_in, next) = (matches!(session(api, request).await, Ok(Some(_))), next_path(request));
     Ok(if is_signed_in { reply::redirect(next) } else { form(api, request, next, None) })
 }
 
@@ -132,7 +133,7 @@ pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answe
     let next = next_path(request);
     let link =
         sessions::find(api, code, request.address).await?.filter(|found| found.session.link_until.is_some());
-    match (link, session(api, request).await?) {
+    match (link, session(api, request).await.unwrap_or(None)) {
         // Refuse, so that somebody else's link cannot silently switch the user to another identity.
         (Some(link), Some(own)) if link.caller.token != own.caller.token => {
             let why = "you are signed in with another token; sign out, then open this link again";

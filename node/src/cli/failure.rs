@@ -46,6 +46,9 @@ pub enum Failure {
     /// A person was refused access to the cluster's service tokens.
     #[error("{0}")]
     NotOwnTokens(api::Problem),
+    /// The cluster's notification rules were refused.
+    #[error("{0}")]
+    NotOwnRules(api::Problem),
     #[error("found no forge through which you can enable repositories")]
     NoForge,
     #[error("several forges are connected; choose one with --connection: {names}")]
@@ -178,7 +181,9 @@ impl Failure {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Problem(problem) | Self::NotOwnTokens(problem) => problem.code.exit_code(),
+            Self::Problem(problem) | Self::NotOwnTokens(problem) | Self::NotOwnRules(problem) => {
+                problem.code.exit_code()
+            }
             Self::Unreachable { .. }
             | Self::Unanswered { .. }
             | Self::BadAnswer { .. }

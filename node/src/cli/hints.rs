@@ -45,6 +45,9 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
         Failure::NoToken => "to sign in instead: troupe login URL".to_owned(),
         Failure::LoginTimeout => "to get a new code, run `troupe login` again".to_owned(),
         Failure::NotOwnTokens(_) => "to manage your own tokens, add --own".to_owned(),
+        Failure::NotOwnRules(_) => {
+            "to manage the rules of a repository that you maintain, add --in-repo REPO".to_owned()
+        }
         Failure::NoForge => {
             "an administrator can connect one: troupe connection add NAME --kind KIND".to_owned()
         }

@@ -74,6 +74,20 @@ pub struct AddArgs {
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
+    let owner = match &command {
+        Command::Add(rule) => &rule.owner,
+        Command::List { owner } | Command::Remove { owner, .. } | Command::Test { owner, .. } => owner,
+    };
+    let is_of_cluster = owner.in_repo.is_none();
+    execute(client, command, json).await.map_err(|failure| match failure {
+        Failure::Problem(problem) if problem.code == api::Code::Forbidden && is_of_cluster => {
+            Failure::NotOwnRules(problem)
+        }
+        other => other,
+    })
+}
+
+async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
         Command::List { owner } => {

@@ -132,7 +132,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             };
             let answer = client.call_with(&put_secret(&repo, &name, &scope), &body).await?;
             let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
-            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            let reply = answer.parse()?;
+            output::warn(reply.warnings);
+            let done = if reply.existed { "has a new value" } else { "is stored" };
             output::print_result(
                 &answer,
                 &format!("the secret {name} of {} {done}{limits}", scope.describe(&repo)),

@@ -48,7 +48,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 environment: scope.environment.clone(),
             };
             let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
-            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            let reply = answer.parse()?;
+            output::warn(reply.warnings);
+            let done = if reply.existed { "has a new value" } else { "is stored" };
             output::print_result(
                 &answer,
                 &format!("the variable {name} of {} {done}", scope.describe(&repo)),

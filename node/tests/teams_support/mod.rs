@@ -40,7 +40,7 @@ impl Connected {
 
     /// Adds a private repository to the forge. Returns its id there, and the server that has its sources.
     pub fn add_repo(&self, name: &str, workflow: &str) -> (u64, PrivateGit) {
-        let git = PrivateGit::start(workflow, "x-access-token", &self.token).unwrap();
+        let git = PrivateGit::named(name, workflow, "x-access-token", &self.token).unwrap();
         let id = self.forge.add_repo(name, &git.url());
         self.forge.set_head(id, "main", &git.commit("README", name).unwrap()).unwrap();
         (id, git)

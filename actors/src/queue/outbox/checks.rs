@@ -31,7 +31,7 @@ pub(super) async fn send(
     let retry = RetryDecision::Retry { after_seconds: 0 };
     let mut response = response.map_or_else(|| ForgeResponse::unanswered(retry, String::new()), |sent| *sent);
     match error {
-        Error::Unavailable(why) => response.why = why,
+        Error::Unavailable(why) | Error::RateLimited(why) => response.why = why,
         refusal => response.next = RetryDecision::GiveUp { why: refusal.to_string() },
     }
     response

@@ -337,6 +337,9 @@ pub struct PutSecretReply {
     pub name: String,
     /// True if the secret existed before.
     pub existed: bool,
+    /// What may be a mistake, such as a prefix that matches no repository.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Answer to removing a secret.
@@ -423,6 +426,9 @@ pub struct DeliveryView {
     /// Ref that the event names; empty if it concerns the default branch.
     #[serde(default)]
     pub git_ref: String,
+    /// The commit that the event names. Empty if it names none.
+    #[serde(default)]
+    pub commit: String,
     /// State: `pending`, `expanding` or `expanded`.
     #[schemars(extend("enum" = DELIVERY_STATES))]
     pub state: String,
@@ -460,6 +466,7 @@ impl DeliveryView {
             repo: state.repos.get(&delivery.repo).map(|repo| repo.name.to_string()),
             event: delivery.event.kind.as_str().to_owned(),
             git_ref: delivery.event.git_ref.clone(),
+            commit: delivery.event.commit.clone(),
             state: delivery.state.as_str().to_owned(),
             reason,
             tries: delivery.tries,

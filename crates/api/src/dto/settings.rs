@@ -34,6 +34,9 @@ pub struct PutVariableReply {
     pub name: String,
     /// True if the variable existed before.
     pub existed: bool,
+    /// What may be a mistake, such as a prefix that matches no repository.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Answer to removing a variable.

@@ -73,10 +73,17 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let refused: Vec<_> =
         state.refused_statuses.iter().filter(|(_, it)| age(facts, it.at) < MAX_REFUSAL_AGE).collect();
-    let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(_, last)| {
+    let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(repo, last)| {
         let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
         let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
-        Finding::new(Warning, problem, "correct the token or the URL with `troupe repo add`")
+        let advice = match state.repo_links.get(repo) {
+            Some(link) => format!(
+                "replace the token with `troupe connection add {} --token-file FILE`",
+                link.connection
+            ),
+            None => "correct the token or the URL with `troupe repo add`".to_owned(),
+        };
+        Finding::new(Warning, problem, advice)
     });
     let late = state.outbox.iter().filter(|(_, notice)| age(facts, notice.at) > MAX_STATUS_AGE);
     let repos = repositories(facts, late.filter_map(|(run, _)| state.repo_of(*run)));
@@ -96,8 +103,9 @@ pub(super) fn connections(facts: &Facts) -> Vec<Finding> {
     let finding = |(name, (since, why)): (_, &(Timestamp, _))| {
         let problem =
             format!("the connection {name} began to fail {}: {why}", relative(since.0, facts.now.0));
-        let advice =
-            format!("check the server, or store new credentials with `troupe connection add {name}`");
+        let advice = format!(
+            "check the server, or correct the settings or credentials with `troupe connection add {name}`"
+        );
         Finding::new(
             if age(facts, *since) < MAX_CONNECTION_OUTAGE { Notice } else { Warning },
             problem,

@@ -23,7 +23,7 @@ const MAX_REFUSALS_PER_MINUTE: u64 = 120;
 
 const SINCE: Parameter = Parameter::new(
     "Only records from this time on, in milliseconds since 1970.",
-    Values::Integer { min: 0, max: (1 << 53) - 1, default: None },
+    Values::Integer { min: 0, max: u64::MAX, default: None },
 );
 
 operation! {
@@ -58,6 +58,9 @@ impl Filter {
     fn passes(&self, record: &AuditRecord) -> bool {
         let is_of = |pattern: &String| {
             record.repo.as_ref().is_some_and(|repo| domain::names::matches(pattern, repo.as_str()))
+                || record.prefix().is_some_and(|prefix| {
+                    pattern.starts_with(prefix) || domain::names::matches(pattern, prefix)
+                })
         };
         record.at >= self.since
             && record.action.starts_with(&self.action)

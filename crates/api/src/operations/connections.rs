@@ -69,6 +69,9 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
         None => server.check().await?,
     }
     server.provider().check().await?;
+    let mut warnings = Vec::from_iter(public_url_warning(api));
+    warnings.extend(server.organization_problems().await);
+    warnings.extend(call.queries().lockout_warning(&name, &settings));
     let (app_url, expected_version) =
         (settings.app_url.clone(), before.as_ref().map(|before| before.version));
     call.commit(
@@ -81,7 +84,7 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
         existed: before.is_some(),
         callback_url: connector.callback_url(&name),
         install_url: (!app_url.is_empty()).then(|| format!("{app_url}/installations/new")),
-        warnings: public_url_warning(api).into_iter().collect(),
+        warnings,
     })
 }
 
@@ -112,6 +115,9 @@ fn merge_settings(
         .or(before.map(|before| before.url.clone()))
         .or(default_url)
         .ok_or_else(|| required("url"))?;
+    if forge_of(kind).is_some() && ["/api/v1", "/api/v3", "/api/v4"].iter().any(|path| url.ends_with(path)) {
+        return Err(Problem::invalid("url", "give the forge's own address, without the path of its API"));
+    }
     let api_url = given("api_url", &input.api_url)?.or(before.map(|before| before.api_url.clone()));
     let api_url = forge_of(kind)
         .map(|forge| api_url.unwrap_or_else(|| default_api_url(forge, &url)))

@@ -136,9 +136,16 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
         return Err(Problem::new(Code::Conflict, "the repository was renamed a moment ago; try again"));
     }
     call.api.store.linearizable().await?;
-    let (id, existed) = match call.propose_and_apply(server.enable_command(&repo).await?.into()).await? {
-        Reply::Repo { id, existed } => (id, existed),
-        other => return Err(Problem::unexpected_reply(other)),
+    let is_enabled = || call.api.store.state().linked_repo(&server.name, repo.id).is_some();
+    let was_enabled = is_enabled();
+    let (id, existed) = match call.propose_and_apply(server.enable_command(&repo).await?.into()).await {
+        Ok(Reply::Repo { id, existed }) => (id, existed),
+        Ok(other) => return Err(Problem::unexpected_reply(other)),
+        // Another request was faster, as after a double click.
+        Err(problem) if problem.code == Code::Conflict && !was_enabled && is_enabled() => {
+            return Ok(RepoEnabled { name: repo.full_name, existed: true, warnings: Vec::new() });
+        }
+        Err(problem) => return Err(problem),
     };
     let warning = server
         .set_up(id, &repo)

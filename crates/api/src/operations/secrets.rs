@@ -84,8 +84,9 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
                 registration::seal(call.api, CLUSTER_SCOPE, Purpose::Prefix(&prefix, &name), &value)
             };
             let value = value.map(seal).transpose()?;
+            let warnings = call.queries().unmatched_patterns(&[format!("{prefix}*")]);
             call.commit(PutPrefixSecret { prefix, name: name.clone(), value, limits }.into()).await?;
-            return Ok(PutSecretReply { name, existed });
+            return Ok(PutSecretReply { name, existed, warnings });
         }
     };
     let scope = call.queries().repo(id).map(|repo| repo.sealing_name().to_owned()).unwrap_or_default();
@@ -106,7 +107,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
         }
     };
     call.commit(command).await?;
-    Ok(PutSecretReply { name, existed })
+    Ok(PutSecretReply { name, existed, warnings: Vec::new() })
 }
 
 operation! {

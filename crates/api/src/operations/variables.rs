@@ -67,6 +67,10 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
         (setting_name(call.request, "variable")?, call.request.param::<String>("environment")?);
     let dto::PutVariable { value } = call.body().await?;
     let existed = stored_variables(call, &owner)?.iter().any(|known| known.name == name);
+    let warnings = match &owner {
+        SettingsOwner::Prefix(prefix) => call.queries().unmatched_patterns(&[format!("{prefix}*")]),
+        SettingsOwner::Repo(_) => Vec::new(),
+    };
     let command = match (owner, environment) {
         (SettingsOwner::Prefix(prefix), _) => PutPrefixVariable { prefix, name: name.clone(), value }.into(),
         (SettingsOwner::Repo(repo), None) => {
@@ -77,7 +81,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
         }
     };
     call.commit(command).await?;
-    Ok(PutVariableReply { name, existed })
+    Ok(PutVariableReply { name, existed, warnings })
 }
 
 operation! {

@@ -111,7 +111,17 @@ impl Queries {
     /// Returns a warning for each pattern that matches no repository, and may be misspelled.
     pub(crate) fn unmatched_patterns(&self, patterns: &[String]) -> Vec<String> {
         let unmatched = patterns.iter().filter(|pattern| !self.has_repo_matching(pattern));
-        unmatched.map(|pattern| format!("no repository matches {pattern:?}")).collect()
+        unmatched
+            .map(|pattern| format!("no repository matches {pattern:?}{}", self.case_hint(pattern)))
+            .collect()
+    }
+
+    /// Names a repository that the pattern would match in another case. Forges ignore the case, so people do too.
+    fn case_hint(&self, pattern: &str) -> String {
+        let pattern = pattern.to_lowercase();
+        let mut names = self.repo_names().map(|(name, _)| name);
+        let similar = names.find(|name| domain::names::matches(&pattern, &name.as_str().to_lowercase()));
+        similar.map(|name| format!("; case matters, as in {name}")).unwrap_or_default()
     }
 
     pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
@@ -119,7 +129,11 @@ impl Queries {
     }
 
     pub fn resolve_repo(&self, name: &RepoName) -> Result<RepoId, Problem> {
-        self.find_repo(name).map(|(id, _)| id).ok_or_else(|| Problem::not_found("repository", name))
+        self.find_repo(name).map(|(id, _)| id).ok_or_else(|| {
+            let mut problem = Problem::not_found("repository", name);
+            problem.detail += &self.case_hint(name.as_str());
+            problem
+        })
     }
 
     pub fn triggers(&self, repo: RepoId) -> Option<&Triggers> {

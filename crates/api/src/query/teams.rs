@@ -110,6 +110,17 @@ impl Queries {
         )
     }
 
+    /// Warns if a connection's new settings leave out people whom it admits now, as a misspelled group does.
+    pub(crate) fn lockout_warning(&self, name: &str, new: &domain::ConnectionSettings) -> Option<String> {
+        let old = &self.connection(name)?.settings;
+        let people = self.state.people.iter().filter(|(_, person)| *person.connection == *name);
+        let count = people
+            .filter(|(_, it)| old.admits(&it.profile.groups) && !new.admits(&it.profile.groups))
+            .count();
+        (count > 0)
+            .then(|| format!("people who signed in and are in none of these groups lose access: {count}"))
+    }
+
     pub(crate) fn role_views(&self) -> Vec<RoleView> {
         let all = self.state.roles.iter();
         all.map(|((who, role), grant)| RoleView::new(self.state.principal_name(who), *role, grant)).collect()

@@ -32,7 +32,9 @@ pub(super) async fn send(
     let url = excerpt(url);
     match response.next {
         RetryDecision::Retry { .. } => {
-            Err(Error::Unavailable(format!("cannot reach {url}: {}", response.why)))
+            let kind =
+                if matches!(response.code, 403 | 429) { Error::RateLimited } else { Error::Unavailable };
+            Err(kind(format!("cannot reach {url}: {}", response.why)))
         }
         RetryDecision::GiveUp { why } if response.code == 0 => {
             Err(Error::Invalid(format!("cannot call {url}: {why}")))

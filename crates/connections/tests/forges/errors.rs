@@ -20,7 +20,7 @@ async fn refusal_tells_a_dead_credential_from_an_outage_and_hides_the_token() ->
             "Rejected",
         ),
         (403, "token does not have at least one of required scope(s)", "Forbidden"),
-        (403, "API rate limit exceeded", "Unavailable"),
+        (403, "API rate limit exceeded", "RateLimited"),
         (404, "not found", "NotFound"),
         (502, "two\nlines", "Unavailable"),
         (301, "", "Invalid"),

@@ -151,7 +151,7 @@ async fn outage_and_wrong_secret_reject_nobody() -> Result {
     assert_fails(provider.refresh(&credentials).await, Error::Unavailable, "503");
     assert_fails(provider.identity(&credentials, ADA).await, Error::Unavailable, "503");
     server.set_fault(Some(Fault::Answer("/userinfo", 429, String::new())));
-    assert_fails(provider.identity(&credentials, ADA).await, Error::Unavailable, "429");
+    assert_fails(provider.identity(&credentials, ADA).await, Error::RateLimited, "429");
     server.set_fault(Some(Fault::Answer("/userinfo", 200, "{}".into())));
     assert_fails(provider.identity(&credentials, ADA).await, Error::Invalid, "subject");
     for path in ["/.well-known/openid-configuration", "/token"] {

@@ -1,7 +1,7 @@
 //! Commands that exist only for the audit log, and the one that moves old records into a blob. `crate::audit`
 //! writes the record of every command.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

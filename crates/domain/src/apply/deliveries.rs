@@ -94,7 +94,9 @@ impl ApplyCommand for AcceptDelivery {
             context.release_key(&by_body, known);
         }
         let by_commit: Arc<str> = format!("found:{repo}:{}:{}", event.git_ref, event.commit).into();
-        if let Some(known) = context.find_recovered_push(&by_commit).filter(|_| event.kind == EventKind::Push)
+        if let Some(known) = context.find_recovered_push(&by_commit)
+            && event.kind == EventKind::Push
+            && !context.continues_last_push(known, &by_ref, event)
         {
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }

@@ -125,7 +125,43 @@ impl EnableRepo {
     }
 }
 
+/// Why a repository does not take the name that it has in the forge.
+enum RenameObstacle {
+    /// It belongs to another owner, whom the connection does not list.
+    MovedAway,
+    /// Its owner was renamed.
+    OrganizationNotListed,
+    NameTaken,
+}
+
 impl ClusterState {
+    fn rename_obstacle(&self, id: RepoId, facts: &ForgeFacts) -> Option<RenameObstacle> {
+        let (repo, link, name) = (self.repos.get(&id)?, self.repo_links.get(&id)?, &facts.name);
+        let is_listed = self
+            .connections
+            .get(&link.connection)
+            .is_some_and(|one| one.settings.lists_owner_of(name.as_str()));
+        if !is_listed && repo.name.as_str().split('/').next() != name.as_str().split('/').next() {
+            let has_same_owner = repo.trust.forge_owner_id == Some(facts.owner_id);
+            return Some(if has_same_owner {
+                RenameObstacle::OrganizationNotListed
+            } else {
+                RenameObstacle::MovedAway
+            });
+        }
+        self.repo_names.get(name).is_some_and(|other| *other != id).then_some(RenameObstacle::NameTaken)
+    }
+
+    /// Returns the action under which the audit log records new facts. None if the repository keeps its name, because
+    /// the leader repeats that update at every check.
+    pub(crate) fn update_action(&self, id: RepoId, facts: &ForgeFacts) -> Option<&'static str> {
+        match self.rename_obstacle(id, facts) {
+            None => Some("repo.update"),
+            Some(RenameObstacle::MovedAway) => Some("repo.disable"),
+            Some(RenameObstacle::OrganizationNotListed | RenameObstacle::NameTaken) => None,
+        }
+    }
+
     /// Returns the registered repository that enabling would change, or None if it would add one. Fails if the
     /// name belongs to a different repository.
     pub fn repo_to_enable(
@@ -265,29 +301,24 @@ impl ApplyContext<'_> {
     /// Follows a rename or a transfer, unless the new name is taken or leads out of the connection's organisations.
     /// A name decides which prefix secrets, pools and roles a repository gets.
     fn update_facts(&mut self, id: RepoId, facts: &ForgeFacts) {
-        let Some((repo, link)) = self.state.repos.get(&id).zip(self.state.repo_links.get(&id)) else {
-            return;
-        };
+        let Some(link) = self.state.repo_links.get(&id) else { return };
         let (name, connection) = (&facts.name, Arc::clone(&link.connection));
-        let is_listed = self
-            .state
-            .connections
-            .get(&connection)
-            .is_some_and(|one| one.settings.lists_owner_of(name.as_str()));
-        let stays = repo.name.as_str().split('/').next() == name.as_str().split('/').next();
-        let why = if !is_listed && !stays && repo.trust.forge_owner_id != Some(facts.owner_id) {
-            self.unlink_repo(id);
-            self.state.repos.update(&id, |repo| repo.access = ForgeAccess::default());
-            format!(
-                "it was moved to {name}, outside the organisations of {connection}, so it is no longer built"
-            )
-        } else if !is_listed && !stays {
-            format!("it is now named {name}; an administrator must add that organisation to {connection}")
-        } else if self.state.repo_names.get(name).is_some_and(|other| *other != id) {
-            format!("it is now named {name}, but {}", name_taken(name))
-        } else {
-            self.follow_forge(id, facts);
-            return self.retry_with_new_credentials(id);
+        let why = match self.state.rename_obstacle(id, facts) {
+            Some(RenameObstacle::MovedAway) => {
+                self.unlink_repo(id);
+                self.state.repos.update(&id, |repo| repo.access = ForgeAccess::default());
+                format!(
+                    "it was moved to {name}, outside the organisations of {connection}, so it is no longer built"
+                )
+            }
+            Some(RenameObstacle::OrganizationNotListed) => {
+                format!("it is now named {name}; an administrator must add that organisation to {connection}")
+            }
+            Some(RenameObstacle::NameTaken) => format!("it is now named {name}, but {}", name_taken(name)),
+            None => {
+                self.follow_forge(id, facts);
+                return self.retry_with_new_credentials(id);
+            }
         };
         self.follow_visibility(id, facts);
         self.record_contact(id, ContactKind::Fetch, Some(&why));

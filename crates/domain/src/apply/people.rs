@@ -1,6 +1,6 @@
 //! Signs people in, and keeps what their provider says about them up to date (docs/adr/0038).
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

@@ -144,7 +144,7 @@ impl ClusterState {
             return Err(wrong_state(format!("job {id}"), state, "a review by anybody else"));
         }
         if approve && *environment.prevent_self_review && self.has_started_run(by, id.run, run) {
-            let state = "for an environment that wants somebody else than whoever asked for its run";
+            let state = "for an environment that prevents self-review";
             let wanted =
                 if person.is_some() { "approving it yourself" } else { "approving it with the same token" };
             return Err(wrong_state(format!("job {id}"), state, wanted));

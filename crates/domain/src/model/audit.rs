@@ -1,6 +1,6 @@
 //! The audit log: who changed what, from where, and with which result.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

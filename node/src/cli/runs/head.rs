@@ -35,7 +35,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
         return Ok(relevant_runs(found));
     }
     output::notice(&format!("waiting for a run of commit {commit}"));
-    let mut missing = MissingRun::for_checkout(client, &git, branch.as_deref()).await;
+    let mut missing = MissingRun::for_checkout(client, &git, branch.as_deref(), &commit).await;
     let mut next_diagnosis = Instant::now();
     while is_push_missing(&found, branch.as_deref()) && started.elapsed() < wait {
         if Instant::now() >= next_diagnosis {
@@ -47,7 +47,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     }
     if found.is_empty() {
         return Err(Failure::NotBuilt {
-            commit,
+            commit: commit.clone(),
             seconds: wait.as_secs(),
             explanation: missing.explain().await,
         });

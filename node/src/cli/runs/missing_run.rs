@@ -30,15 +30,22 @@ struct Finding {
 pub struct MissingRun<'a> {
     client: &'a Client,
     branch: Option<&'a str>,
+    /// May be abbreviated.
+    commit: &'a str,
     /// The registered repositories among the checkout's remotes.
     repos: Vec<String>,
     shown_errors: BTreeSet<String>,
 }
 
 impl<'a> MissingRun<'a> {
-    pub async fn for_checkout(client: &'a Client, git: &Git, branch: Option<&'a str>) -> Self {
+    pub async fn for_checkout(
+        client: &'a Client,
+        git: &Git,
+        branch: Option<&'a str>,
+        commit: &'a str,
+    ) -> Self {
         let repos = find_repos(client, git).await.unwrap_or_default();
-        Self { client, branch, repos, shown_errors: BTreeSet::new() }
+        Self { client, branch, commit, repos, shown_errors: BTreeSet::new() }
     }
 
     /// Prints each error once.
@@ -69,7 +76,7 @@ impl<'a> MissingRun<'a> {
                 ..ListDeliveries::default()
             };
             if let Ok(deliveries) = self.client.get(&request).await {
-                findings.extend(delivery_finding(name, &deliveries.items, self.branch));
+                findings.extend(delivery_finding(name, &deliveries.items, self.branch, self.commit));
             }
             if let Ok(repo) = self.client.get(&GetRepo { repo: name.clone() }).await {
                 findings.extend(contact_findings(&repo));
@@ -79,12 +86,19 @@ impl<'a> MissingRun<'a> {
     }
 }
 
-/// Reports the branch's last push if it waits or has started no run. Otherwise reports any delivery that waits.
-fn delivery_finding(repo: &str, newest_first: &[DeliveryView], branch: Option<&str>) -> Option<Finding> {
+/// Reports the commit's last push to the branch if it waits or has started no run. Otherwise reports any delivery that waits.
+fn delivery_finding(
+    repo: &str,
+    newest_first: &[DeliveryView],
+    branch: Option<&str>,
+    commit: &str,
+) -> Option<Finding> {
     let waits = |one: &DeliveryView| one.state != "expanded";
     let is_stuck = |one: &&DeliveryView| one.runs.is_empty() && !one.reason.is_empty();
-    let last_push =
-        newest_first.iter().find(|one| one.event == "push" && Some(one.git_ref.as_str()) == branch);
+    let mut pushes =
+        newest_first.iter().filter(|one| one.event == "push" && Some(one.git_ref.as_str()) == branch);
+    // An older node does not name the commit.
+    let last_push = pushes.find(|one| one.commit.is_empty() || one.commit.starts_with(commit));
     let delivery =
         last_push.filter(is_stuck).or_else(|| newest_first.iter().filter(is_stuck).find(|one| waits(one)))?;
     let (arrived, reason) = (times::relative(Some(delivery.accepted_at)), table::one_line(&delivery.reason));
@@ -102,6 +116,21 @@ fn contact_findings(repo: &RepoView) -> Vec<Finding> {
             error: contact.error.clone(),
             is_cause: is_needed_for_run && contact.error.is_some(),
         }));
+    }
+    if let Some(connection) = &repo.connection {
+        let name = &repo.name;
+        if repo.contacts.webhook.is_none() {
+            let line = format!(
+                "no webhook of {name} has arrived yet; the forge must reach http.public_url, and Gitea and Forgejo must allow it in ALLOWED_HOST_LIST"
+            );
+            findings.push(Finding { line, error: None, is_cause: false });
+        }
+        if repo.contacts.fetch.as_ref().is_some_and(|fetch| fetch.error.is_some()) {
+            let line = format!(
+                "{name} is fetched with the credentials of the connection {connection}, which an administrator can replace"
+            );
+            findings.push(Finding { error: Some(line.clone()), line, is_cause: false });
+        }
     }
     findings
 }
