@@ -6,6 +6,7 @@ and N decides the team.
 
 import argparse
 import json
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
@@ -66,6 +67,11 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     server: Forge
+
+    def handle(self) -> None:
+        # The benchmark kills its nodes.
+        with suppress(ConnectionError):
+            super().handle()
 
     def do_GET(self) -> None:
         person = self.headers.get("Authorization", "-0").rpartition("-")[2]

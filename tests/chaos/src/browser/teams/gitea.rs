@@ -48,6 +48,14 @@ impl Gitea {
     /// Creates the connection's account, and returns its token.
     pub(super) async fn add_bot(&self) -> String {
         self.add_person(BOT).await;
+        self.add_bot_token().await
+    }
+
+    pub(super) async fn revoke_bot_token(&self) {
+        self.call(Method::DELETE, &format!("users/{BOT}/tokens/troupe"), Value::Null).await;
+    }
+
+    pub(super) async fn add_bot_token(&self) -> String {
         let scopes = ["write:repository", "write:user", "read:organization"];
         let token = json!({ "name": "troupe", "scopes": scopes });
         let created = self.call(Method::POST, &format!("users/{BOT}/tokens"), token).await;

@@ -57,6 +57,7 @@ pub async fn run(gitea: Gitea, pictures: PathBuf, renewal_seconds: Option<u64>) 
     story.log_in_terminal(&ada).await;
     story.rename(&ada).await;
     story.push_while_stopped(&ada).await;
+    story.replace_revoked_token(&administrator, &ada).await;
     story.read_public_run(&administrator, &adas_run).await;
     story.tour_maintainer_pages(&ada).await;
     story.remove_person(&bob).await;
@@ -273,8 +274,29 @@ impl Story {
             start.elapsed().as_secs()
         );
         let _node_was_down = lead.browser.errors().await;
+    }
+
+    async fn replace_revoked_token(&mut self, administrator: &Visitor, lead: &Visitor) {
+        self.gitea.revoke_bot_token().await;
+        let commit = self.gitea.push(RENAMED_REPO, Some(lead.name), "Push with a dead connection");
         lead.go(&format!("/repos/{RENAMED_REPO}")).await;
-        self.check(lead, "repo-missed-webhook").await;
+        lead.sees(".notice", "The last fetch failed").await;
+        self.check(lead, "repo-failing").await;
+        lead.go("/repos").await;
+        self.check(lead, "repos-failing").await;
+        administrator.go("/connections").await;
+        let _node_was_down = administrator.browser.errors().await;
+        administrator.sees("#connection-gitea", "Failing").await;
+        self.check(administrator, "connections-failing").await;
+
+        administrator.click("a", "Change").await;
+        administrator.submit(&[("token", &self.gitea.add_bot_token().await)], "Save").await;
+        let start = Instant::now();
+        self.open_green_run(lead, RENAMED_REPO, &commit).await;
+        let seconds = start.elapsed().as_secs();
+        println!(
+            "a revoked token shows on the pages; {seconds} s after it is replaced, the waiting push is green"
+        );
     }
 
     async fn read_public_run(&mut self, administrator: &Visitor, private_run: &str) {

@@ -52,8 +52,6 @@ impl Story {
     }
 
     pub(super) async fn tour_administrator_pages(&mut self, administrator: &Visitor, lead: &Visitor) {
-        // The node was stopped while this page was open.
-        let _node_was_down = administrator.browser.errors().await;
         administrator.go("/people").await;
         administrator.click("a", "Give role").await;
         self.check(administrator, "give-role").await;
