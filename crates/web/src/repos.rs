@@ -197,6 +197,6 @@ fn registration(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
             (fact("Labels", list(&repo.labels)))
             @if let Some(secrets) = secrets { (fact("Secrets", list(&secrets.names))) }
         }
-        p.more { "An administrator of the cluster changes these with " code { "troupe repo add" } "." }
+        p.more { "An administrator of the cluster changes the registration with " code { "troupe repo add" } "." }
     }
 }

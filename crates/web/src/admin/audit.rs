@@ -39,8 +39,8 @@ fn row(visit: &Visit, record: &AuditView) -> Markup {
             td { @if record.actor.is_empty() { span.muted { "unknown" } } (record.actor) }
             td { code { (record.action) } }
             td { (record.repo.as_deref().unwrap_or_default()) }
-            td { (record.target) }
-            td {
+            td.prose { (record.target) }
+            td.prose {
                 @if let Some(reason) = &record.reason { (Status::Failed.pill_with(&record.result)) " " (reason) }
                 @else { (Status::Succeeded.pill_with(&record.result)) }
             }

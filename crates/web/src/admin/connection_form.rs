@@ -85,7 +85,7 @@ fn token_hint(kind: Kind) -> &'static str {
     match kind {
         Kind::Gitlab => "Of an account that maintains the projects, with the scope api.",
         _ => {
-            "Of an account that administers the repositories. It must read organisations, and write repositories and the user."
+            "Of an account that administers the repositories, with the scopes write:repository, read:organization and write:user."
         }
     }
 }

@@ -55,6 +55,7 @@ pub(super) fn visibility_dialog(visit: &Visit, repo: &Repository) -> Page {
         let body = html! {
             p { "Anyone who can reach this cluster can then read its runs, logs and artifacts without signing in, also the past ones." }
             p { "Its settings stay hidden, but logs show whatever jobs print." }
+            p { "Unless it is public in the forge, this needs an administrator of the cluster." }
             input type="hidden" name="public" value="true";
         };
         (format!("Make {} public?", repo.name), body, Submit::Danger("Make public"))
