@@ -76,7 +76,7 @@ async fn environment_secrets_reach_only_approved_jobs_and_are_dropped_when_the_c
         let approve = format!("/v1/jobs/{}/approve", job["id"].as_str().unwrap());
         let (status, own) = node.post(&approve, json!({})).await;
         assert_eq!(status, StatusCode::CONFLICT, "{own}");
-        assert!(own["detail"].as_str().unwrap().contains("somebody else"), "{own}");
+        assert!(own["detail"].as_str().unwrap().contains("prevents self-review"), "{own}");
         let approve = node.http.post(node.url(&approve)).bearer_auth(other["token"].as_str().unwrap());
         assert_eq!(approve.json(&json!({})).send().await.unwrap().status(), StatusCode::ACCEPTED);
     }
