@@ -29,6 +29,7 @@ QUEUED = api("POST", "runs", {"script": "true"})
 
 # Values for the names in paths.
 REAL: dict[str, object] = {
+    "connection": "forge",
     "delivery": FAILED["delivery"],
     "environment": "production",
     "job": f"{FAILED['id']}.0",
@@ -38,10 +39,12 @@ REAL: dict[str, object] = {
     "number": 1,
     "path": "report.txt",
     "repo": "demo",
+    "role": "viewer",
     "run": FAILED["id"],
     "secret": "KEY",
     "token": SPARE_TOKEN["id"],
     "variable": "TEAM",
+    "who": "group:staff",
 }
 # These operations need an object in another state, or would destroy what the others need.
 REAL_BY_OPERATION: dict[str, dict[str, object]] = {
