@@ -7,7 +7,7 @@ use fixtures::mock_forge::{MockForge, Role};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::cli_support::{Done, RUN, StandIn, command, finish, ok, problem};
+use crate::cli_support::{Done, RUN, StandIn, command, finish, ok, problem, troupe_with};
 use crate::support::{Alone, SECRET};
 
 /// Nothing listens there.
@@ -183,5 +183,45 @@ async fn connection_enables_and_disables_repositories() {
     let link =
         user.run(&format!("connection add hub --kind github --url {CLOSED} --group acme"), 0).await.text();
     assert_has(&link, "/connections/new?kind=github&name=hub&groups=acme&url=http");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_line_creates_and_lists_limited_tokens() {
+    let node = Alone::start().await;
+    node.add_repo("otter/app").await;
+    let admin = std::fs::read_to_string(node.data_dir().join(raft_store::TOKEN_FILE)).unwrap();
+    let troupe = async |token: &str, words: &str| {
+        troupe_with(&[&node.url("")], token.trim(), &Vec::from_iter(words.split(' ')), b"").await
+    };
+    let created =
+        troupe(&admin, "token create team --right submit --repo otter/* --repo oter/app --ad-hoc").await;
+    assert!(created.stderr.contains("warning: no repository matches \"oter/app\"\n"), "{}", created.stderr);
+    assert_eq!(created.stderr.matches("warning").count(), 1);
+    assert!(troupe(&admin, "token list").await.text().contains("otter/*,oter/app,(ad hoc)"));
+    let token = created.text();
+    let submit =
+        node.http.post(node.url("/v1/runs")).bearer_auth(token.trim()).json(&json!({ "script": "true" }));
+    assert_eq!(submit.send().await.unwrap().status(), 201);
+    assert!(troupe(&token, "runs").await.text().contains("ad hoc"));
+    let refused = troupe(&token, "health").await;
+    assert!(
+        refused.code == 4 && refused.stderr.contains("limited to some repositories"),
+        "{}",
+        refused.stderr
+    );
+    for (words, why) in
+        [("--repo a,b", "expected one name in each entry"), ("--right join --repo a", "a join token cannot")]
+    {
+        let failed = troupe(&admin, &format!("token create t {words}")).await;
+        assert!(failed.code != 0 && failed.stderr.contains(why), "{}", failed.stderr);
+    }
+    let (status, problem) =
+        node.post("/v1/tokens", json!({ "name": "t", "right": "admin", "repos": [] })).await;
+    assert_eq!(
+        (status.as_u16(), &problem["field"]),
+        (400, &json!("repos")),
+        "an empty list must not mean all"
+    );
     node.stop().await;
 }

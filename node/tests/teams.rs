@@ -110,13 +110,13 @@ async fn roles_follow_the_forge_and_outlast_its_outage() {
     forge.set_member("acme", "demoted", Some(Role::Read));
     forge.set_member("acme", "leaves", None);
     forge.block_user("blocked");
-    let_roles_age().await;
+    let_roles_age(node).await;
     assert_eq!(statuses().await, [200, 403, 401, 401]);
     forge.sign_in_as("leaves");
     let page = Browser::with_connection(node, "forge").await.err().unwrap();
     assert!(page.contains("none of the organisations or groups"), "{page}");
     forge.set_down(true);
-    let_roles_age().await;
+    let_roles_age(node).await;
     assert_eq!(statuses().await, [200, 403, 401, 401]);
     forge.set_down(false);
     let warnings =
@@ -234,7 +234,7 @@ async fn identity_provider_admits_listed_groups_and_roles_are_given_to_them() {
     );
     assert_eq!(statuses().await, [200, 201, 200, 403]);
     provider.set_groups("1", &["staff"]).unwrap();
-    let_roles_age().await;
+    let_roles_age(&node).await;
     assert_eq!(statuses().await, [200, 201, 403, 403]);
     assert_eq!(node.delete("/v1/people/sso:ada").await.0, 200);
     assert_eq!(statuses().await, [401; 4]);

@@ -477,7 +477,13 @@ fn commands_of_teams() -> Result<Vec<Command>> {
     Ok(vec![
         domain::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }.into(),
         domain::RemoveConnection { name: name.clone() }.into(),
-        domain::ReportConnection { name: name.clone(), version: Fence(1), problem: Some(text()) }.into(),
+        domain::ReportConnection {
+            name: name.clone(),
+            version: Fence(1),
+            problem: Some(text()),
+            is_down: true,
+        }
+        .into(),
         domain::SignIn {
             person,
             connection: name.clone(),
@@ -520,7 +526,13 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         }
         .into(),
         domain::SetPublic { repo, is_public: true }.into(),
-        domain::ReportContact { repo, kind: ContactKind::Status, error: Some(text()) }.into(),
+        domain::ReportContact {
+            repo,
+            kind: ContactKind::Status,
+            error: Some(text()),
+            is_of_connection: true,
+        }
+        .into(),
         domain::RerunFromForge { rerun, scope: Some(domain::RerunScope::Job(1)) }.into(),
         domain::PutPrefixSecret {
             prefix: text(),

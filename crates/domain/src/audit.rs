@@ -11,16 +11,6 @@ use crate::{
 /// Long enough for the names of a job's secrets.
 const MAX_TEXT_CHARS: usize = 8000;
 
-impl AuditRecord {
-    /// Returns the name prefix whose secret or variable was changed.
-    #[must_use]
-    pub fn prefix(&self) -> Option<&str> {
-        let is_setting = self.action.starts_with("secret.") || self.action.starts_with("variable.");
-        let (_, prefix) = self.target.strip_suffix('*')?.rsplit_once(" of ")?;
-        (is_setting && self.repo.is_none()).then_some(prefix)
-    }
-}
-
 impl ClusterState {
     /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
     pub(crate) fn audit_record(&self, entry: &Entry) -> Option<AuditRecord> {
@@ -53,7 +43,15 @@ impl ClusterState {
             _ => None,
         };
         let (action, target, refusal) = (shorten(action), shorten(&target), refusal.map(shorten));
-        Some(AuditRecord { at: self.now, actor, action, repo, target, refusal })
+        let prefix = match command {
+            Command::PutPrefixSecret(put) => Some(&put.prefix),
+            Command::RemovePrefixSecret(remove) => Some(&remove.prefix),
+            Command::PutPrefixVariable(put) => Some(&put.prefix),
+            Command::RemovePrefixVariable(remove) => Some(&remove.prefix),
+            _ => None,
+        };
+        let prefix = prefix.map(|prefix| shorten(prefix));
+        Some(AuditRecord { at: self.now, actor, action, repo, prefix, target, refusal })
     }
 
     pub(crate) fn store_audit_record(&mut self, index: LogIndex, mut record: AuditRecord, reply: &Reply) {

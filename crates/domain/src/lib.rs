@@ -26,6 +26,7 @@ mod queue;
 mod release;
 mod replicas;
 mod reply;
+mod run_index;
 pub mod settings;
 mod sharing;
 mod state;
@@ -63,6 +64,7 @@ pub use queue::{
 pub use release::Release;
 pub use replicas::ReplicaPolicy;
 pub use reply::{Refusal, Reply};
+pub use run_index::RunIndex;
 pub use state::{ClusterState, Devices, Outputs, QueueKey};
 pub use table::Table;
 pub use token_index::TokenIndex;

@@ -29,6 +29,7 @@ impl ClusterState {
             share(&mut kind.path, &other.path);
             share(&mut kind.event, &other.event);
         }
+        self.run_index.add(id, &run);
         self.runs.insert(id, run);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use siphasher::sip::SipHasher13;
 
-use crate::{ClusterId, JobId, Release, Table, Tally, Timestamp, TokenIndex};
+use crate::{ClusterId, JobId, Release, RunIndex, Table, Tally, Timestamp, TokenIndex};
 
 /// A job's key in the stored queue. Sorts by priority, then puts retried jobs first, then sorts by age and
 /// id.
@@ -228,6 +228,8 @@ macro_rules! cluster_state {
             pub tally: Tally,
             #[serde(skip)]
             pub token_index: TokenIndex,
+            #[serde(skip)]
+            pub run_index: RunIndex,
             $($(#[$doc])* pub $table: Table<$key, $value>,)*
         }
 

@@ -90,7 +90,7 @@ impl Connector {
             .map_err(|_| Error::node("a stored secret is damaged"))
     }
 
-    pub(crate) fn seal(&self, scope: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Error> {
+    pub fn seal(&self, scope: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Error> {
         Ok(Sealed(self.0.settings.vault.seal(scope, purpose, text).map_err(Error::node)?.into()))
     }
 
@@ -102,7 +102,15 @@ impl Connector {
     /// Shows the result of a webhook, fetch or commit status on the repository's page, unless that shows the same
     /// already.
     pub async fn report_contact(&self, repo: RepoId, kind: ContactKind, error: Option<String>) {
-        let report = ReportContact { repo, kind, error };
+        self.report(ReportContact { repo, kind, error, is_of_connection: false }).await;
+    }
+
+    /// Like [`Self::report_contact`], for a failed request of the connection itself.
+    pub(crate) async fn report_own_failure(&self, repo: RepoId, kind: ContactKind, why: String) {
+        self.report(ReportContact { repo, kind, error: Some(why), is_of_connection: true }).await;
+    }
+
+    async fn report(&self, report: ReportContact) {
         if report.should_record(&self.state(), now())
             && let Err(error) = self.commit(report).await
         {

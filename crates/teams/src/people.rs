@@ -19,7 +19,6 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use crate::connector::lock;
-use crate::watcher::CHECK_FAILED;
 use crate::{Connector, Error, Server};
 
 /// How long a request waits for a renewal. After that it goes on with the roles that are stored.
@@ -94,9 +93,11 @@ impl Server {
     }
 
     async fn access_token_of(&self, id: PersonId) -> Result<String, Error> {
-        if self.credentials(&self.connector.person(id)?)?.needs_refresh(now().0 / 1000) {
-            self.connector.renew_if_due(id, Duration::ZERO).await;
+        let stored = self.credentials(&self.connector.person(id)?)?;
+        if !stored.needs_refresh(now().0 / 1000) {
+            return Ok(stored.access_token);
         }
+        self.connector.renew_if_due(id, Duration::ZERO).await;
         Ok(self.credentials(&self.connector.person(id)?)?.access_token)
     }
 
@@ -215,8 +216,7 @@ impl Connector {
             .people
             .get(&id)
             .and_then(|person| state.connections.get(&person.connection))
-            .and_then(|one| one.problem.as_ref())
-            .is_some_and(|(_, why)| why.starts_with(CHECK_FAILED))
+            .is_some_and(|one| one.is_down)
     }
 
     async fn renew_once(&self, id: PersonId, max_age: Duration) -> Renewal {

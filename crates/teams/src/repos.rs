@@ -14,8 +14,6 @@ use sha2::{Digest, Sha256};
 
 use crate::{Error, Server};
 
-const WEBHOOK_FAILED: &str = "cannot create the webhook";
-
 impl Server {
     /// Returns a repository as the connection's own token sees it.
     pub async fn repo(&self, name: &str) -> Result<ForgeRepo, Error> {
@@ -60,8 +58,8 @@ impl Server {
     /// Creates the webhook of an enabled repository, and has its workflows read.
     pub async fn set_up(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
         if let Err(error) = self.put_webhook(id, repo).await {
-            let why = format!("{WEBHOOK_FAILED}: {error}");
-            self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
+            let why = format!("cannot create the webhook: {error}");
+            self.connector.report_own_failure(id, ContactKind::Webhook, why).await;
             return Err(error);
         }
         self.read_workflows(id, repo).await
@@ -98,10 +96,11 @@ impl Server {
     }
 
     pub(crate) fn has_failed_to_create_webhook(&self, id: RepoId) -> bool {
-        let state = self.connector.state();
-        let error =
-            state.contacts.get(&(id, ContactKind::Webhook)).and_then(|contact| contact.error.as_ref());
-        error.is_some_and(|error| error.starts_with(WEBHOOK_FAILED))
+        self.connector
+            .state()
+            .contacts
+            .get(&(id, ContactKind::Webhook))
+            .is_some_and(|one| one.is_of_connection)
     }
 
     /// Tries the token in each listed organisation. Returns what it cannot do there. An App is installed only later,

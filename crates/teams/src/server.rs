@@ -90,12 +90,11 @@ impl Server {
         (self.settings.kind == ConnectionKind::GitHub).then_some(app)
     }
 
-    /// Tries the credentials with which the cluster calls the forge. For an identity provider, checks its
-    /// configuration instead.
+    /// Tries the credentials with which the cluster calls the forge. An identity provider has none.
     pub async fn check(&self) -> Result<(), Error> {
         match (self.github_app(), self.settings.kind) {
             (Some(app), _) => drop(app.check().await?),
-            (None, ConnectionKind::Oidc) => self.provider().check().await?,
+            (None, ConnectionKind::Oidc) => {}
             (None, _) => drop(self.api(&self.secrets.token)?.account().await?),
         }
         Ok(())

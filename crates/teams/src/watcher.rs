@@ -29,8 +29,6 @@ const MAX_REPOS_CHECKED_AT_START: usize = 100;
 /// The longest delay before an organisation or a repository that cannot be enabled is tried again.
 const MAX_RETRY_ROUNDS: u32 = 30;
 const MAX_PROBLEMS_SHOWN: usize = 3;
-pub(crate) const CHECK_FAILED: &str = "the check failed";
-const LOOKUP_FAILED: &str = "cannot check the repository in the forge";
 
 /// All delays are fractions of the interval between two checks of a repository, which is five minutes.
 #[derive(Clone, Copy)]
@@ -136,13 +134,13 @@ impl Watcher {
 
     async fn tick(&mut self) {
         if self.next_round <= Instant::now() {
-            let (problem, delay) = match self.check_connection().await {
-                Ok(problems) => (summarize(&problems), self.pace.round()),
-                // Trying again costs one request, and clears the problem soon after it is fixed.
-                Err(error) => (Some(format!("{CHECK_FAILED}: {error}")), self.pace.grace()),
+            let (problems, is_down) = match self.check_connection().await {
+                Ok(found) => found,
+                Err(error) => (vec![format!("the check failed: {error}")], true),
             };
-            self.next_round = Instant::now() + delay;
-            self.report(problem).await;
+            // Trying again soon costs little, and clears the problem soon after it is fixed.
+            self.next_round = Instant::now() + if is_down { self.pace.grace() } else { self.pace.round() };
+            self.report(summarize(&problems), is_down).await;
             self.renew_idle_people().await;
         }
         let state = self.connector.state();
@@ -154,8 +152,8 @@ impl Watcher {
                 Ok(true) => interval,
                 Ok(false) => self.pace.grace(),
                 Err(error) => {
-                    let why = format!("{LOOKUP_FAILED}: {error}");
-                    self.connector.report_contact(id, ContactKind::Fetch, Some(why)).await;
+                    let why = format!("cannot check the repository in the forge: {error}");
+                    self.connector.report_own_failure(id, ContactKind::Fetch, why).await;
                     interval
                 }
             };
@@ -172,7 +170,7 @@ impl Watcher {
             || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
     }
 
-    async fn report(&mut self, problem: Option<String>) {
+    async fn report(&mut self, problem: Option<String>, is_down: bool) {
         let known =
             self.connector.state().connections.get(&self.name).and_then(|known| known.problem.clone());
         let is_shortened = known.is_some() && problem.is_some() && problem == self.reported;
@@ -183,6 +181,7 @@ impl Watcher {
             name: Arc::clone(&self.name),
             version: self.version,
             problem: problem.clone(),
+            is_down,
         };
         match self.connector.commit(report).await {
             Ok(_) => self.reported = problem,
@@ -190,17 +189,16 @@ impl Watcher {
         }
     }
 
-    /// Fails if the connection's credentials do not work. Otherwise returns the problems of its parts.
-    async fn check_connection(&mut self) -> Result<Vec<String>, Error> {
+    /// Fails if the connection's credentials do not work. Otherwise returns the problems of its parts, and whether
+    /// sign-ins are among them.
+    async fn check_connection(&mut self) -> Result<(Vec<String>, bool), Error> {
         let server = self.connector.server(&self.name).await?;
         server.check().await?;
         let (state, mut problems) = (self.connector.state(), Vec::new());
-        // For an identity provider, that was the check above.
-        if server.settings.kind != ConnectionKind::Oidc
-            && let Err(error) = server.provider().check().await
-        {
+        if let Err(error) = server.provider().check().await {
             problems.push(format!("nobody can sign in, and roles are not renewed: {error}"));
         }
+        let is_down = !problems.is_empty();
         self.checked.retain(|id, _| state.repos.contains(id));
         let mut failed_owners = HashSet::new();
         for (_, id) in state.repos_of_connection(&self.name) {
@@ -229,7 +227,7 @@ impl Watcher {
                 .extend(failures.listing.iter().chain(failures.repos.values()).map(|one| one.why.clone()));
             self.organizations.insert(organization.clone(), failures);
         }
-        Ok(problems)
+        Ok((problems, is_down))
     }
 
     async fn enable_organization(
@@ -307,10 +305,9 @@ impl Watcher {
             // The update has recorded why the repository was unlinked or keeps its old name.
             return Ok(true);
         };
-        let fetch_error =
-            state.contacts.get(&(id, ContactKind::Fetch)).and_then(|fetch| fetch.error.as_ref());
+        let fetch = state.contacts.get(&(id, ContactKind::Fetch));
         // An error from before a rename is about the old name.
-        if fetch_error.is_some_and(|error| is_renamed || error.starts_with(LOOKUP_FAILED)) {
+        if fetch.is_some_and(|fetch| fetch.error.is_some() && (is_renamed || fetch.is_of_connection)) {
             self.connector.report_contact(id, ContactKind::Fetch, None).await;
         }
         if state

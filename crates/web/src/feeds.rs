@@ -36,8 +36,8 @@ fn workflow_statuses(
     branch: &str,
 ) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
     let mut all = BTreeMap::new();
-    for (id, run) in queries.runs().rev() {
-        let Some(repo) = run.repo.filter(|repo| only.is_none_or(|only| only == *repo)) else { continue };
+    for (id, run) in queries.runs(only) {
+        let Some(repo) = run.repo else { continue };
         let counts = match branch {
             "" => is_default_branch_workflow(queries, repo, run),
             branch => {
@@ -47,7 +47,7 @@ fn workflow_statuses(
         if !counts || !run.event.counts_for_ref() || queries.repo(repo).is_none() {
             continue;
         }
-        let new = || WorkflowStatus { newest: (*id, run.clone()), last_result: None, is_building: false };
+        let new = || WorkflowStatus { newest: (id, run.clone()), last_result: None, is_building: false };
         let workflow = all.entry((repo, Arc::clone(&run.path))).or_insert_with(new);
         match run.outcome {
             None => workflow.is_building = true,
@@ -56,7 +56,7 @@ fn workflow_statuses(
             Some(_)
                 if workflow.last_result.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
             }
-            Some(_) => workflow.last_result = Some((*id, run.clone())),
+            Some(_) => workflow.last_result = Some((id, run.clone())),
         }
     }
     all

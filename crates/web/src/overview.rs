@@ -21,7 +21,7 @@ const MAX_ROWS: usize = 6;
 
 /// Returns the unfinished runs if `open` is true, otherwise the finished runs. Newest first.
 fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
-    queries.runs().rev().filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| *id)
+    queries.runs(None).filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| id)
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {

@@ -1,7 +1,5 @@
 //! The repository list, and the page of a repository with its workflows, environments, caches and settings.
 
-use std::collections::BTreeMap;
-
 use api::Problem;
 use api::dto::{CacheView, EnvironmentView, RepoView, SecretNames, VariableView, WorkflowView};
 use api::operations::caches::ListCaches;
@@ -23,13 +21,6 @@ use crate::{contacts, enable, runs};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.queries();
-    let newest = queries
-        .scan(|queries| {
-            let mut newest = BTreeMap::new();
-            newest.extend(queries.runs().filter_map(|(id, run)| Some((run.repo?, *id))));
-            newest
-        })
-        .await?;
     let failing = queries.failing_repos();
     let rows = html! {
         @for (name, repo) in queries.repo_names() {
@@ -38,7 +29,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
                     a.name href={ "/repos/" (name) } { (name) }
                     @if failing.contains(repo) { (contacts::pills(&queries.repo_view(name)?.contacts)) }
                 }
-                @if let Some((id, run)) = newest.get(repo).and_then(|id| Some((*id, queries.run(*id)?))) {
+                @if let Some((id, run)) = queries.runs(Some(*repo)).next() {
                     td { (run_status(&queries, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
                     td { (visit.time(run.created_at.0)) }
                 } @else { td.muted colspan="2" { "No runs yet" } }

@@ -35,7 +35,7 @@ pub enum Failure {
     InvalidToken,
     #[error("no token: set TROUPE_TOKEN, or give --token")]
     NoToken,
-    #[error("no login is remembered for this cluster")]
+    #[error("cannot find a saved login for this cluster")]
     NoLogin,
     #[error("timed out waiting for the code to be confirmed")]
     LoginTimeout,
@@ -51,7 +51,7 @@ pub enum Failure {
     NotOwnRules(api::Problem),
     #[error("found no forge through which you can enable repositories")]
     NoForge,
-    #[error("several forges are connected; choose one with --connection: {names}")]
+    #[error("choose one of the connected forges with --connection: {names}")]
     SeveralForges { names: String },
     #[error("{repo} was not enabled through a connection")]
     NotEnabled { repo: RepoName },

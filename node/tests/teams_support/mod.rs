@@ -79,6 +79,10 @@ pub async fn until(node: &Alone, wanted: impl Fn(&ClusterState) -> bool) {
 }
 
 /// Waits until every person's roles are older than a second, so that their next request renews them.
-pub async fn let_roles_age() {
-    tokio::time::sleep(std::time::Duration::from_millis(1010)).await;
+pub async fn let_roles_age(node: &Alone) {
+    let state = node.store().state();
+    let due = state.people.iter().map(|(_, person)| person.renewed_at.0 + 1000).max().unwrap();
+    while let left @ 1.. = due.saturating_sub(expansion::clock::now().0) {
+        tokio::time::sleep(std::time::Duration::from_millis(left)).await;
+    }
 }

@@ -282,8 +282,12 @@ async fn send(
 
 /// Shows on the repository's page why its statuses wait.
 async fn report_delay(queue: &QueueContext, repo: RepoId, why: &str) {
-    let report =
-        ReportContact { repo, kind: ContactKind::Status, error: Some(format!("{why}; trying again")) };
+    let report = ReportContact {
+        repo,
+        kind: ContactKind::Status,
+        error: Some(format!("{why}; trying again")),
+        is_of_connection: false,
+    };
     if report.should_record(&queue.replica.state(), expansion::clock::now())
         && let Err(error) = queue.replica.propose(report.into()).await
     {

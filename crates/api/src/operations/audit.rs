@@ -58,7 +58,7 @@ impl Filter {
     fn passes(&self, record: &AuditRecord) -> bool {
         let is_of = |pattern: &String| {
             record.repo.as_ref().is_some_and(|repo| domain::names::matches(pattern, repo.as_str()))
-                || record.prefix().is_some_and(|prefix| {
+                || record.prefix.as_deref().is_some_and(|prefix| {
                     pattern.starts_with(prefix) || domain::names::matches(pattern, prefix)
                 })
         };

@@ -65,7 +65,6 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     let server = connector.server_with(&name, Arc::new(settings.clone()), secrets).await?;
     match server.github_app() {
         Some(app) => settings.app_url = app.check().await?,
-        None if settings.kind == ConnectionKind::Oidc => {}
         None => server.check().await?,
     }
     server.provider().check().await?;

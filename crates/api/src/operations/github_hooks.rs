@@ -66,7 +66,7 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
 async fn webhook_secret(api: &Api, connection: &str) -> Result<String, Problem> {
     let server = api.connector.server(connection).await.map_err(|why| {
         tracing::warn!(connection, %why, "cannot open the webhook secret of a connection");
-        Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
+        Problem::new(Code::Unavailable, "cannot check signatures now; see the node's log")
     })?;
     Ok(server.secrets.webhook_secret)
 }
@@ -119,11 +119,9 @@ async fn start_rerun(api: &Api, command: RerunFromForge) -> Result<RunId, Proble
 }
 
 /// Returns the commit's latest run of each workflow and event, unless it is unfinished or has no jobs.
-/// Cost: O(runs).
 fn runs_to_repeat(api: &Api, repo: RepoId, commit: &str) -> Vec<RunId> {
     let (queries, mut seen) = (api.queries(None), HashSet::new());
-    let runs =
-        queries.runs().rev().filter(|(_, run)| run.repo == Some(repo) && run.event.status_commit() == commit);
+    let runs = queries.runs(Some(repo)).filter(|(_, run)| run.event.status_commit() == commit);
     let latest = runs.filter(|(_, run)| seen.insert((run.path.clone(), run.event.kind)));
-    latest.filter(|(_, run)| run.outcome.is_some() && run.jobs > 0).map(|(id, _)| *id).collect()
+    latest.filter(|(_, run)| run.outcome.is_some() && run.jobs > 0).map(|(id, _)| id).collect()
 }

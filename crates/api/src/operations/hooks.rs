@@ -223,7 +223,7 @@ pub(super) async fn verify_and_parse<T: Send + 'static>(
         received.json = Vec::new();
         Ok((received, reported, found))
     });
-    let failed = |_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log");
+    let failed = |_| Problem::new(Code::Internal, "cannot read the webhook; see the node's log");
     Ok(read.await.map_err(failed)?.inspect_err(|_| count_webhook("unknown", "rejected")))
 }
 
@@ -304,7 +304,7 @@ fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
     api.vault.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
         tracing::warn!(repository = name, %why, "cannot open the webhook secret of a repository");
         count_webhook("unknown", "sealed");
-        Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
+        Problem::new(Code::Unavailable, "cannot check signatures now; see the node's log")
     })
 }
 

@@ -6,10 +6,10 @@ use domain::{
     is_same_source,
 };
 use git::CloneUrl;
-use secrets::{NoKey, Purpose};
+use secrets::Purpose;
 
 use crate::dto::{PutRepo, PutStatuses, STATUS_FORGES};
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::services::Api;
 
 const MAX_TOKEN_BYTES: usize = 4096;
@@ -127,8 +127,7 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
 /// Encrypts a secret. Fails if this node has no key, or a key that the other nodes lack.
 pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
     api.check_can_seal()?;
-    let sealed = api.vault.seal(repo, purpose, text);
-    Ok(Sealed(sealed.map_err(|NoKey| Problem::new(Code::Conflict, NoKey.to_string()))?.into()))
+    Ok(api.connector.seal(repo, purpose, text)?)
 }
 
 type Seal<'a> = &'a dyn Fn(Purpose<'_>, &str) -> Result<Sealed, Problem>;

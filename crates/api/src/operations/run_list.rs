@@ -77,16 +77,16 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
     let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
     let mut found = Vec::new();
-    if let Some(ids) = ids_beginning_with(&id) {
+    if let Some(ids) = ids_beginning_with(&id).filter(|_| filter.repo != Some(None)) {
         let end =
             cursor.filter(|cursor| cursor <= ids.end()).map_or(Bound::Included(*ids.end()), Bound::Excluded);
-        for (seen, (id, run)) in queries.runs_until(end).rev().enumerate() {
+        for (seen, (id, run)) in queries.runs_until(filter.repo.flatten(), end).enumerate() {
             // Collect one run beyond the limit to find out whether there is a next page.
-            if id < ids.start() || found.len() > limit {
+            if id < *ids.start() || found.len() > limit {
                 break;
             }
             if let Some(run) = run.filter(|run| filter.passes(run)) {
-                found.push((*id, queries.brief_run_view(*id, run)));
+                found.push((id, queries.brief_run_view(id, run)));
             }
             // Yield instead of scanning on a blocking thread, so that the scan stops if the client
             // disconnects.
@@ -139,8 +139,7 @@ impl RunFilter {
 
     fn passes(&self, run: &Run) -> bool {
         let event = &run.event;
-        self.repo.is_none_or(|repo| repo.is_some() && run.repo == repo)
-            && self.number.is_none_or(|number| run.number == number)
+        self.number.is_none_or(|number| run.number == number)
             && self.outcome.is_none_or(|name| run.outcome.map_or("open", Outcome::as_str) == name)
             && self.event.is_none_or(|name| event.kind.as_str() == name)
             && event.commit.starts_with(&self.commit)

@@ -214,18 +214,30 @@ impl Queries {
         self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
     }
 
-    /// Returns all runs, oldest first.
-    pub fn runs(&self) -> impl DoubleEndedIterator<Item = (&RunId, &Run)> {
-        self.state.runs.iter().filter(|(_, run)| self.can_see(Subject::owner(run.repo)))
+    /// Returns the runs of one repository or of all, newest first.
+    pub fn runs(&self, only: Option<RepoId>) -> impl Iterator<Item = (RunId, &Run)> {
+        self.runs_until(only, Bound::Unbounded).filter_map(|(id, run)| Some((id, run?)))
     }
 
-    /// Returns the runs up to `end`, oldest first. A hidden run is `None`, so that a caller can count its work.
+    /// Like [`Self::runs`], but starts at `end`. A hidden run may appear as `None`, so that a caller can count its
+    /// work.
     pub(crate) fn runs_until(
         &self,
+        only: Option<RepoId>,
         end: Bound<RunId>,
-    ) -> impl DoubleEndedIterator<Item = (&RunId, Option<&Run>)> {
-        let runs = self.state.runs.range((Bound::Unbounded, end));
-        runs.map(|(id, run)| (id, self.can_see(Subject::owner(run.repo)).then_some(run)))
+    ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
+        let repos = match only {
+            Some(repo) => vec![repo],
+            None if self.can_see(Subject::AdHocJobs) => {
+                let runs = self.state.runs.range((Bound::Unbounded, end)).rev();
+                return Box::new(
+                    runs.map(|(id, run)| (*id, self.can_see(Subject::owner(run.repo)).then_some(run))),
+                );
+            }
+            None => self.state.repos.iter().map(|(id, _)| *id).collect(),
+        };
+        let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
+        Box::new(self.state.runs_of(visible, end).map(|(id, run)| (id, Some(run))))
     }
 
     pub(crate) fn find_run(&self, key: RunKey) -> Option<RunId> {

@@ -47,6 +47,7 @@ impl ApplyCommand for PutConnection {
             version: context.fence,
             repos_version: known.map_or(context.fence, |known| known.repos_version),
             problem: None,
+            is_down: false,
         };
         context.state.connections.insert(Arc::clone(&self.name), connection);
         Ok(Reply::Done)
@@ -163,6 +164,7 @@ pub struct ReportConnection {
     /// The version that was checked. The report is ignored if the settings have changed since.
     pub version: Fence,
     pub problem: Option<String>,
+    pub is_down: bool,
 }
 
 impl ApplyCommand for ReportConnection {
@@ -176,6 +178,7 @@ impl ApplyCommand for ReportConnection {
             if connection.version == self.version {
                 let since = connection.problem.as_ref().map_or(now, |(since, _)| *since);
                 connection.problem = self.problem.as_deref().map(|why| (since, truncate_reason(why)));
+                connection.is_down = self.is_down;
             }
         });
         Ok(Reply::Done)

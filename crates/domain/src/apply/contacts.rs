@@ -19,6 +19,8 @@ pub struct ReportContact {
     pub kind: ContactKind,
     /// None if it succeeded. Must not contain secrets.
     pub error: Option<String>,
+    /// See [`Contact::is_of_connection`].
+    pub is_of_connection: bool,
 }
 
 impl ApplyCommand for ReportContact {
@@ -28,6 +30,10 @@ impl ApplyCommand for ReportContact {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         context.record_contact(self.repo, self.kind, self.error.as_deref());
+        context
+            .state
+            .contacts
+            .update(&(self.repo, self.kind), |one| one.is_of_connection = self.is_of_connection);
         Ok(Reply::Done)
     }
 }
@@ -48,7 +54,8 @@ impl ReportContact {
 impl ApplyContext<'_> {
     pub(super) fn record_contact(&mut self, repo: RepoId, kind: ContactKind, error: Option<&str>) {
         if self.has_release_0_3() && self.state.repos.contains(&repo) {
-            let contact = Contact { at: self.state.now, error: error.map(truncate_reason) };
+            let contact =
+                Contact { at: self.state.now, error: error.map(truncate_reason), is_of_connection: false };
             self.state.contacts.insert((repo, kind), contact);
         }
     }

@@ -40,6 +40,7 @@ impl ApplyContext<'_> {
     fn forget_run(&mut self, id: RunId) {
         self.state.remove_artifacts(id, |_, _| true);
         let Some(run) = self.state.runs.remove(&id) else { return };
+        self.state.run_index.remove(id, &run);
         self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Removed });
         for index in 0..run.jobs {
             let job_id = JobId { run: id, index };

@@ -6,12 +6,15 @@ use super::{Check, is_held, violation};
 use crate::queue::{Amount, NodeProfile};
 use crate::{ClusterState, JobState};
 
-/// C-3: the incrementally updated counters and the index of tokens equal a fresh recount.
+/// C-3: the incrementally updated counters and the indexes of tokens and runs equal a fresh recount.
 pub(super) fn tally_matches_recount(state: &ClusterState) -> Check {
     let mut loaded = state.clone();
     loaded.recount();
     if state.token_index != loaded.token_index {
         return violation("C-3", "the index of tokens differs from their table".to_owned());
+    }
+    if state.run_index != loaded.run_index {
+        return violation("C-3", "the index of runs differs from their table".to_owned());
     }
     if state.tally.agrees_with(&loaded.tally) {
         return Ok(());

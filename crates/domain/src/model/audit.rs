@@ -15,6 +15,8 @@ pub struct AuditRecord {
     pub action: Arc<str>,
     /// The repository's name at that time.
     pub repo: Option<RepoName>,
+    /// The name prefix whose secret or variable was changed, without its `*`.
+    pub prefix: Option<Arc<str>>,
     /// What the action was about, such as a secret's name. Never a secret value.
     pub target: Arc<str>,
     /// Why nothing was changed. None if the action succeeded.

@@ -48,6 +48,8 @@ pub struct Connection {
     pub repos_version: Fence,
     /// When the leader's checks began to fail, and why. None while they succeed.
     pub problem: Option<(Timestamp, Arc<str>)>,
+    /// True if the problem concerns the whole connection, not only some organisations or repositories.
+    pub is_down: bool,
 }
 
 impl ConnectionSettings {
@@ -91,4 +93,6 @@ pub struct Contact {
     pub at: Timestamp,
     /// None if it succeeded.
     pub error: Option<Arc<str>>,
+    /// True if the request was the connection's own: creating the webhook, or looking the repository up.
+    pub is_of_connection: bool,
 }

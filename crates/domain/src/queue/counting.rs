@@ -7,7 +7,7 @@ use super::{Sign, Tenant, size_of_job};
 use crate::{ClusterState, Job, RepoId, Scope, Tally};
 
 impl ClusterState {
-    /// Recomputes [`ClusterState::tally`] and the index of tokens from the tables. Must be called after
+    /// Recomputes [`ClusterState::tally`] and the indexes of tokens and runs from the tables. Must be called after
     /// loading a state. Cost: O(runs + tokens).
     pub fn recount(&mut self) {
         let mut open = BTreeMap::<_, u32>::new();
@@ -16,6 +16,7 @@ impl ClusterState {
         }
         self.rebuild_tally(open);
         self.rebuild_token_index();
+        self.rebuild_run_index();
     }
 
     /// Rebuilds the counters after a change to the policy, or to which policy entries match a repository.
