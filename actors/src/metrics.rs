@@ -1,7 +1,8 @@
 //! Names and descriptions of the metrics that actors record. No metric has a job or a run as a label.
 
 use attempt::metrics::{
-    ENGINE_BUDGET, ENGINE_USED, EVICTIONS, REPORTS_REFUSED, TRASH_DELETED, TRASH_WAITING,
+    ENGINE_BUDGET, ENGINE_USED, EVICTIONS, PREPARED_READY, PREPARED_REQUESTS, REPORTS_REFUSED, TRASH_DELETED,
+    TRASH_WAITING,
 };
 use containers::eviction::{Kind, Reason};
 use domain::{ClusterState, JobCounts, Outcome, Timestamp};
@@ -122,6 +123,14 @@ fn describe_disk_space() {
     describe_gauge!(ENGINE_BUDGET, Unit::Bytes, "Limit for the images and volumes that this node brought");
     describe_gauge!(TRASH_WAITING, "Directories of ended attempts that are still to be deleted");
     describe_counter!(TRASH_DELETED, "Directories of ended attempts that were deleted in the background");
+    describe_gauge!(PREPARED_READY, "Spares and warm containers that wait for a job");
+    describe_counter!(PREPARED_REQUESTS, "Times that a job asked for a spare or a warm container");
+    for kind in ["checkout", "cache", "snapshot", "container"] {
+        gauge!(PREPARED_READY, "kind" => kind).increment(0);
+        for result in ["hit", "miss"] {
+            counter!(PREPARED_REQUESTS, "kind" => kind, "result" => result).increment(0);
+        }
+    }
     for kind in Kind::ALL {
         for reason in Reason::ALL {
             counter!(EVICTIONS, "kind" => kind.as_str(), "reason" => reason.as_str()).increment(0);

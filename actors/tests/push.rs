@@ -111,6 +111,8 @@ async fn start_on(
         caches_bytes: 1 << 20,
         budget: containers::eviction::Budget::default(),
         public_url: String::new(),
+        preparation: attempt::Preparation::default(),
+        snapshot_lifetime: std::time::Duration::ZERO,
     };
     let reaper = runner::reaper::Options::default();
     let runtimes = Runtimes::new(attempt::nodejs::Options {

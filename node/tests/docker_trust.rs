@@ -38,6 +38,7 @@ fn probe(resource: Resource) -> String {
             run("test -f /data/$GITHUB_REF_NAME")
         ),
         Resource::InstalledTools => format!("{{uses: ./act}}, {}", run("test -f $RUNNER_TOOL_CACHE/tool")),
+        Resource::ToolCopies => run("test -f /troupe/tools/tool -o -f $RUNNER_TOOL_CACHE/tool"),
         Resource::Engine => run("test -S /var/run/docker.sock"),
         Resource::Devices => run("test -c /dev/full"),
         Resource::SharedActions => format!("{{uses: team/lib@v1}}, {}", run("true")),

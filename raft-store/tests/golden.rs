@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 104;
+const COMMANDS: usize = 105;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -171,6 +171,7 @@ fn commands() -> Result<Vec<Command>> {
             checks: Default::default(),
             trust: Default::default(),
             renamed: false.into(),
+            reuses_setup: false.into(),
         }),
         Command::from(domain::RemoveRepo { id: RepoId(1) }),
         Command::from(domain::CreateToken {
@@ -236,6 +237,7 @@ fn commands() -> Result<Vec<Command>> {
             log_bytes: 300,
             outputs: vec![("a".to_owned(), "b".to_owned())],
             annotations: vec![],
+            details: None.into(),
         }),
         Command::from(domain::NoticeSent { run: RunId(1), fence: Fence(2) }),
         Command::from(domain::ForgetRuns { runs: vec![RunId(1)] }),
@@ -533,7 +535,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
             is_of_connection: true,
         }
         .into(),
-        domain::RerunFromForge { rerun, scope: Some(domain::RerunScope::Job(1)) }.into(),
+        domain::RerunFromForge { rerun: rerun.clone(), scope: Some(domain::RerunScope::Job(1)) }.into(),
         domain::PutPrefixSecret {
             prefix: text(),
             name: text(),
@@ -548,6 +550,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         domain::RecordRefusedSignIn { connection: name, name: text(), address, refusal: text() }.into(),
         domain::RecordJobSecrets { node, attempt: ATTEMPT, names: vec![text()] }.into(),
         domain::ArchiveAudit { node, first: 1, last: 2, blob, places }.into(),
+        domain::RerunFresh { rerun, scope: None }.into(),
     ])
 }
 

@@ -159,8 +159,10 @@ fn failure_report(end: AttemptReport, why: &str) -> AttemptReport {
 }
 
 fn final_progress(finished: AttemptResult) -> Progress {
-    let AttemptResult { outcome, reason, steps, artifacts, log_bytes, outputs, annotations } = finished;
-    Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations }
+    let AttemptResult { outcome, reason, steps, artifacts, log_bytes, outputs, annotations, details } =
+        finished;
+    let details = details.map(Arc::new).into();
+    Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations, details }
 }
 
 /// Reports progress while the attempt runs. If several updates arrive during a proposal, only the latest is

@@ -35,6 +35,7 @@ pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowS
         ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
     let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.context.work));
     let (reaped_runners, margin) = (runners.clone(), runners.context.margin.clone());
+    let preparing = Arc::clone(&work);
     vec![
         Child::task("stalls", move |stop| Box::pin(margin::measure_stalls(margin.clone(), stop))),
         Child::task("heed", move |stop| Box::pin(state_watcher::run(watched_runners.clone(), stop))),
@@ -50,6 +51,13 @@ pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowS
             let work = Arc::clone(&work);
             Box::pin(async move {
                 work.free_space(stop).await;
+                Ok(())
+            })
+        }),
+        Child::task("preparation", move |stop| {
+            let work = Arc::clone(&preparing);
+            Box::pin(async move {
+                work.prepare_for_jobs(stop).await;
                 Ok(())
             })
         }),

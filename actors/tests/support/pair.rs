@@ -261,6 +261,7 @@ impl Pair {
             log_bytes: finished.log_bytes,
             outputs: finished.outputs.clone(),
             annotations: finished.annotations.clone(),
+            details: None.into(),
         };
         let node = &self.nodes[given.node];
         let report = AttemptReport { attempt: given.attempt, fence: given.fence, node: node.id, what };
@@ -331,6 +332,8 @@ fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Ex
         caches_bytes: 1 << 20,
         budget: containers::eviction::Budget::default(),
         public_url: "https://ci.example".to_owned(),
+        preparation: attempt::Preparation::default(),
+        snapshot_lifetime: std::time::Duration::ZERO,
     };
     let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);
     ContainerWork::new(options, storage.clone(), Arc::clone(executor), mirrors)

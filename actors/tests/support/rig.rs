@@ -263,6 +263,8 @@ impl Rig {
             caches_bytes: 1 << 20,
             budget: containers::eviction::Budget::default(),
             public_url: "https://ci.example".to_owned(),
+            preparation: attempt::Preparation::default(),
+            snapshot_lifetime: std::time::Duration::ZERO,
         };
         let storage =
             Arc::<crate::support::Shelves>::default().add(node, Arc::clone(copy) as _, dir, logs.clone());

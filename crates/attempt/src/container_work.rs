@@ -17,10 +17,14 @@ use crate::disk::trash::Trash;
 use crate::github_app::App;
 use crate::inputs::tokens;
 use crate::node::images::{self, PinnedImages};
-use crate::node::options::{Options, PublishedActions, SecretSource};
+use crate::node::options::{Options, Preparation, PublishedActions, SecretSource};
 use crate::node::services::NodeServices;
-use crate::running;
+use crate::prepared::activity::Activity;
+use crate::prepared::engine_images::EngineImages;
+use crate::prepared::spares::Spares;
+use crate::prepared::warm::WarmContainers;
 use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
+use crate::{running, spare_recipes};
 
 /// Runs attempts in containers. Cheap to clone.
 #[derive(Clone)]
@@ -34,8 +38,14 @@ impl ContainerWork {
         executor: Arc<dyn Executor>,
         mirrors: Mirrors,
     ) -> Self {
+        let trash = Arc::new(Trash::new(&options.attempts, options.budget));
+        let Preparation { spares_bytes, warm_containers } = options.preparation;
         Self(Arc::new(NodeServices {
-            trash: Arc::new(Trash::new(&options.attempts, options.budget)),
+            activity: Activity::default(),
+            spares: Spares::new(&options.attempts, spares_bytes, options.budget, Arc::clone(&trash)),
+            warm: WarmContainers::new(&options.attempts, warm_containers, Arc::clone(&executor)),
+            engine_images: EngineImages::default(),
+            trash,
             pinned_images: PinnedImages::default(),
             options,
             replica: Arc::clone(&storage.parts().replica),
@@ -95,6 +105,16 @@ impl Work for ContainerWork {
         let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned_images);
         async move {
             tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
+        }
+        .boxed()
+    }
+
+    fn prepare_for_jobs(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        let node = &self.0;
+        let spares =
+            node.spares.keep_prepared(&node.activity, |recipe, to| spare_recipes::prepare(node, recipe, to));
+        async move {
+            tokio::join!(stop.run_until_cancelled(spares), node.warm.keep_started(&node.activity, &stop));
         }
         .boxed()
     }

@@ -8,8 +8,10 @@
 //! | `running` | one attempt from its start to its result, with its service containers |
 //! | `builtin`, `published` | built-in actions, and actions of other repositories |
 //! | `steps` | decides the next step, and writes the log |
+//! | `setup` | what a snapshot of a set-up was built from, and whether it fits a job |
 //! | `inputs` | what a job gets: containers, workspace, secrets and tokens |
 //! | `node` | the settings and services that all attempts of a node share |
+//! | `prepared` | spares and warm containers |
 //! | `disk` | the files of an attempt |
 //! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
 
@@ -23,12 +25,15 @@ mod inputs;
 pub mod metrics;
 mod node;
 pub mod nodejs;
+mod prepared;
 mod published;
 pub mod report;
 mod running;
+mod setup;
+mod spare_recipes;
 mod steps;
 pub mod work;
 
 pub use container_work::ContainerWork;
 pub use node::devices::DeviceKind;
-pub use node::options::{Options, PublishedActions, SecretSource};
+pub use node::options::{Options, Preparation, PublishedActions, SecretSource};

@@ -134,6 +134,7 @@ mod tests {
             log_bytes: 9,
             outputs: Vec::new(),
             annotations: Vec::new(),
+            details: None.into(),
         };
         let report = AttemptReport { attempt, fence: Fence(4), node: NodeId(5), what };
         assert_eq!(read_stored(&dir.path().join("none"))?, (vec![], 0));

@@ -23,11 +23,13 @@ mod line_file;
 mod networks;
 mod options;
 mod podman;
+mod prepared;
 mod private_images;
 mod registries;
 mod responses;
 mod running_builds;
 mod sidecars;
+mod snapshots;
 mod triggers;
 mod volume_sizes;
 
@@ -44,7 +46,9 @@ use self::classify_error::request_error;
 use self::engine::Engine;
 pub use self::options::DockerOptions;
 pub use self::registries::Registry;
-use super::{ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, SidecarExecutor};
+use super::{
+    ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, PreparingExecutor, SidecarExecutor,
+};
 
 #[derive(Debug)]
 pub struct DockerExecutor {
@@ -162,6 +166,10 @@ impl Executor for DockerExecutor {
     }
 
     fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
+        Some(self)
+    }
+
+    fn preparing(&self) -> Option<&dyn PreparingExecutor> {
         Some(self)
     }
 }

@@ -55,10 +55,15 @@ impl Budget {
         self.bytes.unwrap_or_else(|| disk.map_or(0, |disk| disk.total / 4).max(MIN_DEFAULT_BUDGET))
     }
 
+    /// The disk counts as low with fewer free bytes than this.
+    #[must_use]
+    pub fn min_free(&self, disk: DiskSpace) -> u64 {
+        self.low.unwrap_or_else(|| (disk.total / 10).min(MAX_DEFAULT_LOW)).max(self.reserve)
+    }
+
     #[must_use]
     pub fn is_low(&self, disk: DiskSpace) -> bool {
-        let low = self.low.unwrap_or_else(|| (disk.total / 10).min(MAX_DEFAULT_LOW));
-        disk.free < low.max(self.reserve)
+        disk.free < self.min_free(disk)
     }
 
     /// Returns why eviction is needed at a usage of `used` bytes, or `None` if it is not needed.

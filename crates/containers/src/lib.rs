@@ -5,6 +5,7 @@ pub mod eviction;
 mod fake;
 pub mod init_binary;
 pub mod options;
+pub mod prepared;
 mod reachable;
 pub mod shares;
 pub mod sidecar;
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use docker::{DockerExecutor, DockerOptions, Registry};
 pub use fake::FakeExecutor;
+pub use prepared::PreparingExecutor;
 pub use reachable::Reachable;
 pub use sidecar::{ContainerExtras, ContainerRole, SidecarExecutor, SidecarSpec};
 
@@ -222,6 +224,11 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// Returns the executor for services and container steps, or `None` if jobs run as plain processes.
     fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
+        None
+    }
+
+    /// Returns the executor for snapshots and warm containers, or `None` if jobs run as plain processes.
+    fn preparing(&self) -> Option<&dyn PreparingExecutor> {
         None
     }
 }

@@ -62,6 +62,8 @@ pub struct ContainerExtras {
     pub devices: BTreeSet<Device>,
     /// The container's relative CPU weight under contention, as the thousandths of a CPU reserved for it.
     pub cpu_weight_millis: Option<u32>,
+    /// If true, the init may read the memory of every process in the container, to trace a set-up.
+    pub is_traced: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -114,6 +114,7 @@ impl ClusterState {
             C::ApproveRun(approve) => ("run.approve", approve.run.to_string()),
             C::Rerun(rerun) => ("run.rerun", rerun.of.to_string()),
             C::RerunJobs(rerun) => ("run.rerun", rerun.of.to_string()),
+            C::RerunFresh(asked) => ("run.rerun", asked.rerun.of.to_string()),
             C::RerunFromForge(asked) => ("run.rerun", asked.rerun.of.to_string()),
             C::ReviewJob(review) => {
                 (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string())

@@ -19,9 +19,9 @@ use crate::{
     RemoveConnection, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveMember,
     RemovePerson, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule, RemoveSecret,
     RemoveVariable, RenewPerson, ReplaceCredentials, ReportConnection, ReportContact, ReportNotification,
-    ReportStatus, Rerun, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun, ReviewJob,
-    RevokeOwnToken, RevokeToken, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun, Tick,
-    Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    ReportStatus, Rerun, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun,
+    ReviewJob, RevokeOwnToken, RevokeToken, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun,
+    Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -159,7 +159,7 @@ commands! {
             ReplaceCredentials, RemovePerson, CreateOwnToken, RevokeOwnToken, PutRole,
             RemoveRole, EnableRepo, DisableRepo, UpdateLinkedRepo, SetPublic,
             ReportContact, RerunFromForge, PutPrefixSecret, RemovePrefixSecret, PutPrefixVariable,
-            RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit,
+            RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit, RerunFresh,
         }
     }
 }

@@ -160,3 +160,8 @@ pub const MAX_RESERVATIONS: usize = 256;
 /// A job that has been queued this long may go ahead of all fair shares. Each share can use this for only one
 /// job in a period of this length.
 pub const OUT_OF_TURN_MILLIS: u64 = 3600 * 1000;
+
+/// The longest time for which a snapshot of a set-up may be used.
+pub const SNAPSHOT_MILLIS: u64 = 24 * 3600 * 1000;
+/// How many snapshots one job keeps for each ref.
+pub const MAX_SNAPSHOTS_PER_JOB: usize = 3;

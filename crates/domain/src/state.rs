@@ -203,6 +203,10 @@ macro_rules! tables {
             audit: Audit($crate::LogIndex => ::std::sync::Arc<$crate::AuditRecord>),
             /// Older audit records, by the index of each archive's last record.
             audit_archives: AuditArchive($crate::LogIndex => $crate::AuditArchive),
+            /// The runs that build snapshots, each with the job whose set-up it repeats.
+            snapshot_builders: SnapshotBuilder($crate::RunId => $crate::JobId),
+            /// Reruns that ignore snapshots.
+            fresh_runs: FreshRun($crate::RunId => ()),
         }
     };
 }

@@ -59,6 +59,7 @@ resources! {
     CacheWrites: "saving caches" from Branch,
     NamedVolumes: "named volumes" from Branch,
     Engine: "a Docker engine" from Branch,
+    ToolCopies: "private copies of installed tools" from Branch,
     InstalledTools: "installed tools" from ProtectedRef,
 }
 

@@ -23,6 +23,7 @@ mod scheduling;
 mod sessions;
 mod settings;
 mod simulation;
+mod snapshots;
 mod support;
 mod teams;
 mod trust;

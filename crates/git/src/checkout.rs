@@ -18,7 +18,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::lfs::{self, LargeFiles};
 use super::staging::{self, Commit, Sparse};
 use super::submodule_checkout::Submodules;
-use super::{Error, overlay};
+use super::{Error, Spare, overlay};
 
 #[derive(Debug, Clone)]
 pub struct Checkout {
@@ -53,6 +53,8 @@ pub struct Checkout {
     pub submodules: Option<Submodules>,
     /// If set, Git LFS files are downloaded for the repository, but not for its submodules.
     pub large_files: Option<LargeFiles>,
+    /// If set, the tree is made from this spare, which must be of the same mirror.
+    pub spare: Option<Spare>,
     /// The user and group ids that should own the files, normally those of the container's processes. If
     /// None, the node's own user owns them.
     pub owner: Option<(u32, u32)>,
@@ -119,7 +121,13 @@ impl Checkout {
             sparse: self.sparse.as_ref(),
             timeout: self.timeout,
         };
-        staging::build(&commit, tree).await?;
+        let is_built = match &self.spare {
+            Some(spare) => spare.turn_into(&commit, tree).await?,
+            None => false,
+        };
+        if !is_built {
+            staging::build(&commit, tree).await?;
+        }
         let mut output = Vec::new();
         if let Some(submodules) = &self.submodules {
             submodules.fill(tree, &commit, &mut output).await?;

@@ -15,12 +15,15 @@ mod clone_url;
 mod config_file;
 mod fetch;
 mod git;
+mod index;
 mod lfs;
+mod listing;
 mod merge;
 mod mirror;
 mod overlay;
 mod refs;
 mod remote;
+mod spare;
 mod staging;
 mod submodule_checkout;
 mod submodules;
@@ -31,11 +34,13 @@ pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
 pub use git::Error;
 pub use lfs::LargeFiles;
+pub use listing::{Listing, TrackedKind};
 pub use merge::MergeResult;
 pub use mirror::{
     MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, Mirrors, ResolvedRef, Source,
     is_commit_id,
 };
+pub use spare::Spare;
 pub use staging::Sparse;
 pub use submodule_checkout::Submodules;
 

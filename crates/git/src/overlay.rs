@@ -3,14 +3,14 @@
 //! The job can modify the earlier checkout, so git never runs there and symbolic links in it are not
 //! followed.
 
-use std::ffi::{CString, OsStr};
+use std::ffi::OsStr;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{AtFlags, FileType, OFlags, renameat, statat, unlinkat};
+use rustix::fs::{AtFlags, OFlags, unlinkat};
 
 use super::Error;
 use super::git::Git;
@@ -40,25 +40,7 @@ pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathB
             }
         }
     }
-    let (source, mut left) = (safe_fs::open_root(tree)?, vec![PathBuf::from(".")]);
-    while let Some(directory) = left.pop() {
-        let open = |root| safe_fs::open_beneath(root, &directory, OFlags::DIRECTORY);
-        let (from, to) = (open(source.as_fd())?, open(target)?);
-        for entry in std::fs::read_dir(tree.join(&directory))?.collect::<io::Result<Vec<_>>>()? {
-            let name = entry.file_name();
-            let there = statat(&to, &name, AtFlags::SYMLINK_NOFOLLOW)
-                .map(|found| FileType::from_raw_mode(found.st_mode));
-            if there == Ok(FileType::Directory) && entry.file_type()?.is_dir() {
-                left.push(directory.join(name));
-                continue;
-            }
-            if there.is_ok() {
-                safe_fs::remove_at(to.as_fd(), &CString::new(name.as_bytes())?)?;
-            }
-            renameat(&from, &name, &to, &name)?;
-        }
-    }
-    Ok(())
+    safe_fs::merge_tree(tree, target)
 }
 
 /// Opens the parent directory of `path` below `root`, and returns it with the file name.

@@ -39,6 +39,7 @@ fn wanted(mirrors: &Mirrors, root: &Path, commit: &str, path: &str, depth: u32) 
         timeout: Duration::from_secs(60),
         writing: None,
         over: None,
+        spare: None,
     }
 }
 
@@ -431,5 +432,52 @@ async fn checkout_without_shared_objects_has_only_its_own_commits() -> Result {
         mirrors.history_contains(RepoId(7), &later, &commit).await
             && !mirrors.history_contains(RepoId(7), &commit, &later).await
     );
+    Ok(())
+}
+
+/// Describes everything about a checkout except its times.
+fn describe(workspace: &Path) -> Result<String> {
+    // Unlike `status`, this trusts the index and does not refresh it.
+    git(workspace, &["diff-index", "--quiet", "HEAD"])?;
+    let script = "find . -name index -o -name logs -prune -o -printf '%p %y %m %l\\n' | sort; git status -sb; \
+                  find . -name .git -prune -o -type f -print | sort | xargs cat .git/config .git/HEAD";
+    Ok(String::from_utf8(Command::new("sh").args(["-c", script]).current_dir(workspace).output()?.stdout)?)
+}
+
+#[tokio::test]
+async fn checkout_from_a_spare_equals_a_fresh_one() -> Result {
+    use std::os::unix::fs::MetadataExt;
+    let (server, dir) = (GitServer::start("on: push\n")?, tempfile::tempdir()?);
+    let mirrors = mirrors(dir.path());
+    for path in ["deep/er/kept", "deep/changed", "gone/file", "becomes-directory"] {
+        server.commit(path, "old\n")?;
+    }
+    let old = server.head()?;
+    git(&server.repo(), &["rm", "-rq", "gone", "becomes-directory"])?;
+    std::os::unix::fs::symlink("nowhere", server.repo().join("link"))?;
+    server.commit("becomes-directory/file", "new\n")?;
+    let new = server.commit("deep/changed", "new\n")?;
+    let other_line_ends = server.commit("deep/.gitattributes", "* text eol=crlf\n")?;
+    for (commit, uses_spare) in [(new, true), (other_line_ends, false)] {
+        mirrors.ensure_commit(&source(&server, "refs/heads/main", &commit)?).await?;
+        let spare = git::Spare { directory: tempfile::tempdir_in(dir.path())?.keep(), commit: old.clone() };
+        mirrors.prepare_spare(RepoId(7), &spare).await?;
+        let before = spare.directory.join("deep/er/kept").metadata()?;
+        let (began, mut described) = (tempfile::tempfile_in(dir.path())?.metadata()?.modified()?, Vec::new());
+        for spare in [None, Some(spare)] {
+            let (root, is_from_spare) =
+                (tempfile::tempdir_in(dir.path())?.keep(), spare.is_some() && uses_spare);
+            fs::create_dir(root.join("workspace"))?;
+            checkout(Checkout { spare, ..wanted(&mirrors, &root, &commit, "", 1) }).await?;
+            let kept = root.join("workspace/deep/er/kept");
+            assert_eq!(kept.metadata()?.ino() == before.ino(), is_from_spare);
+            for path in kept.ancestors().take(3) {
+                assert!(path.metadata()?.modified()? >= began, "{path:?}");
+            }
+            described.push(describe(&root.join("workspace"))?);
+        }
+        assert_eq!(described[0], described[1]);
+        assert!(described[0].contains("./link l 777 nowhere"), "{}", described[0]);
+    }
     Ok(())
 }

@@ -2,13 +2,15 @@
 //!
 //! `troupe-init run [CONTROL]` runs a job. The default control directory is `/troupe`. `troupe-init guard
 //! CONTROL COMMAND...` is the first process of services and container steps. `troupe-init machine ROOT
-//! SCRIPT` runs a script on the host whose files are at ROOT, with the host's programs.
+//! SCRIPT` runs a script on the host whose files are at ROOT, with the host's programs. `troupe-init wait [CONTROL]`
+//! runs a job once the node has one. `trace` and `traced` run a step of a set-up, and `layer` completes its image.
 
 mod detached;
 mod files;
 mod forward;
 mod guard;
 mod home;
+mod layer;
 mod lease;
 mod machine;
 mod orders;
@@ -16,10 +18,13 @@ mod process;
 mod spool;
 mod state;
 mod sys;
+mod tools;
+mod tracer;
+mod waiting;
 
 use std::fs::{File, OpenOptions};
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::{io, thread};
@@ -52,40 +57,43 @@ fn run(control: PathBuf) -> io::Result<bool> {
 
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
-    let what = args.next();
+    let what = args.next().unwrap_or_default();
     sys::raise_open_files_limit();
-    if what.as_ref().is_some_and(|what| what == "guard") {
-        return run_guard(args);
+    let mut control = || args.next().map_or_else(|| PathBuf::from("/troupe"), PathBuf::from);
+    let (doing, result) = match what.to_str() {
+        Some("run") => return run_job(control()),
+        Some("wait") => ("wait for a job".to_owned(), waiting::run(&control()).map(|()| 0)),
+        Some("guard") => {
+            let control = control();
+            (format!("guard a command by the permit in {}", control.display()), guard::run(&control, args))
+        }
+        Some("machine") => ("run the host's shell".to_owned(), Err(machine::run(args))),
+        Some("trace") => ("trace the step".to_owned(), tracer::run(args)),
+        Some("traced") => ("run the step".to_owned(), Err(tracer::run_traced(args))),
+        Some("layer") => ("remove files".to_owned(), layer::remove_listed_paths(Path::new("/")).map(|()| 0)),
+        _ => {
+            eprintln!(
+                "troupe-init: usage: troupe-init run [CONTROL] | guard CONTROL COMMAND... | machine ROOT SCRIPT"
+            );
+            return ExitCode::from(2);
+        }
+    };
+    match result {
+        Ok(code) => ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX)),
+        Err(error) => {
+            eprintln!("troupe-init: cannot {doing}: {error}");
+            ExitCode::from(2)
+        }
     }
-    if what.as_ref().is_some_and(|what| what == "machine") {
-        let error = machine::run(args);
-        eprintln!("troupe-init: cannot run the host's shell: {error}");
-        return ExitCode::from(2);
-    }
-    if what.is_none_or(|what| what != "run") {
-        eprintln!(
-            "troupe-init: usage: troupe-init run [CONTROL] | guard CONTROL COMMAND... | machine ROOT SCRIPT"
-        );
-        return ExitCode::from(2);
-    }
-    let control = args.next().map_or_else(|| PathBuf::from("/troupe"), PathBuf::from);
+}
+
+fn run_job(control: PathBuf) -> ExitCode {
     match run(control.clone()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("troupe-init: cannot carry out the orders in {}: {error}", control.display());
             ExitCode::from(if disk::is_disk_failure(&error) { disk::DISK_FAILURE_EXIT_CODE as u8 } else { 2 })
-        }
-    }
-}
-
-fn run_guard(mut args: impl Iterator<Item = std::ffi::OsString>) -> ExitCode {
-    let control = PathBuf::from(args.next().unwrap_or_default());
-    match guard::run(&control, args) {
-        Ok(code) => ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX)),
-        Err(error) => {
-            eprintln!("troupe-init: cannot guard a command by the permit in {}: {error}", control.display());
-            ExitCode::from(2)
         }
     }
 }

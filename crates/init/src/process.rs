@@ -8,13 +8,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
-use init::wire::{FrameKind, Outcome, Run};
+use init::wire::{FrameKind, Outcome, Run, TOOLS};
 
 use crate::files::StepFiles;
 use crate::orders::Job;
 use crate::spool::OrderId;
 use crate::state::{Deadline, State};
-use crate::sys;
+use crate::{sys, tools, tracer};
 
 /// Exit code, signal and outcome.
 pub type ProcessExit = (Option<i32>, Option<i32>, Outcome);
@@ -34,7 +34,9 @@ impl Job {
         let ending = if run.argv.first().is_some_and(|program| program == "pwsh") { ".ps1" } else { "" };
         let script = self.control.join(format!("script-{}{ending}", id.number));
         std::fs::write(&script, &run.script)?;
-        let mut command = command(run, &script, self.home);
+        tools::copy_for_step(&self.control.join(TOOLS), &run.env);
+        let mut command =
+            command(tracer::prefix(&self.control, &self.plan.workspace)?, run, &script, self.home);
         command.current_dir(Path::new(&self.plan.workspace).join(&run.cwd)).process_group(0);
         if let Some(files) = files {
             command.envs(files.variables());
@@ -146,8 +148,8 @@ fn describe_spawn_error(run: &Run, command: &Command, folder: &Path, error: &io:
     }
 }
 
-/// Builds the command of an order with its environment.
-fn command(run: &Run, script: &Path, home: Option<&str>) -> Command {
+/// Builds the command of an order with its environment. `prefix` goes before its program.
+fn command(prefix: Vec<OsString>, run: &Run, script: &Path, home: Option<&str>) -> Command {
     let own = run.env.iter().rev().find(|(name, _)| name == "PATH").map(|(_, path)| path.into());
     let mut path: OsString = own.or_else(|| std::env::var_os("PATH")).unwrap_or_default();
     for added in &run.path {
@@ -159,7 +161,7 @@ fn command(run: &Run, script: &Path, home: Option<&str>) -> Command {
     let default = || [if has_bash() { "bash" } else { "sh" }, "-e", "{0}"].map(str::to_owned).to_vec();
     let argv = if run.argv.is_empty() { default() } else { run.argv.clone() };
     let script = script.to_string_lossy();
-    let mut words = argv.iter().map(|word| word.replace("{0}", &script));
+    let mut words = prefix.into_iter().chain(argv.iter().map(|word| word.replace("{0}", &script).into()));
     let mut command = Command::new(words.next().unwrap_or_default());
     command
         .args(words)

@@ -19,6 +19,16 @@ pub const TOOLKIT: &str = "toolkit";
 pub const TOOLKIT_SOCKET: &str = "socket";
 pub const TOOLKIT_ADDRESS: &str = "address";
 
+/// The file in the control directory with the job's variables, for a container that was started before its job was
+/// known. Each is `NAME=VALUE` and a zero byte.
+pub const ENVIRONMENT_FILE: &str = "environment";
+/// The line in the control FIFO that gives such a container its job.
+pub const START_LINE: &str = "start";
+/// The control directory's subdirectory with installed tools, which the job may copy but not change.
+pub const TOOLS: &str = "tools";
+/// The file at the root of a snapshot's layer that lists the paths to remove, each followed by a zero byte.
+pub const REMOVED_PATHS_FILE: &str = "troupe-removed";
+
 /// Maximum size of the output in one frame, in bytes.
 pub const MAX_CHUNK: usize = 32 * 1024;
 /// Maximum size of a frame's body, in bytes.

@@ -4,6 +4,7 @@
 //! std's `remove_dir_all`, and crates like it, need a stack frame and a descriptor per level: a job that
 //! nests some thousand directories would abort the process.
 
+mod merge;
 mod remove;
 
 use std::ffi::{CStr, OsStr};
@@ -15,6 +16,7 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat, openat2, statat};
 use rustix::io::Errno;
 
+pub use merge::merge_tree;
 pub use remove::{remove_at, remove_tree, remove_tree_until};
 
 /// Maximum number of directories that one walk or removal keeps open.

@@ -4,4 +4,5 @@ pub mod artifacts;
 pub mod blobs;
 pub mod caches;
 pub mod logs;
+pub mod snapshots;
 pub mod traced;

@@ -59,7 +59,7 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
         @if run.outcome.is_none() {
             @if !queries.is_paused(id) { (button("pause", "Pause")) }
             (button("cancel", "Cancel run"))
-        } @else if run.jobs > 0 {
+        } @else if run.jobs > 0 && !queries.builds_snapshot(id) {
             @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
             (button("rerun", "Rerun all jobs"))
         }
@@ -149,7 +149,7 @@ async fn perform_on_run(
     action: RunAction,
 ) -> Result<Option<String>, Problem> {
     let rerun = |run, jobs, job| async {
-        Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
+        Ok(Some(visit.post(runs::RerunRun { run, jobs, job, setup: None }, form, &()).await?.id))
     };
     let force = Some(form.is_checked("force"));
     match action {

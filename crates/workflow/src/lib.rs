@@ -40,6 +40,7 @@ pub mod model;
 mod read;
 mod remote;
 mod schema;
+pub mod setup;
 pub mod steps;
 pub mod template;
 mod variants;

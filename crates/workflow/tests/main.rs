@@ -12,6 +12,7 @@ mod published;
 mod reader;
 mod reader_corpus;
 mod refused;
+mod setup;
 mod steps;
 mod support;
 mod workflow;

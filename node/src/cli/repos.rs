@@ -85,8 +85,7 @@ pub enum Visibility {
 pub struct AddArgs {
     /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
     name: RepoName,
-    /// URL to clone it from: https, http, ssh or git. Omit it for a repository that was enabled through a
-    /// connection.
+    /// URL to clone it from: https, http, ssh or git. Omit it to change other settings of a repository.
     clone_url: Option<String>,
     /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository. Set
     /// TROUPE_WEBHOOK_SECRET instead to keep it out of the process list.
@@ -163,6 +162,9 @@ pub struct AddArgs {
     /// Let everybody read its status badges, without a token.
     #[arg(long, value_name = "true|false")]
     public_badges: Option<bool>,
+    /// Start jobs from a snapshot of their set-up; an unpinned package may then be a day old.
+    #[arg(long, value_name = "true|false")]
+    reuse_setup: Option<bool>,
     /// Build each pull request as merged into its base, rather than its head.
     #[arg(long, value_name = "true|false")]
     build_merge: Option<bool>,
@@ -189,8 +191,7 @@ impl AddArgs {
         let cleared = self.anonymous.then_some(None);
         Ok(dto::PutRepo {
             clone_url,
-            // The forge has the secret that the connection chose, and TROUPE_WEBHOOK_SECRET may be set for others.
-            webhook_secret: self.secret.filter(|_| self.clone_url.is_some()),
+            webhook_secret: self.secret,
             labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
             token: file(&self.token_file)?.map(Some).or(cleared.clone()),
             ssh_key: file(&self.ssh_key_file)?.map(Some).or(cleared),
@@ -199,6 +200,7 @@ impl AddArgs {
             docker: self.docker,
             shares_actions: self.share_actions,
             public_badges: self.public_badges,
+            reuse_setup: self.reuse_setup,
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
@@ -246,11 +248,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-async fn add(client: &Client, args: AddArgs, json: bool) -> Result<u8, Failure> {
+async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failure> {
     let (name, no_check) = (args.name.clone(), args.no_check);
     let (clone_url, hooks) = match &args.clone_url {
         Some(url) => (url.clone(), format!("; send its webhooks to /v1/hooks/{name} on any node")),
-        None => (url_from_connection(client, &name).await?, String::new()),
+        None => {
+            let known = known_repo(client, &name).await?;
+            // The forge has the secret that the connection chose, and TROUPE_WEBHOOK_SECRET may be set for others.
+            args.secret = args.secret.filter(|_| known.connection.is_none());
+            (known.clone_url, String::new())
+        }
     };
     let body = args.body(clone_url)?;
     if !body.renamed && !json && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await? {
@@ -283,15 +290,13 @@ async fn add(client: &Client, args: AddArgs, json: bool) -> Result<u8, Failure> 
     Ok(0)
 }
 
-async fn url_from_connection(client: &Client, name: &RepoName) -> Result<String, Failure> {
+async fn known_repo(client: &Client, name: &RepoName) -> Result<RepoView, Failure> {
     match client.get(&GetRepo { repo: name.to_string() }).await {
-        Ok(RepoView { connection: Some(_), clone_url, .. }) => Ok(clone_url),
-        Err(failure) if !failure.is_not_found() => Err(failure),
-        _ => Err(Problem::invalid(
-            "CLONE_URL",
-            "required, unless the repository was enabled through a connection",
-        )
-        .into()),
+        Err(failure) if failure.is_not_found() => {
+            Err(Problem::invalid("CLONE_URL", format!("required, because there is no repository {name} yet"))
+                .into())
+        }
+        found => found,
     }
 }
 
@@ -361,6 +366,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("share status names", repo.shares_status_names),
         ("public", repo.public),
         ("public badges", repo.public_badges),
+        ("reuse set-up", repo.reuse_setup),
         ("docker", repo.docker),
         ("separate volumes", repo.separate_volumes),
     ];

@@ -76,6 +76,9 @@ pub enum Command {
         /// Rerun only the jobs that failed, and those that depend on them.
         #[arg(long, conflicts_with = "job")]
         failed: bool,
+        /// Ignore snapshots, and run the set-up of each job.
+        #[arg(long)]
+        fresh: bool,
     },
 }
 
@@ -124,8 +127,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Approve { run } => {
             control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
         }
-        Command::Rerun { target, failed } => {
-            rerun(client, target.resolve(client).await?.0, failed, json).await
+        Command::Rerun { target, failed, fresh } => {
+            rerun(client, target.resolve(client).await?.0, failed, fresh, json).await
         }
     }
 }
@@ -158,14 +161,20 @@ async fn watch_head(client: &Client, wait: Duration, json: bool) -> Result<u8, F
     Ok(code)
 }
 
-async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Result<u8, Failure> {
+async fn rerun(
+    client: &Client,
+    target: Target,
+    failed: bool,
+    fresh: bool,
+    json: bool,
+) -> Result<u8, Failure> {
     let job = match (target, failed) {
         (Target::Run(_), _) => None,
         (Target::Job(job), false) => Some(job.to_string()),
         (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
     };
-    let jobs = failed.then(|| "failed".to_owned());
-    let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job }).await?;
+    let (jobs, setup) = (failed.then(|| "failed".to_owned()), fresh.then(|| "fresh".to_owned()));
+    let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job, setup }).await?;
     print_new_run(&answer, json)?;
     Ok(0)
 }

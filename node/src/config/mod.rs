@@ -199,7 +199,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 31] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 34] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -224,6 +224,8 @@ impl Config {
             ("runner.max_log_bytes", self.runner.max_log_bytes, 1024, 1 << 40),
             ("runner.disk_budget_mib", self.runner.disk_budget_mib, 0, 1 << 24),
             ("runner.disk_low_mib", self.runner.disk_low_mib, 0, 1 << 24),
+            ("runner.spares_mib", self.runner.spares_mib, 0, 1 << 24),
+            ("runner.warm_containers", self.runner.warm_containers.into(), 0, 256),
             ("storage.replicas", u64::from(self.storage.replicas), 1, 7),
             ("storage.copy_timeout_ms", self.storage.copy_timeout_ms, 100, 1_800_000),
             ("artifacts.files", self.artifacts.files, 1, 1_000_000),
@@ -231,6 +233,12 @@ impl Config {
             ("artifacts.repository_mib", self.artifacts.repository_mib, 0, 1 << 24),
             ("caches.repository_mib", self.caches.repository_mib, 1, 1 << 24),
             ("caches.cache_mib", self.caches.cache_mib, 1, 1 << 24),
+            (
+                "caches.snapshot_seconds",
+                self.caches.snapshot_seconds,
+                1,
+                domain::limits::SNAPSHOT_MILLIS / 1000,
+            ),
             ("queue.retention_hours", self.queue.retention_hours, 1, 876_000),
         ]
     }

@@ -238,6 +238,12 @@ pub struct Runner {
     /// free, 0 to 16777216. 0 means a tenth of the disk, but at most 20 GiB. The threshold is never below
     /// four times `raft.min_free_mib`.
     pub disk_low_mib: u64,
+    /// Disk budget in MiB for spares, 0 to 16777216: checkouts, caches and snapshots that an idle node unpacks for its
+    /// next jobs. 0 turns them off.
+    pub spares_mib: u64,
+    /// Number of started containers that may wait for a job like a recent one, 0 to 256. Each takes about 10 MiB of
+    /// memory.
+    pub warm_containers: u16,
 }
 
 impl Default for Runner {
@@ -258,6 +264,8 @@ impl Default for Runner {
             max_log_bytes: 1 << 30,
             disk_budget_mib: 0,
             disk_low_mib: 0,
+            spares_mib: 10_240,
+            warm_containers: 4,
         }
     }
 }
@@ -340,11 +348,17 @@ pub struct Caches {
     pub repository_mib: u64,
     /// Maximum size of the files in one cache before compression, in MiB, 1 to 16777216.
     pub cache_mib: u64,
+    /// How long jobs on this node use a snapshot of their set-up, in seconds, 1 to 86400.
+    pub snapshot_seconds: u64,
 }
 
 impl Default for Caches {
     fn default() -> Self {
-        Self { repository_mib: 10 * 1024, cache_mib: 20 * 1024 }
+        Self {
+            repository_mib: 10 * 1024,
+            cache_mib: 20 * 1024,
+            snapshot_seconds: domain::limits::SNAPSHOT_MILLIS / 1000,
+        }
     }
 }
 

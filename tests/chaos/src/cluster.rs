@@ -31,6 +31,9 @@ pub struct Plan {
     pub labels: &'static str,
     /// `docker`, or `fake` for tests that need no containers. `fake` works without a Docker engine.
     pub executor: &'static str,
+    /// 0 by default, because most tests find the containers of attempts by their labels. None leaves the setting out,
+    /// for released binaries.
+    pub warm_containers: Option<u16>,
     /// The nodes' binary. None for the binary of this build.
     pub binary: Option<PathBuf>,
     /// More settings for the section `raft`, each starting with a comma.
@@ -68,6 +71,7 @@ impl Plan {
             slots: 2,
             labels: "",
             executor: "docker",
+            warm_containers: Some(0),
             binary: None,
             raft: String::new(),
             cluster: String::new(),
@@ -113,6 +117,8 @@ impl Plan {
         let key = dir.join("ca/ca-key.pem");
         let signs =
             if self.signs && number == 1 { format!(", ca_key = '{}'", text(&key)) } else { String::new() };
+        let warm = self.warm_containers.filter(|_| *executor == "docker");
+        let warm = warm.map(|count| format!(", warm_containers = {count}")).unwrap_or_default();
         let name = name(number);
         let (address, home, pki) = (network.node(number), dir.join(&name), pki(dir, &name));
         let reached = |number| if self.wires { network.relay(number) } else { network.node(number) };
@@ -122,7 +128,7 @@ impl Plan {
                        cpu_millis = 4000, memory_mib = 2048 }}\n\
              http = {{ listen = '{address}:7070'{http} }}\n\
              metrics = {{ listen = '{address}:7072' }}\n\
-             runner = {{ executor = '{executor}', default_image = '{IMAGE}', grace_ms = 1000 }}\n\
+             runner = {{ executor = '{executor}', default_image = '{IMAGE}', grace_ms = 1000{warm} }}\n\
              secrets = {{ key_file = '{keys}/secrets.key' }}\n\
              raft = {{ propose_timeout_ms = 3000{raft} }}\n\
              cluster = {{ listen = '{address}:7071', advertise = '{advertise}:7071', seeds = [{seeds}], bootstrap_expect = {size}, \

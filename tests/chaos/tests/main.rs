@@ -30,6 +30,7 @@ mod recovery;
 mod restart;
 mod saturation;
 mod slow_disk;
+mod snapshots;
 mod space;
 mod statuses;
 mod supervision;

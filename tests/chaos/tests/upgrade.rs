@@ -103,7 +103,8 @@ async fn builds_continue_during_a_rolling_upgrade_with_one_downgrade() {
     let released = released::binary(released::PREVIOUS).unwrap();
     // Long enough for a node to restart on a slow machine.
     let more = "leases = { leader_ms = 90000, node_ms = 60000 }".to_owned();
-    let plan = Plan { binary: Some(released.clone()), more, ..Plan::docker(3) }.patient();
+    let plan =
+        Plan { binary: Some(released.clone()), more, warm_containers: None, ..Plan::docker(3) }.patient();
     let mut cluster = Cluster::start_with(&plan).await;
     let runs = begin_builds(&cluster).await;
     let containers = cluster.docker().running(&cluster.ids());

@@ -153,6 +153,7 @@ impl Request {
                         log_bytes: 0,
                         outputs: vec![],
                         annotations: vec![],
+                        details: None.into(),
                     },
                 )
             }

@@ -26,6 +26,7 @@ mod secret_keys;
 mod sessions;
 mod settings;
 mod storage;
+mod times;
 mod why;
 mod words;
 mod workflows;
@@ -74,6 +75,7 @@ pub use settings::{
     VariableRemoved, VariableView,
 };
 pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
+pub use times::*;
 pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
 pub use workflows::{InputView, ScheduleView, WorkflowView};
 

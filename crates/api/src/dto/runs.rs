@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attempts::AnnotationView;
 use super::names::{self, EVENTS, JOB_FORMS, JOB_ID, JOB_STATES, MAX_LABEL_BYTES, MAX_LABELS, NODE_ID, ULID};
+use super::times::{EarlierJobs, SetupView, TimePart};
 use super::{RequirementsView, is_default, outcome, reasons, time};
 
 /// Maximum length of an ad hoc job's name.
@@ -225,6 +226,10 @@ pub struct RunView {
     /// ID of the run that this one repeats.
     #[schemars(extend("pattern" = ULID))]
     pub rerun_of: Option<String>,
+    /// For a run that builds a snapshot, the ID of the job whose set-up it repeats. Lists leave such runs out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("pattern" = JOB_ID))]
+    pub snapshot_of: Option<String>,
     /// Who asked for the rerun, as `token:ID`.
     #[serde(default)]
     pub rerun_by: Option<String>,
@@ -305,6 +310,7 @@ impl RunView {
             sender: run.event.sender.clone(),
             delivery: run.delivery.map(|id| id.to_string()),
             rerun_of: run.rerun_of.map(|id| id.to_string()),
+            snapshot_of: state.snapshot_origin(id).map(|job| job.to_string()),
             rerun_by: run.rerun_by.as_ref().map(ToString::to_string),
             cancel_requested: run.cancel_requested,
             outcome: run.outcome.map(outcome),
@@ -339,7 +345,15 @@ impl RunView {
     pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let ids = (0..run.jobs).map(|index| JobId { run: id, index });
         let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
-        Self { annotations, ..Self::with_jobs(state, id, run) }
+        let mut view = Self { annotations, ..Self::with_jobs(state, id, run) };
+        // Not before, because clients that watch a run ask for it again and again.
+        if run.outcome.is_some() {
+            let earlier = EarlierJobs::of(state, id, run);
+            for (view, (id, job)) in view.jobs.iter_mut().zip(state.jobs_of(id)) {
+                view.time = earlier.time_parts(state, id, job);
+            }
+        }
+        view
     }
 
     /// Builds the view of a run with its jobs, but without annotations.
@@ -426,6 +440,12 @@ pub struct JobView {
     /// Time when the job's container was paused; null unless it is paused.
     #[serde(default)]
     pub paused_at: Option<u64>,
+    /// What became of the set-up of a finished job; missing if that is of no interest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup: Option<SetupView>,
+    /// The parts of the time from the job's last queueing to its end, in order; only in a single finished run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub time: Vec<TimePart>,
 }
 
 impl JobView {
@@ -471,6 +491,8 @@ impl JobView {
             started_at: time(job.started_at),
             finished_at: time(job.finished_at),
             paused_at: state.paused_attempts.get(&job.attempt_id(id)).and_then(|at| time(*at)),
+            setup: SetupView::from_state(state, id, job),
+            time: Vec::new(),
         }
     }
 }

@@ -25,6 +25,7 @@ pub(super) struct CheckedRegistration {
     pub(super) docker: bool,
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
+    pub(super) reuses_setup: bool,
     pub(super) checks: CheckSettings,
     pub(super) trust: TrustSettings,
 }
@@ -72,6 +73,7 @@ pub(super) fn merge(
     let shares_actions =
         input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
     let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
+    let reuses_setup = input.reuse_setup.or(same.map(|repo| *repo.reuses_setup)).unwrap_or(false);
     let is_third = api.queries(None).release() >= Release::THIRD;
     // Earlier releases cannot read the recommended and the strict settings.
     let new = if is_third { CheckSettings::RECOMMENDED } else { CheckSettings::default() };
@@ -98,6 +100,7 @@ pub(super) fn merge(
         docker,
         shares_actions,
         public_badges,
+        reuses_setup,
         checks,
     })
 }

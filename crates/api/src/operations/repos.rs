@@ -136,6 +136,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         docker: registration.docker.into(),
         shares_actions: registration.shares_actions.into(),
         public_badges: registration.public_badges.into(),
+        reuses_setup: registration.reuses_setup.into(),
         checks: registration.checks.into(),
         trust: registration.trust.into(),
         renamed,

@@ -258,6 +258,8 @@ async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Proble
     Ok(ApproveReply { approving: run.to_string() })
 }
 
+const RERUN_SETUP: [&str; 1] = ["fresh"];
+
 operation! {
     /// Rerun a finished run as a new one
     ///
@@ -270,6 +272,7 @@ operation! {
     query: {
         jobs: String = one_of("Which jobs to run again. Default: `all`.", &RERUN_JOBS),
         job: String = text("ID of one job of the run to run again. Not with `jobs`.", JOB_ID, JOB),
+        setup: String = one_of("With `fresh`, the jobs ignore snapshots and run their set-up.", &RERUN_SETUP),
     },
     headers: [IDEMPOTENCY_KEY],
     answer: CreatedRun {
@@ -287,6 +290,9 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     call.api.admit_new_jobs()?;
     let id = RunId::from_parts(now(), rand::random());
     let command = match scope {
+        _ if call.request.choice("setup", &RERUN_SETUP)?.is_some() => {
+            domain::RerunFresh { rerun: domain::Rerun { id, of, sender, key }, scope }.into()
+        }
         None => Command::from(domain::Rerun { id, of, sender, key }),
         Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
     };

@@ -214,7 +214,7 @@ impl Queries {
         self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
     }
 
-    /// Returns the runs of one repository or of all, newest first.
+    /// Returns the runs of one repository or of all, newest first. Leaves out those that build snapshots.
     pub fn runs(&self, only: Option<RepoId>) -> impl Iterator<Item = (RunId, &Run)> {
         self.runs_until(only, Bound::Unbounded).filter_map(|(id, run)| Some((id, run?)))
     }
@@ -226,18 +226,19 @@ impl Queries {
         only: Option<RepoId>,
         end: Bound<RunId>,
     ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
+        let is_listed = |id| self.state.snapshot_origin(id).is_none();
         let repos = match only {
             Some(repo) => vec![repo],
             None if self.can_see(Subject::AdHocJobs) => {
                 let runs = self.state.runs.range((Bound::Unbounded, end)).rev();
-                return Box::new(
-                    runs.map(|(id, run)| (*id, self.can_see(Subject::owner(run.repo)).then_some(run))),
-                );
+                return Box::new(runs.map(move |(id, run)| {
+                    (*id, (self.can_see(Subject::owner(run.repo)) && is_listed(*id)).then_some(run))
+                }));
             }
             None => self.state.repos.iter().map(|(id, _)| *id).collect(),
         };
         let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
-        Box::new(self.state.runs_of(visible, end).map(|(id, run)| (id, Some(run))))
+        Box::new(self.state.runs_of(visible, end).map(move |(id, run)| (id, is_listed(id).then_some(run))))
     }
 
     pub(crate) fn find_run(&self, key: RunKey) -> Option<RunId> {
@@ -246,6 +247,10 @@ impl Queries {
 
     pub(crate) fn run_repo(&self, id: RunId) -> Option<RepoId> {
         self.state.repo_of(id)
+    }
+
+    pub fn builds_snapshot(&self, id: RunId) -> bool {
+        self.state.snapshot_origin(id).is_some()
     }
 
     pub fn is_paused(&self, id: RunId) -> bool {

@@ -2,11 +2,12 @@
 //! job.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, BuiltinAction, CacheEntry, RepoId};
+use domain::{Blob, BuiltinAction, CacheEntry, ClusterState, RepoId};
 use expansion::contexts;
 use serde::{Deserialize, Serialize};
 use storage::blobs::BlobWriter;
@@ -17,6 +18,9 @@ use storage::traced::{blocking, spawn_blocking};
 use super::container_files::ContainerFiles;
 use super::context::{RawInputs, StepContext};
 use super::inputs::check_inputs;
+use crate::inputs::workspace::Workspace;
+use crate::node::services::NodeServices;
+use crate::prepared::spares::{Again, Recipe};
 use crate::steps::results::{BuiltinOutput, PostStep};
 
 /// Timeout for the Raft proposal that records a cache hit.
@@ -33,10 +37,7 @@ struct PendingCacheSave {
 pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
     let (mut done, hit) = find_and_restore(ctx, with).await?;
     if !hit {
-        let input = |name: &str| {
-            let found = with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-            found.map(|(_, value)| value.clone()).unwrap_or_default()
-        };
+        let input = |name| input(with, name).to_owned();
         let state = serde_json::to_string(&PendingCacheSave { key: input("key"), path: input("path") });
         done.post = Some(PostStep { on_success: true, state: state.map_err(|e| e.to_string())? });
     }
@@ -67,6 +68,22 @@ async fn save_or_warn(ctx: &StepContext, key: &str, path: &str) -> Result<Builti
         ctx.output.warn(&format!("the cache was not saved: {why}")).await;
     }
     Ok(BuiltinOutput::default())
+}
+
+fn input<'a>(with: &'a RawInputs, name: &str) -> &'a str {
+    with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
+}
+
+/// Returns the cache that a step with these inputs would restore.
+pub(crate) fn best_match<'a>(
+    state: &'a ClusterState,
+    access: &CacheAccess,
+    workspace: &Workspace,
+    with: &RawInputs,
+) -> Option<&'a CacheEntry> {
+    let keys = key::parse_keys(input(with, "key").trim(), input(with, "restore-keys").trim()).ok()?;
+    let paths = Paths::parse(workspace.translate_paths(input(with, "path")).trim(), &workspace.path).ok()?;
+    access.find(state, paths.version(), &keys).map(|(entry, _)| entry)
 }
 
 fn access(ctx: &StepContext) -> Result<CacheAccess, String> {
@@ -109,9 +126,9 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
             ctx.output.write_line(&format!("Cache found and can be restored from key: {}", entry.key)).await;
             Some((entry, hit))
         }
-        Some((entry, hit, paths)) => match restore_files(ctx, &entry, paths).await {
+        Some((entry, hit, paths)) => match restore_files(ctx, &entry, paths, hit).await {
             Ok(()) => {
-                record_use(ctx, access.repo(), &entry).await;
+                record_use(&ctx.node, access.repo(), &entry).await;
                 ctx.output
                     .write_line(&format!("Cache restored from key: {} ({} bytes)", entry.key, entry.size))
                     .await;
@@ -140,23 +157,41 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
 
 /// Records a cache hit in the cluster. Errors are ignored, because the record only affects which caches are
 /// removed first.
-async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
+pub(crate) async fn record_use(node: &NodeServices, repo: RepoId, entry: &CacheEntry) {
     let CacheEntry { scope, key, version, .. } = entry.clone();
-    let proposal = ctx.node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
+    let proposal = node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
     if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {
         tracing::debug!(%error, "cannot record the use of a cache");
     }
 }
 
 /// Fetches a cache and restores its files.
-async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> Result<(), String> {
+async fn restore_files(
+    ctx: &StepContext,
+    entry: &CacheEntry,
+    paths: Paths,
+    is_exact: bool,
+) -> Result<(), String> {
+    let again = if is_exact { Again::Likely } else { Again::Unlikely };
+    let (paths, owner) = (Arc::new(paths), ctx.owner().await.map_err(|e| e.to_string())?);
+    let staging = ctx.directories.staging.join(ctx.order.to_string());
+    if let Some(recipe) = spare_recipe(ctx, entry.blob(), &paths, owner)
+        && let Some(spare) = ctx.node.spares.take(recipe, staging, again).await
+    {
+        let (workspace, write_guard) = (ctx.directories.workspace.clone(), ctx.write_guard.clone());
+        let merge = move || {
+            let _write_guard = write_guard;
+            safe_fs::merge_tree(&spare.directory, safe_fs::open_root(&workspace)?.as_fd())
+        };
+        return blocking(merge).await.map_err(|e| e.to_string());
+    }
     // Verify the whole archive before unpacking it. Otherwise the job could continue with a partial cache.
     let archive = ctx.node.storage.fetch_and_open(entry.blob()).await.map_err(|e| e.to_string())?;
     let container_files = container_for(ctx, &paths).await?;
     let home =
         container_files.as_ref().map(|container_files| container_files.home.clone()).unwrap_or_default();
     let (workspace, limits, size) = (ctx.directories.workspace.clone(), ctx.node.options.cache, entry.size);
-    let (owner, write_guard) = (ctx.owner().await.map_err(|e| e.to_string())?, ctx.write_guard.clone());
+    let write_guard = ctx.write_guard.clone();
     let unpack = move |container: &mut dyn io::Write| {
         let _write_guard = write_guard;
         let places = Destinations { workspace: &workspace, owner, home: &home, container };
@@ -172,7 +207,7 @@ async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> R
 /// Packs the files that match `path` and adds the cache to the cluster's index.
 async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), String> {
     key::check(key).map_err(|e| e.to_string())?;
-    let paths = Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?;
+    let paths = Arc::new(Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?);
     let (access, version) = (access(ctx)?, paths.version());
     if let Err(denied) = access.check_save() {
         ctx.output.write_line(&format!("Cache not saved: {denied}")).await;
@@ -185,8 +220,9 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), Stri
     let container_files = container_for(ctx, &paths).await?;
     let (node, workspace, limits) =
         (Arc::clone(&ctx.node), ctx.directories.workspace.clone(), ctx.node.options.cache);
+    let own_paths = Arc::clone(&paths);
     let packed = spawn_blocking(move || {
-        let (kept, put) = pack(node.blobs.begin()?, &workspace, container_files, &paths, limits)
+        let (kept, put) = pack(node.blobs.begin()?, &workspace, container_files, &own_paths, limits)
             .map_err(io::Error::other)?;
         Ok::<_, io::Error>((put.finish()?, kept))
     });
@@ -213,6 +249,9 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), Stri
         .add_cache(access.repo(), entry, ctx.node.caches_quota())
         .await
         .map_err(|e| e.to_string())?;
+    if let Some(recipe) = ctx.owner().await.ok().and_then(|owner| spare_recipe(ctx, blob, &paths, owner)) {
+        ctx.node.spares.expect(recipe);
+    }
     ctx.output
         .write_line(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes))
         .await;
@@ -244,9 +283,24 @@ fn pack(
     archive.finish()
 }
 
+fn is_in_workspace(paths: &Paths) -> bool {
+    paths.search_roots(Root::Home).is_empty() && paths.search_roots(Root::Container).is_empty()
+}
+
+/// Returns None for a cache with files in the container, where nothing can be renamed to.
+fn spare_recipe(
+    ctx: &StepContext,
+    blob: Blob,
+    paths: &Arc<Paths>,
+    owner: Option<(u32, u32)>,
+) -> Option<Recipe> {
+    let (repo, _) = ctx.repo.as_ref().filter(|_| is_in_workspace(paths))?;
+    Some(Recipe::Cache { repo: *repo, blob, paths: Arc::clone(paths), owner })
+}
+
 /// Opens the job's container for file access. Returns `None` if all paths are in the workspace.
 async fn container_for(ctx: &StepContext, paths: &Paths) -> Result<Option<ContainerFiles>, String> {
-    if paths.search_roots(Root::Home).is_empty() && paths.search_roots(Root::Container).is_empty() {
+    if is_in_workspace(paths) {
         return Ok(None);
     }
     let none = "this node runs jobs as plain processes: only paths in the workspace can be cached";

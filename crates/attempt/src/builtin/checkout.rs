@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use domain::{BuiltinAction, Merge, Repo, Resource};
+use domain::{BuiltinAction, Merge, Repo, RepoId, Resource};
 use egress::Trust;
 use expansion::contexts::urls;
 use git::{
@@ -21,6 +21,8 @@ use super::context::{RawInputs, StepContext};
 use super::credentials::{Credentials, PushConfig};
 use super::fork_guard;
 use super::inputs::{ActionInputs, check_inputs};
+use crate::disk::checked_out::CheckedOut;
+use crate::prepared::spares::{Again, Recipe, Spare};
 use crate::steps::results::BuiltinOutput;
 
 /// Where the container sees the mirror's git objects, which checkouts share instead of copying.
@@ -220,7 +222,9 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     // An image built by the job's Docker engine may contain the workspace but never the mirror's objects. So
     // a job with an engine does not share objects.
     let shares_objects = ctx.event.may_use(Resource::GitObjects) && ctx.engine.is_none();
+    let spare = if sparse.is_none() { take_spare(ctx, *id, &commit).await } else { None };
     let staged = Checkout {
+        spare,
         objects_seen_at: shares_objects.then(|| node.path_in_job(&mirror.join("objects"), GIT_OBJECTS_MOUNT)),
         over: None,
         mirror,
@@ -263,11 +267,32 @@ async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -
             _ => Some(commit.clone()),
         };
     }
+    let path = request.path.clone();
     for line in checkout(request).await.map_err(|e| e.to_string())? {
         ctx.output.write_line(&line).await;
     }
+    if ctx.is_builder {
+        CheckedOut::write(&ctx.directories, path)
+            .await
+            .map_err(|error| format!("cannot list the checkout: {error}"))?;
+    }
     let written = tokio::fs::write(&record, format!("{commit} {mirror}")).await;
     written.map_err(|error| format!("cannot write {}: {error}", record.display()))
+}
+
+async fn take_spare(ctx: &StepContext, repo: RepoId, commit: &str) -> Option<git::Spare> {
+    let to = ctx.directories.staging.join(format!("spare-{}", ctx.order));
+    match ctx
+        .node
+        .spares
+        .take(Recipe::Checkout { repo, commit: commit.to_owned() }, to, Again::Likely)
+        .await?
+    {
+        Spare { directory, recipe: Recipe::Checkout { commit, .. } } => {
+            Some(git::Spare { directory, commit })
+        }
+        Spare { .. } => None,
+    }
 }
 
 /// Returns the repository's web URL on its forge, if known.
@@ -314,6 +339,7 @@ async fn check_out_other_repository(
         (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
     let staged = Checkout {
         objects_seen_at: None,
+        spare: None,
         over: None,
         mirror,
         origin,

@@ -87,7 +87,8 @@ async fn find_home(
         let home = env.iter().rev().find(|(name, value)| name == "HOME" && !value.is_empty());
         home.map(|(_, value)| value.clone())
     };
-    if let Some(home) = home_in(&ctx.env) {
+    // The engine does not know the variables of a job in a warm container.
+    if let Some(home) = home_in(&ctx.env).or_else(|| ctx.container_home.clone()) {
         return Ok(home);
     }
     let config = sidecars.settings(id).await.map_err(|e| e.to_string())?;

@@ -34,6 +34,10 @@ pub(crate) struct StepContext {
     pub(crate) workspace: Workspace,
     pub(crate) repo: Option<(RepoId, Repo)>,
     pub(crate) event: Arc<Event>,
+    /// Whether the attempt builds a snapshot.
+    pub(crate) is_builder: bool,
+    /// The value of `HOME` among the container's variables from the workflow.
+    pub(crate) container_home: Option<String>,
     pub(crate) directories: AttemptDirectory,
     /// The socket of the job's own Docker engine.
     pub(crate) engine: Option<Mount>,

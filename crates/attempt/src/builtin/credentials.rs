@@ -108,7 +108,7 @@ impl Credentials {
 }
 
 /// Creates a file with mode 0600. Follows no symlink, because the job can write to the directory.
-fn write_private_file(
+pub(crate) fn write_private_file(
     directory: &OwnedFd,
     name: &str,
     text: &str,

@@ -1,12 +1,12 @@
 //! Actions that the node itself runs for a job, and steps with a container of their own.
 
 pub(crate) mod artifacts;
-mod cache;
+pub(crate) mod cache;
 pub(crate) mod checkout;
 mod container_files;
 pub(crate) mod container_step;
 pub(crate) mod context;
-mod credentials;
+pub(crate) mod credentials;
 mod download;
 mod fork_guard;
 mod inputs;

@@ -14,10 +14,12 @@ use std::time::Duration;
 use containers::Mount;
 use domain::{AttemptId, Fence};
 use init::permit::{self, Permit};
+use init::trace;
 use init::wire::{FORWARDS_FILE, Order, TOOLKIT};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
 use storage::logs::LogStore;
+use storage::snapshots::Tree;
 use tokio::net::unix::pipe;
 
 use super::stored::{TOKEN, VARIABLES};
@@ -41,6 +43,7 @@ pub(crate) const RUNTIMES_MOUNT: &str = "/troupe/runtimes";
 pub(crate) const ENGINE_SOCKET: &str = "docker.sock";
 /// The file from which steps read the event's payload.
 const EVENT_FILE: &str = "event.json";
+pub(crate) const PLAN_FILE: &str = "plan";
 const TEMP_DIRECTORY: &str = "temp";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
@@ -154,7 +157,7 @@ impl AttemptDirectory {
             fs::set_permissions(directory, Permissions::from_mode(0o777))?;
         }
         fs::create_dir(&self.engine)?;
-        fs::write(self.control.join("plan"), plan)?;
+        fs::write(self.control.join(PLAN_FILE), plan)?;
         fs::write(&self.permit, permit.encode())?;
         fs::write(&self.event, payload)?;
         // Placeholders for the mounts.
@@ -197,6 +200,37 @@ impl AttemptDirectory {
     /// Returns whether the init has started, judging by whether its spool exists.
     pub(crate) fn init_has_started(&self) -> bool {
         fs::symlink_metadata(&self.spool).is_ok()
+    }
+
+    /// Returns whether a process has the control FIFO open for reading, as the init does until it exits.
+    pub(crate) fn is_init_listening(&self) -> bool {
+        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        rustix::fs::open(self.control.join("control"), flags, Mode::empty()).err()
+            != Some(rustix::io::Errno::NXIO)
+    }
+
+    /// Makes the init trace the steps. Call before the container starts. Blocking.
+    pub(crate) fn create_trace(&self) -> io::Result<()> {
+        File::create(self.control.join(trace::FILE))?.set_permissions(Permissions::from_mode(0o666))
+    }
+
+    pub(crate) fn open_trace(&self) -> io::Result<File> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(File::from(rustix::fs::open(self.control.join(trace::FILE), flags, Mode::empty())?))
+    }
+
+    /// Returns where a snapshot's trees are, unpacked, until they are moved into the job's directories.
+    pub(crate) fn snapshot_trees(&self) -> PathBuf {
+        self.staging.join("snapshot")
+    }
+
+    /// Returns the directories whose content belongs to a snapshot.
+    pub(crate) fn trees(&self) -> [(Tree, &PathBuf); 3] {
+        [
+            (Tree::Workspace, &self.workspace),
+            (Tree::WorkspaceParent, &self.workspace_parent),
+            (Tree::Temp, &self.temp),
+        ]
     }
 
     /// Overwrites the permit. Blocking.

@@ -57,6 +57,17 @@ pub(crate) fn read_workspace_file(
     (file.take(limit + 1).read_to_end(&mut bytes).ok()? as u64 <= limit).then_some(bytes)
 }
 
+/// Returns which paths a `hashFiles` call selects. Returns None if it may follow links to directories, or is invalid.
+pub(crate) fn selection(patterns: &[String], path_in_job: &Path) -> Option<impl Fn(&Path) -> bool + use<>> {
+    let follows = patterns.first().is_some_and(|first| first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION));
+    let patterns = parse_patterns(patterns, path_in_job).ok().filter(|_| !follows)?;
+    Some(move |path: &Path| is_selected(&patterns, path))
+}
+
+fn is_selected(patterns: &[Pattern], path: &Path) -> bool {
+    patterns.iter().rfind(|pattern| pattern.glob.is_match(path)).is_some_and(|pattern| !pattern.is_exclusion)
+}
+
 struct Pattern {
     glob: GlobMatcher,
     /// Whether matching files are excluded.
@@ -91,12 +102,7 @@ fn hash_within_limits(
         format!("cannot {action} {}: {error}", path.display())
     };
     let root = safe_fs::open_root(workspace).map_err(|e| failed("open", Path::new("the workspace"), &e))?;
-    let is_wanted = |path: &Path| {
-        patterns
-            .iter()
-            .rfind(|pattern| pattern.glob.is_match(path))
-            .is_some_and(|pattern| !pattern.is_exclusion)
-    };
+    let is_wanted = |path: &Path| is_selected(&patterns, path);
     // `files` holds each match's visible path and real path. `left` holds the directories still to search,
     // each with the symlinks followed to reach it.
     let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);

@@ -12,6 +12,7 @@
 //!
 //! Only `log` remains after the attempt. The directories go to the trash, which is emptied in the background.
 
+pub(crate) mod checked_out;
 pub(crate) mod directories;
 pub(crate) mod hashes;
 pub(crate) mod stored;

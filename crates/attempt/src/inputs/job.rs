@@ -16,16 +16,17 @@ use workflow::expression::Value;
 use workflow::steps;
 
 use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
-use super::plan;
 use super::secret_mentions::SecretMentions;
 use super::size::JobSize;
 use super::tokens::Tokens;
 use super::workspace::{GITHUB_HOME, GITHUB_WORKSPACE, Workspace};
+use super::{plan, setup};
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
 use crate::node::services::NodeServices;
 
 /// Prefix for the names of secrets that were passed to a called workflow.
 const PASSED_PREFIX: &str = "given:";
+const RUNTIME_TOKEN: &str = "the runtime token";
 
 pub(crate) struct JobInputs {
     pub(crate) spec: Arc<JobSpec>,
@@ -35,8 +36,10 @@ pub(crate) struct JobInputs {
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) size: JobSize,
     pub(crate) workspace: Workspace,
-    /// The repository whose installed tools the job may use and change.
-    pub(crate) tool_cache_repo: Option<RepoId>,
+    /// The part of `env` that `container.env` sets.
+    pub(crate) container_env: Variables,
+    /// Whether the attempt builds a snapshot. `spec` then has only the set-up.
+    pub(crate) is_builder: bool,
     /// Log lines that tell the user which secrets, volumes or Docker engine this run is denied.
     pub(crate) restriction_notices: Vec<String>,
     /// The names of the secrets that the job gets and appears to use, for the audit log.
@@ -84,6 +87,10 @@ impl JobInputs {
         secrets_to_mask: &mut Vec<String>,
     ) -> Result<Self, String> {
         let state = node.replica.state();
+        // An attempt that builds a snapshot sees the contexts of the job whose set-up it repeats.
+        let (own_attempt, origin) = (attempt, state.snapshot_origin(attempt.job.run));
+        let (attempt, is_builder) =
+            (AttemptId { job: origin.unwrap_or(attempt.job), ..attempt }, origin.is_some());
         let unknown = || format!("job {} is not in this node's state", attempt.job);
         let job = state.jobs.get(&attempt.job).ok_or_else(unknown)?;
         let run = state.runs.get(&attempt.job.run).ok_or_else(unknown)?;
@@ -91,6 +98,8 @@ impl JobInputs {
             .map_err(|error| format!("cannot read the specification of job {}: {error}", attempt.job))?
             .map(Arc::new)
             .ok_or_else(unknown)?;
+        let spec =
+            if is_builder { setup::only_setup(&spec, workflow::setup::count_steps(&spec)?) } else { spec };
         let repo = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.clone())));
 
         let workspace = Workspace::new(node, directories, run, repo.as_ref().map(|(_, repo)| repo));
@@ -100,7 +109,7 @@ impl JobInputs {
         let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
         let [event_path, temp] =
             directories.shared_mounts().map(|mount| node.path_in_job(&mount.from, &mount.to));
-        let secrets_repo = repo.as_ref().filter(|_| spec.expressions).map(|(id, _)| *id);
+        let secrets_repo = repo.as_ref().filter(|_| spec.expressions && !is_builder).map(|(id, _)| *id);
         let mut job_secrets = open_secrets(node, &state, secrets_repo, attempt.job, &run.event);
         if let Some(token) = tokens.forge {
             // A stored secret of this name takes precedence.
@@ -154,10 +163,8 @@ impl JobInputs {
             containers: JobContainers::default(),
             size,
             workspace: workspace.clone(),
-            tool_cache_repo: repo
-                .as_ref()
-                .map(|(id, _)| *id)
-                .filter(|_| run.event.may_use(Resource::InstalledTools)),
+            container_env: Variables::new(),
+            is_builder,
             restriction_notices: job_secrets
                 .excluded
                 .iter()
@@ -180,7 +187,7 @@ impl JobInputs {
         let mut container = sequencer.evaluate_container(&spec.container)?;
         let services = sequencer.evaluate_services()?;
         let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
-        let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
+        let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker && !is_builder);
         let has_engine = wants_engine && run.event.may_use(Resource::Engine);
         if has_engine {
             remove_socket_volume(&mut container);
@@ -198,7 +205,7 @@ impl JobInputs {
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
         if let Some(sidecars) = node.executor.sidecars().filter(|_| spec.expressions) {
-            let called = |part: &ContainerRole| sidecars.names(attempt, part, slot);
+            let called = |part: &ContainerRole| sidecars.names(own_attempt, part, slot);
             inputs.contexts.push(("job".to_owned(), inputs.containers.job_context(called)));
         }
         inputs.image = match container.image.is_empty() {
@@ -214,15 +221,32 @@ impl JobInputs {
         let caches = contexts::cache_access(&state, attempt.job).filter(|_| spec.expressions);
         if let Some((access, caches)) = tokens.toolkit.zip(caches) {
             inputs.has_toolkit = true;
-            inputs.env.extend(access.variables(attempt, &caches));
+            inputs.env.extend(access.variables(own_attempt, &caches));
             // Register the token for masking, under a name that no repository secret can have.
-            inputs.secrets.insert("the runtime token".to_owned(), access.secret);
+            inputs.secrets.insert(RUNTIME_TOKEN.to_owned(), access.secret);
         }
-        inputs.env.extend(container.env);
+        inputs.env.retain(|name, _| !is_builder || !workflow::setup::names_run(name));
+        inputs.containers.extras.is_traced = is_builder;
+        inputs.env.extend(container.env.clone());
+        inputs.container_env = container.env;
         Ok(inputs)
     }
 
     pub(crate) fn sequencer_inputs(&self) -> steps::SequencerInput {
+        if self.is_builder { self.setup_inputs(self.spec.steps.len()) } else { self.whole_job_inputs() }
+    }
+
+    /// Returns the inputs with which a snapshot of the first `steps` steps is built.
+    pub(crate) fn setup_inputs(&self, steps: usize) -> steps::SequencerInput {
+        setup::builder_inputs(self.whole_job_inputs(), steps)
+    }
+
+    /// Returns the token for the cache and artifact services. Empty if the job has none.
+    pub(crate) fn runtime_token(&self) -> &str {
+        self.secrets.get(RUNTIME_TOKEN).map_or("", String::as_str)
+    }
+
+    fn whole_job_inputs(&self) -> steps::SequencerInput {
         steps::SequencerInput {
             spec: Arc::clone(&self.spec),
             path: self.workflow_path.to_string(),

@@ -5,6 +5,7 @@ mod folders;
 pub(crate) mod job;
 pub(crate) mod plan;
 mod secret_mentions;
+mod setup;
 pub(crate) mod size;
 pub(crate) mod tokens;
 pub(crate) mod workspace;

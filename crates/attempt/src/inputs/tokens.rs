@@ -78,7 +78,8 @@ pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
 
 fn token_request(node: &NodeServices, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
     let (app, state) = (node.github_app.get()?, node.replica.state());
-    let run = state.runs.get(&attempt.job.run)?;
+    let run =
+        state.runs.get(&attempt.job.run).filter(|_| state.snapshot_origin(attempt.job.run).is_none())?;
     let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
     let contexts = state.contexts.get(&attempt.job).map(|text| &**text).unwrap_or_default();
     Some((app, urls::repository_name(repo), permissions(contexts, &run.event)))

@@ -48,6 +48,17 @@ pub struct Options {
     pub caches_bytes: u64,
     /// The API's public URL without a trailing slash. Empty if not configured.
     pub public_url: String,
+    pub preparation: Preparation,
+    /// How long a snapshot of a set-up is used.
+    pub snapshot_lifetime: Duration,
+}
+
+/// How much a node prepares for the jobs that it expects. The default is nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Preparation {
+    /// The disk budget for spares.
+    pub spares_bytes: u64,
+    pub warm_containers: usize,
 }
 
 impl Options {

@@ -24,6 +24,10 @@ use super::options::{Options, PublishedActions, SecretSource};
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::disk::trash::Trash;
 use crate::github_app::App;
+use crate::prepared::activity::Activity;
+use crate::prepared::engine_images::EngineImages;
+use crate::prepared::spares::Spares;
+use crate::prepared::warm::WarmContainers;
 
 /// The services that a node's attempts share. Limits agreed by the cluster override those in `options`.
 pub(crate) struct NodeServices {
@@ -36,6 +40,10 @@ pub(crate) struct NodeServices {
     pub(crate) mirrors: Mirrors,
     pub(crate) trash: Arc<Trash>,
     pub(crate) pinned_images: PinnedImages,
+    pub(crate) activity: Activity,
+    pub(crate) spares: Spares,
+    pub(crate) warm: WarmContainers,
+    pub(crate) engine_images: EngineImages,
     pub(crate) secrets: OnceLock<SecretSource>,
     pub(crate) published: OnceLock<PublishedActions>,
     pub(crate) github_app: OnceLock<App>,

@@ -4,34 +4,43 @@ use std::path::Path;
 
 use containers::Mount;
 use containers::sidecar::Volume;
-use domain::Outcome;
+use domain::{Outcome, Resource};
 use expansion::contexts::TOOL_CACHE;
 use tokio::time::Instant;
 
 use super::attempt::{RunningAttempt, StartError};
-use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
+use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, CONTROL_MOUNT, RUNTIMES_MOUNT};
 use crate::node::images::ImageSource;
 use crate::published::provider::{
     ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT, NEW_NODE, OLD_NODE, fetch_error,
 };
 
 /// Returns the volume for tools that actions install. Returns `None` if the job has no JavaScript action, may
-/// not use the tool cache, or mounts another volume at that path.
+/// not use the tool cache, or mounts another volume at that path. A job that may not change the tools gets them
+/// read-only at another path, and its init copies those that an action asks for. So does a job that starts from a
+/// snapshot, whose own tools the volume would hide.
 ///
 /// There is one volume per slot, because an action may replace a tool that another job is using. There is
 /// also one per image, because a volume is filled from the image only once.
 pub(super) async fn tool_cache_volume(
     running: &RunningAttempt,
     image: ImageSource<'_>,
+    has_snapshot: bool,
 ) -> Result<Option<Volume>, StartError> {
     let is_taken = running.inputs.containers.extras.volumes.iter().any(|volume| volume.path == TOOL_CACHE);
-    let repo = running
-        .inputs
-        .tool_cache_repo
-        .filter(|_| !is_taken && !ActionNeeds::from_steps(&running.inputs.spec.steps).node.is_empty());
-    let Some((repo, sidecars)) = repo.zip(running.node.executor.sidecars()) else { return Ok(None) };
+    let inputs = &running.inputs;
+    let may_use = inputs.event.may_use(Resource::ToolCopies) && !inputs.is_builder && !is_taken;
+    let repo = inputs
+        .repo
+        .as_ref()
+        .filter(|_| may_use && !ActionNeeds::from_steps(&inputs.spec.steps).node.is_empty());
+    let Some(((repo, _), sidecars)) = repo.zip(running.node.executor.sidecars()) else { return Ok(None) };
     let id = running.retry_executor(|| image.with_repull(|| sidecars.image_id(image.name))).await?;
-    Ok(Some(Volume::for_tools(repo, running.task.slot, &id, TOOL_CACHE)))
+    let volume = Volume::for_tools(*repo, running.task.slot, &id, TOOL_CACHE);
+    Ok(Some(match inputs.event.may_use(Resource::InstalledTools) && !has_snapshot {
+        true => volume,
+        false => Volume { path: format!("{CONTROL_MOUNT}/{}", init::wire::TOOLS), read_only: true, ..volume },
+    }))
 }
 
 /// Fetches the job's actions and the Node.js versions that they need. Returns the mounts for the job's

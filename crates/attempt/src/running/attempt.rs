@@ -13,6 +13,7 @@ use storage::traced::spawn_blocking;
 use tokio::time::Instant;
 
 use super::permit::PermitWriter;
+use super::timing::Stopwatch;
 use crate::builtin::checkout::GIT_OBJECTS_MOUNT;
 use crate::disk::directories::{AttemptDirectory, ENGINE_SOCKET, PauseRecord};
 use crate::disk::stored;
@@ -20,6 +21,7 @@ use crate::inputs::containers::DOCKER_SOCKET;
 use crate::inputs::job::JobInputs;
 use crate::inputs::{plan, tokens};
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
+use crate::prepared::warm::Template;
 use crate::steps::driver::StepDriver;
 use crate::steps::log_pump::LogPump;
 use crate::work::{AttemptResult, Task};
@@ -49,6 +51,9 @@ pub(super) struct RunningAttempt {
     pub(super) start_requested: bool,
     /// Mounts that give the container its published actions and Node.js.
     pub(super) action_mounts: Vec<Mount>,
+    /// The kind of warm container to ask for once the attempt has ended.
+    pub(super) template: Option<Template>,
+    pub(super) stopwatch: Stopwatch,
 }
 
 pub(super) fn container_lease(task: &Task) -> Lease {
@@ -75,7 +80,7 @@ async fn record_secrets(
 
 impl RunningAttempt {
     pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptResult> {
-        let attempt = task.attempt;
+        let (attempt, stopwatch) = (task.attempt, Stopwatch::start());
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
         // A disk error is not the job's fault, and another node may succeed.
         let disk_error = |error: std::io::Error| {
@@ -96,7 +101,8 @@ impl RunningAttempt {
         let read = spawn_blocking(move || {
             let (node, slot, directories) = input;
             let inputs = JobInputs::read(&node, attempt, slot, &directories, &variables, token)?;
-            Ok((StepDriver::new(inputs.sequencer_inputs()), inputs))
+            let driver = StepDriver::new(inputs.sequencer_inputs());
+            Ok((if inputs.is_builder { driver.recording() } else { driver }, inputs))
         });
         let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
         let (driver, inputs) = read.map_err(|why| AttemptResult::new(Outcome::Failed, why))?;
@@ -123,6 +129,8 @@ impl RunningAttempt {
             pause_record,
             start_requested: false,
             action_mounts: Vec::new(),
+            template: None,
+            stopwatch,
         })
     }
 

@@ -1,9 +1,10 @@
 //! Starts a job's own Docker engine. The engine ends with the job.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use containers::sidecar::ServiceHealth;
-use containers::{ContainerId, ContainerRole, Mount, SidecarSpec};
+use containers::{ContainerId, ContainerRole, Error, Mount, SidecarSpec};
 use domain::Outcome;
 use tokio::time::Instant;
 
@@ -11,9 +12,12 @@ use super::attempt::{RunningAttempt, StartError, container_lease};
 use crate::disk::directories::{ENGINE_SOCKET, WORKSPACE_PARENT_MOUNT};
 use crate::inputs::containers::JobEngine;
 use crate::node::images::ImageSource;
+use crate::prepared::engine_images::WorkflowJob;
 
 /// The directory of the socket in the engine's container.
 const SOCKET_DIRECTORY: &str = "/troupe/engine";
+/// The job controls its engine, and may have made it hang.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the job's own Docker engine and waits until it answers or the deadline passes. Returns `None` if
 /// the job has no engine.
@@ -66,7 +70,62 @@ pub(super) async fn start(
     let started = running.retry_executor(|| source.with_repull(start));
     let id = running.with_deadline(deadline, "starting the job's Docker engine", started).await?;
     running.log.write_message(0, &format!("Docker engine: started {image}")).await;
+    let copied = running.with_deadline(deadline, "copying images into the job's Docker engine", async {
+        Ok(copy_images(running, &id).await)
+    });
+    match copied.await? {
+        Ok(images) if images.is_empty() => {}
+        Ok(images) => {
+            running
+                .log
+                .write_message(0, &format!("Docker engine: has {} from the node", images.join(", ")))
+                .await
+        }
+        Err(error) => {
+            running.log.write_message(0, &format!("Docker engine: starts without images: {error}")).await
+        }
+    }
     Ok(Some(id))
+}
+
+fn workflow_job(running: &RunningAttempt) -> Option<WorkflowJob> {
+    let (state, job) = (running.node.replica.state(), running.task.attempt.job);
+    let run = state.runs.get(&job.run)?;
+    Some((run.repo?, Arc::clone(&run.path), Arc::clone(&state.jobs.get(&job)?.key), run.event.trust()))
+}
+
+/// Gives the engine the images that the job's last engines pulled. The node pulls them itself, as it would for a job
+/// without credentials, so no job can plant or leak one.
+async fn copy_images(running: &RunningAttempt, engine: &ContainerId) -> Result<Vec<String>, Error> {
+    let node = &running.node;
+    let Some((job, executor)) = workflow_job(running).zip(node.executor.preparing()) else {
+        return Ok(Vec::new());
+    };
+    let mut images = Vec::new();
+    for image in node.engine_images.of(&job) {
+        match node.executor.ensure_image(&image).await {
+            Ok(()) => images.push(image),
+            Err(error) => {
+                tracing::debug!(image, %error, "cannot pull an image for a job's engine");
+                node.engine_images.forget(&job, &image);
+            }
+        }
+    }
+    if !images.is_empty() {
+        executor.load_images(engine, &images).await?;
+    }
+    Ok(images)
+}
+
+/// Notes which images the job's engine has pulled. Call before the engine is stopped.
+pub(super) async fn remember_images(running: &RunningAttempt) {
+    let executor = running.node.executor.preparing().filter(|_| running.inputs.containers.engine.is_some());
+    let Some((executor, sidecars)) = executor.zip(running.node.executor.sidecars()) else { return };
+    let id = ContainerId(sidecars.names(running.task.attempt, &ContainerRole::Engine, running.task.slot).id);
+    let pulled = tokio::time::timeout(LIST_TIMEOUT, executor.pulled_images(&id)).await;
+    if let (Some(job), Ok(Ok(pulled))) = (workflow_job(running), pulled) {
+        running.node.engine_images.remember(job, pulled);
+    }
 }
 
 /// Logs the exit code of the job's Docker engine if it has exited. The steps only see failed connections.

@@ -23,16 +23,20 @@ use super::attempt::{RunningAttempt, container_lease};
 use super::lookups::{self, LookupTask};
 use super::node_steps::{NodeStepResult, NodeSteps};
 use super::pausing::{self, PauseTracker};
+use super::reused_steps::ReusedOrder;
 use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
 use crate::builtin::{self, container_step};
+use crate::disk::directories::AttemptDirectory;
 use crate::inputs::plan;
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
 use crate::steps::outcome::{StopCause, conclude};
+use crate::steps::results::BuiltinOutput;
 
 /// Delay between two reads of the spool. It is skipped while data remains, and grows while the job is silent.
 /// The maximum dominates the latency of live logs.
 const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(40));
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The state of the loop that follows a container.
 struct FollowState {
@@ -97,6 +101,7 @@ pub(super) async fn follow_container(
         pausing: PauseTracker::new(is_paused, running.pause_record),
     };
     running.log.set_paused_since(is_paused.then(clock::now));
+    let directories = running.directories.clone();
     let exit = loop {
         poll_spool(running, &mut state).await;
         let killed = matches!(state.cause, Some(StopCause::Killed));
@@ -105,6 +110,8 @@ pub(super) async fn follow_container(
         if !killed {
             pausing::pause_or_resume(running, id, &mut state.pausing, state.cause.is_some()).await;
         }
+        let may_end_early =
+            state.cause.is_none() && !state.pausing.is_paused() && can_conclude_without_engine(running);
         // The select is biased and the spool is read once per iteration, so that a job with endless output
         // can still be stopped.
         tokio::select! {
@@ -123,6 +130,7 @@ pub(super) async fn follow_container(
                 state.exit_deadline = request_cancel(running, );
             }
             exit = &mut ended => break exit,
+            () = until_init_exits(&directories), if may_end_early => break Ok(Exit { code: 0, oom_killed: false, error: None }),
             Some((order, done)) = state.node_steps.next() => {
                 while let Ok((stream, bytes)) = state.output.1.try_recv() {
                     log_step_output(running, &mut state, stream, bytes).await;
@@ -175,6 +183,22 @@ pub(super) async fn follow_container(
         state.cause.get_or_insert(cause);
     }
     conclude(state.cause, running.steps_outcome(), &exit, running.is_cancel_requested(), running.inputs.size)
+}
+
+/// The engine takes a tenth of a second or more to report that a container has ended. A job that has succeeded need not
+/// wait for that, unless the node reads its files next: its other processes die only just after the init.
+fn can_conclude_without_engine(running: &RunningAttempt) -> bool {
+    let end = running.log.driver().and_then(|driver| driver.end.as_ref());
+    end.is_some_and(|end| end.outcome == Outcome::Succeeded)
+        && running.inputs.spec.artifacts.is_empty()
+        && !running.inputs.is_builder
+        && running.inputs.containers.engine.is_none()
+}
+
+async fn until_init_exits(directories: &AttemptDirectory) {
+    while directories.is_init_listening() {
+        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+    }
 }
 
 /// Copies new data from the spool, gives the init its next order, and starts or ends steps that the node
@@ -279,6 +303,9 @@ fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut Follo
         }
         _ => None,
     };
+    let (is_builder, container_home) =
+        (inputs.is_builder, inputs.env.get("HOME").filter(|home| !home.is_empty()).cloned());
+    let reused = running.log.driver().and_then(|driver| ReusedOrder::new(driver, &order));
     state.node_steps.start(order.number, |write_guard| async move {
         let (number, what) = (order.number, order.what);
         let env = match &what {
@@ -298,6 +325,8 @@ fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut Follo
             workspace,
             repo,
             event,
+            is_builder,
+            container_home,
             directories,
             engine,
             objects,
@@ -307,21 +336,36 @@ fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut Follo
             output,
             write_guard,
         };
-        match what {
-            StepWork::Native { what, version, with, post: None, .. } => {
-                builtin::run(&context, what, version, &with).await.map(NodeStepOutput::Native)
-            }
-            StepWork::Native { what, with, post: Some(state), .. } => {
-                builtin::post(&context, what, &with, &state).await.map(NodeStepOutput::Native)
-            }
-            StepWork::Docker { image, entrypoint, args, with, .. } => {
-                container_step::run(&context, image, credentials, entrypoint, args, &with)
-                    .await
-                    .map(NodeStepOutput::Docker)
-            }
-            StepWork::Run { .. } => Err("the node cannot run this kind of step".to_owned()),
+        let done = match reused.as_ref().is_some_and(|reused| reused.is_replaced) {
+            true => NodeStepOutput::Native(BuiltinOutput::default()),
+            false => run_node_step(&context, what, credentials).await?,
+        };
+        if let Some(reused) = reused {
+            reused.complete(&context).await?;
         }
+        Ok(done)
     });
+}
+
+async fn run_node_step(
+    context: &StepContext,
+    what: StepWork,
+    credentials: Option<(String, String)>,
+) -> NodeStepResult {
+    match what {
+        StepWork::Native { what, version, with, post: None, .. } => {
+            builtin::run(context, what, version, &with).await.map(NodeStepOutput::Native)
+        }
+        StepWork::Native { what, with, post: Some(state), .. } => {
+            builtin::post(context, what, &with, &state).await.map(NodeStepOutput::Native)
+        }
+        StepWork::Docker { image, entrypoint, args, with, .. } => {
+            container_step::run(context, image, credentials, entrypoint, args, &with)
+                .await
+                .map(NodeStepOutput::Docker)
+        }
+        StepWork::Run { .. } => Err("the node cannot run this kind of step".to_owned()),
+    }
 }
 
 /// Stores the result of a step that the node ran, and tells the init.

@@ -9,8 +9,12 @@ mod node_steps;
 mod pausing;
 mod permit;
 mod results;
+mod reused_steps;
 mod services;
+mod snapshot_build;
+mod snapshot_lookup;
 mod start;
+mod timing;
 
 use std::sync::Arc;
 
@@ -48,7 +52,8 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
             }
         }
     }
-    let mut result = open_and_run(node, task).boxed().await;
+    let _active = node.activity.begin();
+    let mut result = open_and_run(Arc::clone(&node), task).boxed().await;
     if let Some(server) = server
         && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await
     {
@@ -58,12 +63,12 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     result
 }
 
-/// Runs an attempt to its end. On return, none of its containers is running, so the job can safely go to
+/// Runs an attempt to its end. On return, none of its steps is running, so the job can safely go to
 /// another node.
 async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
     match RunningAttempt::open(Arc::clone(&node), task).await {
-        Ok(running) => run_to_end(running).await,
+        Ok(running) => Box::pin(run_to_end(running)).await,
         Err(result) => {
             if adopted {
                 node.remove_containers(attempt, fence).await;
@@ -78,7 +83,16 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let (outcome, reason) = match start::start_container(running).await {
         Ok((id, is_paused)) => {
             faults::at(Point::Started).await;
-            let end = follow::follow_container(running, &id, is_paused).await;
+            let mut end = follow::follow_container(running, &id, is_paused).await;
+            if end.0 == Outcome::Succeeded && running.inputs.is_builder {
+                end = snapshot_build::store(running, &id).await;
+            }
+            if let Some(template) = running.template.take() {
+                running.node.warm.expect(template);
+            }
+            if end.0 == Outcome::Succeeded {
+                engine::remember_images(running).await;
+            }
             if end.0 == Outcome::Failed {
                 engine::log_early_exit(running).await;
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Artifact, Outcome};
+use domain::{Artifact, Outcome, Release};
 use storage::artifacts::named::SUMMARY;
 use storage::artifacts::{JobFileSystem, Selection};
 use storage::traced::blocking;
@@ -38,8 +38,10 @@ pub(super) async fn store(
     stored.extend(store_summaries(&mut running).await);
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     let outputs = end.map(|end| end.outputs.clone()).unwrap_or_default();
+    let driver = running.log.driver().filter(|_| running.node.replica.state().release >= Release::THIRD);
+    let details = driver.map(|driver| running.stopwatch.finish(&running.inputs, driver));
     let LogSummary { steps, log_bytes, annotations } = running.log.close(outcome).await;
-    AttemptResult { outcome, reason, steps, artifacts: stored, log_bytes, outputs, annotations }
+    AttemptResult { outcome, reason, steps, artifacts: stored, log_bytes, outputs, annotations, details }
 }
 
 /// Stores the files named in `x-troupe.artifacts`. Returns any loose files, which the report must list.

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState};
-use domain::Outcome;
+use domain::{Outcome, Phase, Release};
 use faults::Point;
+use init::wire::START_LINE;
 use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
 use super::attempt::{RunningAttempt, StartError, cancelled, container_lease, killed};
-use super::{actions, engine, pausing, services};
+use super::{actions, engine, pausing, services, snapshot_lookup};
 use crate::inputs::plan;
 use crate::node::images::ImageSource;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
@@ -19,20 +20,10 @@ use crate::node::toolkit;
 /// Starts the job's container, or adopts the one from before a restart. Returns its id and whether it is
 /// paused.
 pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(ContainerId, bool), StartError> {
-    if running.task.adopted {
-        match find_adopted_container(running).await {
-            Some(found) if found.state == ListedState::Created => {
-                running.node.remove_containers(running.task.attempt, running.task.fence).await;
-                // The container may have started just before its removal. Its first step must not run twice in one
-                // attempt.
-                if running.directories.init_has_started() {
-                    return Err(StartError::ContainerGone);
-                }
-            }
-            Some(found) => return Ok((found.id, found.state == ListedState::Paused)),
-            None if running.directories.init_has_started() => return Err(StartError::ContainerGone),
-            None => {}
-        }
+    if running.task.adopted
+        && let Some(found) = adopt(running).await?
+    {
+        return Ok(found);
     }
     // If the first step cannot be computed, no container is needed.
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
@@ -43,6 +34,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     running.inputs.containers.extras.devices =
         devices.map_err(|error| StartError::Ended(error.outcome(), error.to_string()))?;
     prepare_directories(running).await.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
+    running.stopwatch.lap(Phase::Preparation);
     faults::at(Point::Prepared).await;
     let (node, image) = (Arc::clone(&running.node), running.inputs.image.clone());
     let credentials = running.inputs.containers.credentials.clone();
@@ -53,10 +45,21 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
         .with_deadline(deadline, &format!("pulling image {image}"), running.retry_executor(|| source.pull()))
         .await?;
     faults::at(Point::Pulled).await;
-    let tools = actions::tool_cache_volume(running, source).await?;
+    running.stopwatch.lap(Phase::Image);
+    let snapshot = Box::pin(snapshot_lookup::decide(running)).await?;
+    let _pinned_snapshot = snapshot.as_ref().map(|image| node.pinned_images.pin(image));
+    running.stopwatch.lap(if running.log.driver().is_some_and(|driver| driver.setup.is_some()) {
+        Phase::Snapshot
+    } else {
+        Phase::Image
+    });
+    write_first_order(running).await?;
+    running.stopwatch.lap(Phase::Preparation);
+    let tools = actions::tool_cache_volume(running, source, snapshot.is_some()).await?;
     running.inputs.containers.extras.volumes.extend(tools);
     let (published, lines) =
         running.with_deadline(deadline, "fetching actions", actions::fetch(running, source)).await?;
+    running.stopwatch.lap(if published.is_empty() { Phase::Preparation } else { Phase::Actions });
     running.action_mounts = published;
     for line in running.inputs.restriction_notices.clone().into_iter().chain(lines) {
         running.log.write_message(0, &line).await;
@@ -69,6 +72,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
         () = cancel.cancelled() => return Err(cancelled()),
     }
     deadline += paused.elapsed();
+    running.stopwatch.skip();
     let accepted = running.unless_ended(running.task.start.confirm()).await?;
     accepted.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
     faults::at(Point::Accepted).await;
@@ -77,11 +81,67 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
         // Remove containers left from before a restart. No step has used them yet.
         node.remove_sidecars(running.task.attempt, running.task.fence).await;
     }
+    running.stopwatch.lap(Phase::Preparation);
     services::start(running, deadline).await?;
     let engine = engine::start(running, deadline).await?;
-    let spec = container_spec(running, engine);
+    running.stopwatch.lap(Phase::Services);
+    let spec =
+        ContainerSpec { image: snapshot.unwrap_or_else(|| image.clone()), ..container_spec(running, engine) };
+    if let Some(id) = Box::pin(claim_warm(running, &spec)).await? {
+        return Ok((id, false));
+    }
     let start = || node.executor.start(spec.clone());
     Ok((running.retry_executor(|| source.with_repull(start)).await?, false))
+}
+
+/// Returns the container from before a restart, or `None` if the attempt must start a new one.
+async fn adopt(running: &RunningAttempt) -> Result<Option<(ContainerId, bool)>, StartError> {
+    match find_adopted_container(running).await {
+        Some(found) if found.state == ListedState::Created => {
+            running.node.remove_containers(running.task.attempt, running.task.fence).await;
+        }
+        Some(found) => {
+            // A warm container may have been claimed just before the restart. Any other init ignores the line.
+            if !running.directories.init_has_started() {
+                running.send_to_init(START_LINE);
+            }
+            return Ok(Some((found.id, found.state == ListedState::Paused)));
+        }
+        None => {}
+    }
+    // The container may have started just before its removal. Its first step must not run twice in one attempt.
+    if running.directories.init_has_started() { Err(StartError::ContainerGone) } else { Ok(None) }
+}
+
+/// Gives the attempt a warm container, if one is waiting.
+async fn claim_warm(
+    running: &mut RunningAttempt,
+    spec: &ContainerSpec,
+) -> Result<Option<ContainerId>, StartError> {
+    // Sidecars know the job's container by its name or share its network. A waiting container would answer for its
+    // names on the slot's network. Nodes of earlier releases would not find a warm container after a restart.
+    let options = &spec.extras.options;
+    if running.may_have_sidecars()
+        || options.hostname.is_some()
+        || !options.aliases.is_empty()
+        || running.inputs.is_builder
+        || running.node.replica.state().release < Release::THIRD
+        || !spec.lease.holds()
+    {
+        return Ok(None);
+    }
+    running.template = running.node.warm.template(spec, &running.directories).await;
+    let Some(template) = &running.template else { return Ok(None) };
+    let claimed = running.node.warm.claim(template, spec, &running.directories).await;
+    let claimed = claimed.map_err(|error| StartError::Ended(Outcome::Lost, error.to_string()))?;
+    // A renewal may have gone to the file that was just replaced.
+    running.permits.set_paused_total(running.permits.paused_total()).await;
+    match claimed {
+        Some(_) if !running.send_to_init(START_LINE) => {
+            Err(StartError::Ended(Outcome::Lost, "cannot reach the init of a warm container".to_owned()))
+        }
+        claimed => Ok(claimed),
+    }
 }
 
 /// Finds the container of an adopted attempt. Retries until the executor answers: until then a container
@@ -121,7 +181,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), String>
         running.node.options.grace,
     )
     .encode();
-    let (permit, first) = (running.permits.current(), running.log.take_next_order());
+    let (permit, is_builder) = (running.permits.current(), running.inputs.is_builder);
     let (event, folders) = (Arc::clone(&running.inputs.event), running.inputs.containers.service_folders());
     let objects = running.inputs.visible_mirror().map(|repo| running.node.mirrors.dir(repo).join("objects"));
     let prepared = blocking(move || {
@@ -132,12 +192,22 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), String>
         let payload = if payload.is_empty() { "{}" } else { &payload };
         directories.prepare(attempt, fence, &plan, permit, payload)?;
         folders.iter().try_for_each(|folder| folder.create(&directories))?;
-        // Write the first order before the container starts, so that its first step need not wait for the
-        // node.
-        first.map_or(Ok(()), |(number, order)| directories.write_order(number, &order))
+        if is_builder { directories.create_trace() } else { Ok(()) }
     })
     .await;
     prepared.map_err(|error| format!("cannot prepare {}: {error}", running.directories.root.display()))
+}
+
+/// Writes the first order before the container starts, so that its first step need not wait for the node.
+async fn write_first_order(running: &mut RunningAttempt) -> Result<(), StartError> {
+    let Some((number, order)) = running.log.take_next_order() else { return Ok(()) };
+    let directories = running.directories.clone();
+    blocking(move || directories.write_order(number, &order)).await.map_err(|error| {
+        StartError::Ended(
+            Outcome::Lost,
+            format!("cannot prepare {}: {error}", running.directories.root.display()),
+        )
+    })
 }
 
 fn container_spec(running: &RunningAttempt, engine: Option<ContainerId>) -> ContainerSpec {

@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 
-use domain::{Annotation, Artifact, Outcome, StepResult, Timestamp};
+use domain::{Annotation, Artifact, Outcome, SetupReport, StepResult, Timestamp};
 use init::wire::{self, FrameKind};
 use serde::{Deserialize, Serialize};
 use storage::logs::Event;
@@ -17,6 +17,7 @@ use workflow::steps::{
 };
 
 use super::results::{BuiltinOutput, ContainerStepOutput};
+use crate::setup::recording::{RecordedOrder, Recorder, Recording};
 use crate::work::AttemptProgress;
 
 const NOT_STARTED: StepResult = StepResult {
@@ -45,6 +46,16 @@ pub(crate) enum ReplayEntry {
     Paused(u64),
     /// The action that was resolved for this step. Written since release 0.3.
     Action(Vec<usize>, ActionLookup),
+    /// Written before the container starts, in a repository that reuses set-ups.
+    Setup(Box<SetupDecision>),
+}
+
+/// Whether a job reuses its set-up.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SetupDecision {
+    pub(crate) report: SetupReport,
+    /// None for a miss.
+    pub(crate) recording: Option<Recording>,
 }
 
 /// A value that the node must look up before the sequencer can continue.
@@ -81,6 +92,9 @@ pub(crate) struct StepDriver {
     pub(crate) summaries: Vec<(u16, Vec<u8>)>,
     /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
     pub(crate) uploaded: Vec<Artifact>,
+    pub(crate) setup: Option<Box<SetupDecision>>,
+    /// Set in an attempt that builds a snapshot.
+    pub(crate) recorder: Option<Recorder>,
     sequencer: StepSequencer,
     limit_ms: u64,
     /// The current order.
@@ -94,10 +108,12 @@ pub(crate) struct StepDriver {
     /// Whether the init will exit by itself, without a `Finish` order.
     init_will_exit: bool,
     stopping: bool,
+    has_failed_order: bool,
     command_files: [Vec<u8>; 5],
     /// Results of `hashFiles` that the sequencer needs to continue.
     hashes: Hashes,
     pending_lookup: Option<Lookup>,
+    first_frame_at: Option<Timestamp>,
     /// Time of the last frame.
     last_frame_at: Timestamp,
     /// If the last frame was about a background step: that step and the frame's own timestamp, which can be
@@ -120,6 +136,9 @@ impl StepDriver {
             summaries: Vec::new(),
             uploaded: Vec::new(),
             sequencer: StepSequencer::new(inputs),
+            setup: None,
+            recorder: None,
+            first_frame_at: None,
             limit_ms,
             order: None,
             started: false,
@@ -127,6 +146,7 @@ impl StepDriver {
             last_sent_order: 0,
             init_will_exit: false,
             stopping: false,
+            has_failed_order: false,
             command_files: Default::default(),
             hashes: Hashes::new(),
             pending_lookup: None,
@@ -135,6 +155,35 @@ impl StepDriver {
             paused_ms: 0,
             mismatch: None,
         }
+    }
+
+    /// Makes the driver record its steps for a snapshot, and leave out their post steps.
+    pub(crate) fn recording(self) -> Self {
+        Self { sequencer: self.sequencer.without_post_hooks(), recorder: Some(Recorder::default()), ..self }
+    }
+
+    /// Returns the times of the first and the last frame.
+    pub(crate) fn frame_times(&self) -> Option<(Timestamp, Timestamp)> {
+        self.first_frame_at.map(|first| (first, self.last_frame_at))
+    }
+
+    /// Returns None once an order has failed. The orders after it are not those that were recorded.
+    fn reused(&self) -> Option<&Recording> {
+        self.setup.as_ref()?.recording.as_ref().filter(|_| !self.has_failed_order)
+    }
+
+    /// Returns the recorded orders up to the one for `order`, if that is part of a reused set-up.
+    pub(crate) fn recorded_until(&self, order: &StepOrder) -> Option<&[RecordedOrder]> {
+        self.reused().filter(|_| !order.stopping)?.orders.get(..order.number as usize)
+    }
+
+    fn replacement(&self, order: &StepOrder) -> Option<&RecordedOrder> {
+        self.recorded_until(order)?.last().filter(|recorded| !recorded.is_checkout)
+    }
+
+    /// Returns whether the node runs an order, not the init.
+    fn is_for_node(&self, order: &StepOrder) -> bool {
+        !matches!(order.what, StepWork::Run { .. }) || self.replacement(order).is_some()
     }
 
     pub(crate) fn pending_lookup(&self) -> Option<&Lookup> {
@@ -153,11 +202,18 @@ impl StepDriver {
 
     pub(crate) fn apply_event(&mut self, event: Event) {
         match event {
-            Event::Command(command) => self.sequencer.apply_command(command),
+            Event::Command(command) => {
+                self.recorder.iter_mut().for_each(|recorder| recorder.add_command(&command));
+                self.sequencer.apply_command(command);
+            }
             Event::NodeData(bytes) => match ReplayEntry::decode(&bytes) {
                 Some(ReplayEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
                 Some(ReplayEntry::Paused(ms)) => self.paused_ms = ms,
-                Some(ReplayEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
+                Some(ReplayEntry::Hash(patterns, hash)) => {
+                    self.recorder.iter_mut().for_each(|recorder| recorder.add_hash(&patterns, &hash));
+                    self.hashes.push((patterns, hash));
+                }
+                Some(ReplayEntry::Setup(decision)) => self.setup = Some(decision),
                 Some(ReplayEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
                 None => {
                     let why = "the replay log was written by a later release of this node and cannot be read";
@@ -173,6 +229,7 @@ impl StepDriver {
         self.joined = joined.map(|order| (order.step, Timestamp(frame.at_ms)));
         self.last_frame_at =
             Timestamp(frame.at_ms.max(if joined.is_some() { self.last_frame_at.0 } else { 0 }));
+        self.first_frame_at.get_or_insert(self.last_frame_at);
         self.sequencer.set_time(self.last_frame_at.0.saturating_sub(self.paused_ms));
         match frame.kind {
             FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
@@ -203,6 +260,10 @@ impl StepDriver {
                 let Some(open) = self.order.take_if(|open| open.number == order) else { return };
                 self.init_will_exit = open.last && outcome != wire::Outcome::Skipped;
                 let over = self.order_result(&open, exit_code, signal, outcome_from_wire(outcome), bad_files);
+                let recorded = self.replacement(&open).filter(|_| over.outcome == Outcome::Succeeded);
+                let over = recorded.map_or(over, RecordedOrder::result);
+                self.recorder.iter_mut().for_each(|recorder| recorder.add_order(&open, &over));
+                self.has_failed_order |= over.outcome != Outcome::Succeeded;
                 self.started = false;
                 self.sequencer.complete_order(order, over);
             }
@@ -235,7 +296,7 @@ impl StepDriver {
     ) -> OrderResult {
         let mut written = std::mem::take(&mut self.command_files);
         let mut answer = BuiltInResult::default();
-        if !matches!(order.what, StepWork::Run { .. }) {
+        if self.is_for_node(order) {
             // The node ran this step, so ignore any command files reported from inside the container.
             (written, bad_files) = Default::default();
             let answered = self.node_result.take().filter(|(number, _)| *number == order.number);
@@ -295,7 +356,15 @@ impl StepDriver {
 
     /// Asks the sequencer what to do next. Returns `None` while a `hashFiles` result is missing.
     fn next(&mut self) -> Option<NextAction> {
-        let files = KnownHashes { known: &self.hashes, pending_lookup: RefCell::default() };
+        // Until the last order of a reused set-up, the workspace lacks what its steps had made by then.
+        let done = self.sequencer.order_count();
+        let unfinished =
+            self.reused().filter(|recording| !self.stopping && (done as usize) < recording.orders.len());
+        let recorded = unfinished.map(|recording| Hashes::from_iter(recording.hashes_after(done)));
+        let files = KnownHashes {
+            known: recorded.as_ref().unwrap_or(&self.hashes),
+            pending_lookup: RefCell::default(),
+        };
         // Work on a copy, so that the sequencer stays unchanged if a `hashFiles` result is missing.
         let mut sequencer = self.sequencer.clone();
         let next = sequencer.next(&files);
@@ -364,7 +433,13 @@ impl StepDriver {
     /// Returns the next order for the init with its number, and marks the order as sent.
     pub(crate) fn take_next_order(&mut self, expressions: bool) -> Option<(u32, wire::Order)> {
         let (number, order) = match (&self.order, &self.end) {
-            (Some(order), _) if !self.started => (order.number, to_wire(order, expressions)),
+            (Some(order), _) if !self.started => {
+                let mut sent = to_wire(order, expressions);
+                if self.is_for_node(order) {
+                    sent.work = wire::Work::Host;
+                }
+                (order.number, sent)
+            }
             (None, Some(end)) if !self.init_will_exit => {
                 let work = wire::Work::Finish { success: end.outcome == Outcome::Succeeded };
                 (u32::MAX, wire::Order { step: 0, stopping: true, timeout_ms: 0, work })
@@ -386,7 +461,7 @@ impl StepDriver {
     /// Returns the current order if the init has reached it and the node must run it.
     pub(crate) fn node_order(&self) -> Option<&StepOrder> {
         let order = self.order.as_ref().filter(|_| self.started)?;
-        (!matches!(order.what, StepWork::Run { .. })).then_some(order)
+        self.is_for_node(order).then_some(order)
     }
 
     /// Returns the order number and exit code of the step that the node ran, once that step has finished.

@@ -3,7 +3,9 @@
 
 mod start;
 
-use domain::{Annotation, Artifact, AttemptId, Fence, NodeContents, Outcome, StepResult, Timestamp};
+use domain::{
+    Annotation, Artifact, AttemptDetails, AttemptId, Fence, NodeContents, Outcome, StepResult, Timestamp,
+};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -54,6 +56,8 @@ pub struct AttemptResult {
     /// Names and values for the jobs that need this one.
     pub outputs: Vec<(String, String)>,
     pub annotations: Vec<Annotation>,
+    /// None until the whole cluster can store them.
+    pub details: Option<AttemptDetails>,
 }
 
 impl AttemptResult {
@@ -68,6 +72,7 @@ impl AttemptResult {
             log_bytes: 0,
             outputs: Vec::new(),
             annotations: Vec::new(),
+            details: None,
         }
     }
 }
@@ -105,6 +110,11 @@ pub trait Work: Send + Sync + 'static {
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(stop.cancelled_owned())
     }
+    /// Runs until `stop` fires, preparing spares and warm containers.
+    fn prepare_for_jobs(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
+
     /// Lists the images and repository mirrors on this node. Returns `None` if they cannot be listed right
     /// now.
     fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {

@@ -18,7 +18,7 @@ use super::super::{ContainerExtras, ContainerRole, ContainerSpec, Error, Mount, 
 use super::labels::container_labels;
 
 const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
-const INIT: &str = "/troupe-init";
+pub(super) const INIT: &str = "/troupe-init";
 
 pub(super) fn job_container(
     spec: ContainerSpec,
@@ -124,7 +124,7 @@ fn host_config(binds: Vec<String>, resources: Resources, pids: u32, network: &st
 /// CPU limit.
 fn apply_extras(
     body: &mut ContainerCreateBody,
-    ContainerExtras { options, volumes, devices, cpu_weight_millis }: &ContainerExtras,
+    ContainerExtras { options, volumes, devices, cpu_weight_millis, is_traced }: &ContainerExtras,
     max: Resources,
     node: NodeId,
 ) -> Result<(), Error> {
@@ -140,6 +140,7 @@ fn apply_extras(
     }
     let host = body.host_config.get_or_insert_default();
     super::devices::add(host, devices);
+    host.cap_add.get_or_insert_default().extend(is_traced.then(|| "SYS_PTRACE".to_owned()));
     // Default to half the memory limit, because Docker's 64 MiB is too small for browsers and databases.
     // Shared memory counts towards the limit.
     let half = (max.memory_mib > 128).then(|| u64::from(max.memory_mib) << 19);
@@ -229,7 +230,7 @@ fn mounts(all: &[Mount]) -> Result<Vec<String>, Error> {
 }
 
 /// Formats a bind mount as `FROM:TO:MODE`. Fails unless `from` is an absolute UTF-8 path without a colon.
-fn bind(from: &Path, to: &str, mode: &str) -> Result<String, Error> {
+pub(super) fn bind(from: &Path, to: &str, mode: &str) -> Result<String, Error> {
     match from.to_str() {
         Some(path) if path.starts_with('/') && !path.contains(':') => Ok(format!("{path}:{to}:{mode}")),
         _ => {

@@ -61,7 +61,7 @@ impl Engine {
         Ok((config.entrypoint, config.cmd))
     }
 
-    fn inspection_container_body(&self, image: &str) -> ContainerCreateBody {
+    pub(super) fn inspection_container_body(&self, image: &str) -> ContainerCreateBody {
         // Containers inherit their image's labels. Clear the attempt label, so that an image cannot pose as
         // an attempt.
         let labels = [(NODE, self.node.to_string()), (ATTEMPT, String::new())];

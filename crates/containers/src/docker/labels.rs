@@ -15,6 +15,22 @@ pub(super) const SLOT: &str = "troupe.slot";
 /// label.
 pub(super) const PART: &str = "troupe.part";
 
+/// Marks a container that was started before its job was known. Labels cannot change, so its name says which attempt
+/// has claimed it.
+pub(super) const WARM: &str = "troupe.warm";
+
+pub(super) fn claimed_name(attempt: AttemptId, fence: Fence) -> String {
+    format!("troupe-{}-{}-fence-{fence}", attempt.job, attempt.number)
+}
+
+/// Returns the attempt that has claimed a warm container.
+pub(super) fn claimant(container: &ContainerSummary) -> Option<(AttemptId, Fence)> {
+    container.names.iter().flatten().find_map(|name| {
+        let (attempt, fence) = name.trim_start_matches('/').strip_prefix("troupe-")?.split_once("-fence-")?;
+        Some((parse_attempt(&attempt.replace('-', "/"))?, Fence(fence.parse().ok()?)))
+    })
+}
+
 pub(super) fn container_labels(
     node: NodeId,
     attempt: AttemptId,
@@ -34,9 +50,11 @@ pub(super) fn container_labels(
 
 /// Parses a container's labels. Existing labels must keep their format, so put new information in new labels.
 pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedContainer> {
-    let labels = container.labels?;
-    let attempt = parse_attempt(labels.get(ATTEMPT)?)?;
-    let fence = Fence(labels.get(FENCE)?.parse().ok()?);
+    let labels = container.labels.as_ref()?;
+    let (attempt, fence) = match labels.get(ATTEMPT)?.as_str() {
+        "" if labels.contains_key(WARM) => claimant(&container)?,
+        attempt => (parse_attempt(attempt)?, Fence(labels.get(FENCE)?.parse().ok()?)),
+    };
     let part = labels.get(PART).map_or(Ok(ContainerRole::Job), |part| part.parse()).ok()?;
     let state = match container.state? {
         ContainerSummaryStateEnum::CREATED => ListedState::Created,

@@ -57,6 +57,7 @@ impl ApplyCommand for PutCache {
             context.state.use_blob(entry.blob(), entry.node);
             context.remove_cache(&id);
             context.state.caches.insert(id, CacheEntry { created_at: now, used_at: now, ..entry.clone() });
+            context.prune_snapshots(repo, entry);
             context.evict_caches(repo, most_bytes);
         }
         Ok(Reply::Done)

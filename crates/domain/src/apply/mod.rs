@@ -68,6 +68,7 @@ mod secret_limits;
 mod secrets;
 mod sessions;
 mod settings;
+mod snapshots;
 mod tokens;
 mod triggers;
 mod variables;

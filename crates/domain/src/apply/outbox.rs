@@ -103,7 +103,9 @@ impl ApplyContext<'_> {
     /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
     pub(super) fn queue_job_status(&mut self, id: JobId) {
         let repo = self.state.repo_of(id.run).and_then(|repo| self.state.repos.get(&repo));
-        if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some()) {
+        if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some())
+            && self.state.snapshot_origin(id.run).is_none()
+        {
             self.state.job_outbox.insert(id, self.fence);
             if self.effects.last() != Some(&Effect::WakeOutbox) {
                 self.effects.push(Effect::WakeOutbox);

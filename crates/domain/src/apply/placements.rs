@@ -154,6 +154,7 @@ impl ApplyContext<'_> {
             artifacts: Arc::default(),
             log_bytes: 0,
             annotations: Arc::default(),
+            details: None.into(),
         };
         self.state.attempts.insert(attempt, record);
         if self.state.replicates_blobs() {

@@ -1,11 +1,13 @@
 //! Applies the reports of runners. Reports are fenced and idempotent, and never change a finished state.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
-    Annotation, Artifact, AttemptId, Authority, Fence, JobChange, JobState, NodeId, Outcome, Refusal, Reply,
-    StepResult, Timestamp, limits, planted_bugs, shared_list,
+    Annotation, Artifact, AttemptDetails, AttemptId, Authority, Fence, JobChange, JobState, NodeId, Outcome,
+    Refusal, Reply, SinceFormat, StepResult, Timestamp, limits, planted_bugs, shared_list,
 };
 
 /// A runner's report about its attempt.
@@ -40,6 +42,7 @@ pub enum Progress {
         /// Names and values that later jobs can read.
         outputs: Vec<(String, String)>,
         annotations: Vec<Annotation>,
+        details: SinceFormat<3, Option<Arc<AttemptDetails>>>,
     },
     /// The container is paused, because its run is paused.
     Paused {
@@ -61,6 +64,7 @@ impl Progress {
             log_bytes: 0,
             outputs: Vec::new(),
             annotations: Vec::new(),
+            details: None.into(),
         }
     }
 }
@@ -124,7 +128,16 @@ impl ApplyContext<'_> {
             }
             Progress::Paused { at } => self.attempt_paused(report.attempt, Some(*at)),
             Progress::Resumed => self.attempt_paused(report.attempt, None),
-            Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations } => {
+            Progress::Finished {
+                outcome,
+                reason,
+                steps,
+                artifacts,
+                log_bytes,
+                outputs,
+                annotations,
+                details,
+            } => {
                 check_steps(steps)?;
                 check_outputs_and_annotations(outputs, annotations)?;
                 if *outcome == Outcome::Skipped {
@@ -139,6 +152,7 @@ impl ApplyContext<'_> {
                     attempt.artifacts = shared_list(artifacts);
                     attempt.log_bytes = *log_bytes;
                     attempt.annotations = shared_list(annotations);
+                    attempt.details = details.clone();
                 });
                 if *outcome == Outcome::Lost {
                     self.lose_attempt(id, reason);
@@ -151,6 +165,7 @@ impl ApplyContext<'_> {
                     }
                     self.move_job(id, JobState::Finished(*outcome));
                     self.settle(id.run);
+                    self.queue_snapshot_builder(report.attempt);
                 }
             }
         }

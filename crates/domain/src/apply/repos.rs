@@ -33,6 +33,7 @@ pub struct PutRepo {
     pub trust: SinceFormat<3, TrustSettings>,
     /// If true, a changed clone URL is treated as a rename, so the repository keeps its id and its data.
     pub renamed: SinceFormat<3, bool>,
+    pub reuses_setup: SinceFormat<3, bool>,
     /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
     /// is refused if the repository has changed since. None skips the check.
     pub expected_version: Option<Fence>,
@@ -68,6 +69,7 @@ impl PutRepo {
             checks,
             trust,
             renamed,
+            reuses_setup: false.into(),
             expected_version: over,
         }
     }
@@ -79,6 +81,7 @@ impl ApplyCommand for PutRepo {
     fn since(&self) -> Release {
         if *self.trust != TrustSettings::default()
             || *self.renamed
+            || *self.reuses_setup
             || *self.checks != CheckSettings::default()
         {
             Release::THIRD
@@ -109,6 +112,7 @@ impl ApplyCommand for PutRepo {
             public_badges: self.public_badges,
             checks: self.checks,
             trust: self.trust.clone(),
+            reuses_setup: self.reuses_setup,
             first_name: context
                 .state
                 .find_repo(&self.name)

@@ -59,6 +59,31 @@ impl ApplyCommand for RerunFromForge {
     }
 }
 
+/// Reruns a run or some of its jobs, without snapshots of their set-ups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunFresh {
+    pub rerun: Rerun,
+    /// None runs all jobs again.
+    pub scope: Option<RerunScope>,
+}
+
+impl ApplyCommand for RerunFresh {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        self.rerun.authority()
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Rerun { id, of, sender, key } = &self.rerun;
+        let reply = context.rerun_once(*id, *of, self.scope, sender, key)?;
+        if let Reply::Run { id, duplicate: false, .. } = reply {
+            context.state.fresh_runs.insert(id, ());
+        }
+        Ok(reply)
+    }
+}
+
 impl ClusterState {
     /// Returns the run's record. Fails if the run is unfinished, has no jobs, or belongs to a removed
     /// repository.
@@ -66,6 +91,10 @@ impl ClusterState {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
             let state = if run.jobs == 0 { "without jobs (push again)" } else { "not finished" };
+            return Err(wrong_state(format!("run {id}"), state, "running it again"));
+        }
+        if self.snapshot_origin(id).is_some() {
+            let state = "the build of a snapshot (rerun its job with --fresh)";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
         if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {

@@ -58,6 +58,8 @@ impl ApplyContext<'_> {
             }
         }
         self.state.first_runs.remove(&id);
+        self.state.snapshot_builders.remove(&id);
+        self.state.fresh_runs.remove(&id);
         self.state.outbox.remove(&id);
         self.state.approved.remove(&id);
         self.state.askers.remove(&id);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, JobId, NodeId, Outcome, Timestamp};
+use crate::{AttemptDetails, Fence, JobId, NodeId, Outcome, SinceFormat, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attempt {
@@ -26,6 +26,8 @@ pub struct Attempt {
     pub log_bytes: u64,
     /// Empty until the attempt has finished.
     pub annotations: Arc<[Annotation]>,
+    /// None until the node has reported the end.
+    pub details: SinceFormat<3, Option<Arc<AttemptDetails>>>,
 }
 
 /// A notice, warning or error that a job reports for a place in the sources.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, RepoId, SinceFormat, Timestamp, TrustLevel};
+use crate::{NodeId, RepoId, RunId, SinceFormat, Timestamp, TrustLevel};
 
 /// Identifies a cache: repository, scope, key and version.
 pub type CacheId = (RepoId, Arc<str>, Arc<str>, [u8; 32]);
@@ -33,6 +33,20 @@ pub struct CacheEntry {
 impl CacheEntry {
     /// The `version` value that marks an entry as a build cache segment.
     pub const SEGMENT: [u8; 32] = *b"troupe build cache segment no. 1";
+    /// The `version` values of the two entries of a set-up's snapshot: what it was built from, and its files.
+    pub const SNAPSHOT_MANIFEST: [u8; 32] = *b"troupe set-up manifest, format 1";
+    pub const SNAPSHOT_FILES: [u8; 32] = *b"troupe set-up contents, format 1";
+
+    /// Returns None unless the entry belongs to a snapshot.
+    #[must_use]
+    pub fn snapshot_key(&self) -> Option<SnapshotKey<'_>> {
+        if ![Self::SNAPSHOT_MANIFEST, Self::SNAPSHOT_FILES].contains(&self.version) {
+            return None;
+        }
+        let (workflow, rest) = self.key.strip_prefix(SNAPSHOT_PREFIX)?.split_once('/')?;
+        let (job, builder) = rest.rsplit_once('/')?;
+        Some(SnapshotKey { workflow, job, builder: builder.parse().ok()? })
+    }
 
     /// Returns whether a run at `level` may overwrite this cache. A more trusted run may, because it cannot
     /// restore the cache.
@@ -44,6 +58,37 @@ impl CacheEntry {
     #[must_use]
     pub fn id(&self, repo: RepoId) -> CacheId {
         (repo, self.scope.as_str().into(), self.key.as_str().into(), self.version)
+    }
+}
+
+const SNAPSHOT_PREFIX: &str = "set-up/";
+
+/// The parts of the key under which a snapshot is stored among the caches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotKey<'a> {
+    /// The name of the workflow's file, without its directory.
+    pub workflow: &'a str,
+    /// The job's key.
+    pub job: &'a str,
+    pub builder: RunId,
+}
+
+impl<'a> SnapshotKey<'a> {
+    #[must_use]
+    pub fn new(workflow_path: &'a str, job: &'a str, builder: RunId) -> Self {
+        Self { workflow: workflow_path.rsplit('/').next().unwrap_or_default(), job, builder }
+    }
+
+    /// Returns what all snapshots of one job have in common.
+    #[must_use]
+    pub fn job(self) -> (&'a str, &'a str) {
+        (self.workflow, self.job)
+    }
+}
+
+impl std::fmt::Display for SnapshotKey<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{SNAPSHOT_PREFIX}{}/{}/{}", self.workflow, self.job, self.builder)
     }
 }
 

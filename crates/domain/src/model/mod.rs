@@ -3,6 +3,7 @@
 
 mod action;
 mod attempt;
+mod attempt_details;
 mod audit;
 mod blob;
 mod cache;
@@ -31,6 +32,7 @@ mod workflow_summary;
 
 pub use action::*;
 pub use attempt::*;
+pub use attempt_details::*;
 pub use audit::*;
 pub use blob::*;
 pub use cache::*;

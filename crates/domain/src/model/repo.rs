@@ -33,6 +33,8 @@ pub struct Repo {
     pub trust: SinceFormat<3, TrustSettings>,
     /// The name under which the repository was registered, if it has been renamed since.
     pub first_name: SinceFormat<3, Option<RepoName>>,
+    /// If true, jobs start from snapshots of their set-up.
+    pub reuses_setup: SinceFormat<3, bool>,
 }
 
 impl Repo {

@@ -86,6 +86,8 @@ pub struct JobSpec {
     pub environment_url: String,
     /// Globs relative to the workspace. Matching files are kept as artifacts when the job ends.
     pub artifacts: Vec<String>,
+    /// How many leading steps are the set-up, if `x-troupe.setup` says so. 0 turns its reuse off.
+    pub setup_steps: SinceFormat<3, Option<u16>>,
 }
 
 /// A container as a workflow file describes it. All fields may contain expressions.

@@ -3,7 +3,7 @@
 //! 1. not the node on which the job last failed or was lost
 //! 2. the job's preferences, in their order
 //! 3. with `spread`, the fewest jobs of the same run
-//! 4. the load, as the pool's strategy says, with a bonus for the job's image, sources and caches
+//! 4. the load, as the pool's strategy says, with a bonus for the job's image, sources, caches and snapshot
 //! 5. the lowest id
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::nodes::{LOAD_STEPS, NodeIndex};
 use super::shapes::Shape;
 use crate::{ClusterState, Job, JobId, JobState, RepoId, RunId};
 
-/// The load bonus that a node gets for each of the job's image, sources and caches that it already has: a
+/// The load bonus that a node gets for each of the job's image, sources, caches and snapshot that it already has: a
 /// tenth of full load. A larger bonus would fill one node while idle nodes never get a copy.
 const LOCALITY_BONUS: usize = LOAD_STEPS / 10;
 
@@ -26,9 +26,9 @@ pub(super) struct NodeChooser<'a> {
     placed: Vec<(RunId, usize)>,
     /// For each run with `spread` seen so far, the number of its jobs at each node position.
     jobs_per_node: BTreeMap<RunId, BTreeMap<usize, usize>>,
-    /// Entry `n` holds the eligible nodes that have at least `n` of the job's image, sources and caches. The
+    /// Entry `n` holds the eligible nodes that have at least `n` of the job's image, sources, caches and snapshot. The
     /// sets are reused between jobs.
-    by_locality: [NodeSet; 4],
+    by_locality: [NodeSet; 5],
 }
 
 impl<'a> NodeChooser<'a> {
@@ -72,8 +72,12 @@ impl<'a> NodeChooser<'a> {
         if job.spread {
             keep_lowest_count(&mut among, self.jobs_of_run(id.run, nodes));
         }
-        let contents =
-            [job.image.0.clone().map(Content::Image), repo.map(Content::Sources), repo.map(Content::Caches)];
+        let contents = [
+            job.image.0.clone().map(Content::Image),
+            repo.map(Content::Sources),
+            repo.map(Content::Caches),
+            repo.map(|repo| Content::Snapshot(repo, job.key.clone())),
+        ];
         self.by_locality[0] = among;
         Some((self.choose_by_load(contents.iter().flatten(), nodes)?, job))
     }

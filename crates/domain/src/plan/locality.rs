@@ -1,4 +1,4 @@
-//! The planner's index of which nodes have which images, sources and caches.
+//! The planner's index of which nodes have which images, sources, caches and snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ pub(super) enum Content {
     Sources(RepoId),
     /// The repository's caches. A node counts as having a cache only if it saved that cache.
     Caches(RepoId),
+    /// A snapshot of the set-up of the job with this key. It counts for the node that built it.
+    Snapshot(RepoId, Arc<str>),
 }
 
 #[derive(Default)]
@@ -43,6 +45,9 @@ impl LocalityIndex {
             for (cache, sign) in [(is, Sign::Plus), (was, Sign::Minus)] {
                 let Some(cache) = cache else { continue };
                 self.count(sign, Content::Caches(*repo), cache.node);
+                if let Some(key) = cache.snapshot_key() {
+                    self.count(sign, Content::Snapshot(*repo, key.job.into()), cache.node);
+                }
             }
         });
     }

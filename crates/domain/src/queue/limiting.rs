@@ -159,6 +159,14 @@ impl ClusterState {
         Ok(())
     }
 
+    /// Returns whether one more job leaves half of each limit on open jobs free. Jobs that nobody asked for must not
+    /// get a push refused.
+    pub(crate) fn is_far_from_open_limits(&self, repo: Option<RepoId>) -> bool {
+        self.tenant(repo).scopes.iter().all(|(scope, limits)| {
+            limits.open_jobs.is_none_or(|limit| self.tally.count(scope).open < limit / 2)
+        })
+    }
+
     /// Returns whether `jobs` more preemptions stay within the hourly limit.
     pub(crate) fn may_preempt(&self, jobs: usize, now: Timestamp) -> bool {
         self.rate_allows(Meter::Preemptions, self.policy().preemptions_per_hour, jobs as u32, now)

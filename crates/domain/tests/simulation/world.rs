@@ -349,6 +349,7 @@ impl World {
                 log_bytes: one.b,
                 outputs: vec![],
                 annotations: vec![],
+                details: None.into(),
             }
         };
         self.network.push(AttemptReport { attempt, fence, node, what });

@@ -64,6 +64,7 @@ impl Node {
             timeout: PATIENCE,
             writing: None,
             over: None,
+            spare: None,
         };
         change(&mut wanted);
         checkout(wanted).await.map_err(|error| error.to_string())

@@ -308,6 +308,7 @@ mod tests {
             log_bytes: u64::MAX,
             outputs: vec![("n".to_owned(), "v".repeat(limits::MAX_OUTPUT_BYTES - 1))],
             annotations: Vec::new(),
+            details: None.into(),
         };
         let job = JobId { run: RunId(u128::MAX), index: u16::MAX };
         let attempt = AttemptId { job, number: u16::MAX };

@@ -3,6 +3,7 @@
 mod jobs;
 mod results;
 mod source;
+mod times;
 
 use api::Problem;
 use api::dto::RunView;
@@ -60,6 +61,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         div #annotations { (page.annotations()) }
         div #summaries { (summaries) }
         div #artifacts { (artifacts?) }
+        div #times { (page.times()) }
         (page.actions_used())
     };
     let title =
@@ -129,6 +131,7 @@ impl RunPage<'_> {
             dl.card.facts {
                 (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
                 (fact("Trigger", fragments::cause(queries, run)))
+                @if let Some(job) = &self.view.snapshot_of { (fact("Builds a snapshot for", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
                 @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(queries, of))) }
                 @if !run.event.git_ref.is_empty() { (fact("Branch or tag", html! { span.tag { (short_ref(&run.event.git_ref)) } })) }
                 @if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
@@ -196,7 +199,7 @@ impl RunPage<'_> {
                     div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
-                        @if self.run.outcome.is_some() { (self.job_button(id, "rerun", "Rerun job")) }
+                        @if self.run.outcome.is_some() && self.view.snapshot_of.is_none() { (self.job_button(id, "rerun", "Rerun job")) }
                     }
                 }
                 (excerpt)

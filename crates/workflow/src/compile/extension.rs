@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::{duration, size};
-use domain::{Requirements, Resources, Retry, check_identifier, limits};
+use domain::{Requirements, Resources, Retry, StepSpec, check_identifier, limits};
 use globset::GlobBuilder;
 
 use super::fields::{Fields, boolean, number, text, texts};
@@ -24,8 +24,18 @@ const CPU_MILLIS: std::ops::RangeInclusive<u32> = 100..=256_000;
 const MEMORY_MIB: std::ops::RangeInclusive<u32> = 16..=4 * 1024 * 1024;
 /// Allowed range of `resources.disk`: up to 1 PiB.
 const DISK_MIB: std::ops::RangeInclusive<u32> = 1..=1 << 30;
-const KEYS: [&str; 9] =
-    ["artifacts", "priority", "resources", "retry", "spread", "require", "prefer", "tolerate", "preemptible"];
+const KEYS: [&str; 10] = [
+    "artifacts",
+    "priority",
+    "resources",
+    "retry",
+    "spread",
+    "require",
+    "prefer",
+    "tolerate",
+    "preemptible",
+    "setup",
+];
 
 /// A job's parsed `x-troupe` settings. Jobs without that key get the `Default` value.
 #[derive(Debug)]
@@ -41,6 +51,8 @@ pub(crate) struct Extension {
     /// expressions are in `placement`.
     pub requirements: Requirements,
     pub placement: Placement,
+    /// `false`, or the id or name of the last step of the set-up.
+    pub setup: Option<(Position, String)>,
 }
 
 impl Default for Extension {
@@ -54,6 +66,7 @@ impl Default for Extension {
             spread: false,
             requirements: Requirements::default(),
             placement: Placement::default(),
+            setup: None,
         }
     }
 }
@@ -81,9 +94,28 @@ pub(crate) fn parse_extension(node: &Node, diags: &mut Diagnostics) -> Extension
     if let Some(node) = fields.take("preemptible") {
         read.requirements.preemptible = boolean(node, "x-troupe.preemptible", diags).unwrap_or_default();
     }
+    read.setup = fields.take("setup").and_then(|node| Some((node.at, text(node, "x-troupe.setup", diags)?)));
     read.placement = Placement::read(&mut fields, diags);
     fields.refuse_remaining(&KEYS, diags);
     read
+}
+
+/// Resolves `x-troupe.setup` to a number of steps. `true` leaves the end of the set-up to be detected.
+pub(crate) fn count_setup_steps(
+    (at, last): &(Position, String),
+    steps: &[StepSpec],
+    diags: &mut Diagnostics,
+) -> Option<u16> {
+    if let Ok(is_on) = last.to_ascii_lowercase().parse::<bool>() {
+        return (!is_on).then_some(0);
+    }
+    let with_id = steps.iter().position(|step| !step.id.is_empty() && step.id.eq_ignore_ascii_case(last));
+    let found = with_id.or_else(|| steps.iter().position(|step| step.name == *last));
+    if found.is_none() {
+        let why = "expected false, or the id or name of the last step of the set-up";
+        diags.unsupported(*at, format!("x-troupe.setup is {:?}, {why}", excerpt(last)));
+    }
+    found.map(|index| index as u16 + 1)
 }
 
 /// Validates the artifact patterns of a workflow job or an ad hoc job. The error names the invalid pattern

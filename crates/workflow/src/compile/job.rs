@@ -101,7 +101,7 @@ pub(crate) fn compile_job(
     let defaults = Defaults::default().with(&workflow.defaults, diags).with(&work.defaults, diags);
     let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, diags)).unwrap_or_default();
     let minutes = work.timeout_minutes.as_ref().and_then(|minutes| minutes.value.literal().copied());
-    JobSpec {
+    let mut spec = JobSpec {
         expressions: true,
         id: job.id.value.clone(),
         container: work
@@ -118,7 +118,11 @@ pub(crate) fn compile_job(
             work.environment.as_ref().and_then(|environment| environment.url.as_ref()),
         ),
         artifacts: extension.artifacts,
-    }
+        setup_steps: None.into(),
+    };
+    *spec.setup_steps =
+        extension.setup.and_then(|last| super::extension::count_setup_steps(&last, &spec.steps, diags));
+    spec
 }
 
 /// Converts minutes to seconds, clamped to the range from one second to one week.

@@ -67,6 +67,7 @@ pub struct StepSequencer {
     inner_failure: Option<String>,
     pub(super) notes: Vec<StepNotice>,
     end: Option<JobResult>,
+    skips_post_hooks: bool,
 }
 
 impl StepSequencer {
@@ -93,6 +94,7 @@ impl StepSequencer {
             inner_failure: None,
             notes: Vec::new(),
             end: None,
+            skips_post_hooks: false,
             input: given,
         };
         // For a job without expressions, its `env` is already part of the container's environment.
@@ -108,6 +110,12 @@ impl StepSequencer {
         }
         sequencer.pre_hooks = programs::collect_pre_hooks(&sequencer.input.spec.steps);
         sequencer
+    }
+
+    /// Makes the job end after its last step. A snapshot leaves the post-job hooks to the jobs that use it.
+    #[must_use]
+    pub fn without_post_hooks(self) -> Self {
+        Self { skips_post_hooks: true, ..self }
     }
 
     /// Returns and clears the notices collected since the last call.
@@ -324,6 +332,7 @@ impl StepSequencer {
                 }
                 match (self.levels.len() > 1).then(|| self.levels.pop()).flatten() {
                     Some(level) => self.leave_composite(level, files),
+                    None if self.skips_post_hooks => self.end = Some(self.conclude(files)),
                     None => match self.next_post_hook(files) {
                         Some((step, Ok((used, what)))) => {
                             let limit_ms = used.as_ref().map_or(0, |used| used.limit_ms);

@@ -39,6 +39,10 @@ pub struct Args {
     /// Memory for each job, in MiB.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..))]
     memory_mib: u32,
+    /// Wait this many milliseconds before each job of both kinds, so that nodes can start warm containers. The jobs
+    /// per second then say nothing.
+    #[arg(long, default_value_t = 0)]
+    pause_ms: u32,
     /// Program to compare with.
     #[arg(long, default_value = "docker")]
     docker: String,
@@ -152,7 +156,7 @@ async fn measure(
     let jobs = args.jobs.map_or_else(|| (3 * at_once).max(10), |jobs| jobs as usize);
     let sizes = split_into_rounds(jobs, args.rounds as usize);
     let (mut docker_runs, mut troupe_jobs) = (Measurements::default(), Measurements::default());
-    let mut turn = 0;
+    let (mut turn, pause) = (0, Duration::from_millis(args.pause_ms.into()));
     for (round, size) in sizes.iter().enumerate() {
         for second in [false, true] {
             if stop.is_cancelled() {
@@ -162,11 +166,13 @@ async fn measure(
                 let one = || {
                     turn += 1;
                     let client = client.pinned_to(turn);
-                    async move { phases::run(&client, work).await }
+                    after(pause, async move { phases::run(&client, work).await })
                 };
                 troupe_jobs.round(*size, at_once, one).await;
             } else {
-                docker_runs.round(*size, at_once, || docker::run(&args.docker, &args.image)).await;
+                docker_runs
+                    .round(*size, at_once, || after(pause, docker::run(&args.docker, &args.image)))
+                    .await;
             }
         }
     }
@@ -193,6 +199,13 @@ async fn measure(
         answered: answered.summary(),
         phases,
     })
+}
+
+async fn after<T>(pause: Duration, work: impl Future<Output = T>) -> T {
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
+    work.await
 }
 
 /// Fetches the jobs' phase timings and summarises each phase. Called after the timed rounds, so that these

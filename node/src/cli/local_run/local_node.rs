@@ -234,6 +234,8 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     config.storage = config::Storage::default();
     config.github_app = config::GithubApp::default();
     config.raft.log_segment_mib = LOG_SEGMENT_MIB;
+    // This node ends with its run, so there is nothing to prepare for.
+    (config.runner.spares_mib, config.runner.warm_containers) = (0, 0);
     // Reduce the number of slots if memory is short, so that builds are not killed for lack of memory.
     let with_enough_memory = crate::wiring::capacity(&config.node).resources.memory_mib / MIN_JOB_MEMORY_MIB;
     config.node.slots = config.node.slots.min(u16::try_from(with_enough_memory).unwrap_or(u16::MAX).max(1));

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::cli::nodes::NodeNames;
 use crate::cli::run_view::{exit_code, short_commit, suggest_next};
 use crate::cli::{Client, Failure, jobs, output, table, times};
-use api::dto::{ActionView, AnnotationView, AttemptView, RunView};
+use api::dto::{ActionView, AnnotationView, AttemptView, JobView, RunView, TimePart, format_millis};
 use api::operations::jobs::ListAttempts;
 use api::operations::runs::GetRun;
 
@@ -37,6 +37,7 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
             run.annotations.iter().map(|one| annotation_row(&run, one)),
         )?;
     }
+    print_times(&run, steps)?;
     if !all.is_empty() {
         output::print("")?;
         let columns = ["attempt", "step", "outcome", "exit", "signal", "node", "took", "reason"];
@@ -58,6 +59,39 @@ pub fn annotation_row(run: &RunView, one: &AnnotationView) -> Vec<String> {
     let title = if one.title.is_empty() { String::new() } else { format!("{}: ", one.title) };
     let key = job.map_or_else(|| one.job.clone(), |job| job.key.clone());
     vec![one.level.clone(), key, place, format!("{title}{}", one.message)]
+}
+
+/// Prints where the time of each job went. Without `all_parts`, sums up the short ones.
+fn print_times(run: &RunView, all_parts: bool) -> Result<(), Failure> {
+    let rows = Vec::from_iter(run.jobs.iter().flat_map(|job| time_rows(job, all_parts)));
+    if !rows.is_empty() {
+        output::print("")?;
+        table::print(&["job", "part", "took", "usually"], rows.into_iter())?;
+    }
+    for (job, setup) in run.jobs.iter().filter_map(|job| Some((job, job.setup.as_ref()?))) {
+        let builder = setup.builder.as_ref().map(|run| format!(" Snapshot: run {run}")).unwrap_or_default();
+        output::print(&table::sanitize(&format!("{}: {}{builder}", job.key, setup.describe())))?;
+    }
+    Ok(())
+}
+
+fn time_rows(job: &JobView, all_parts: bool) -> Vec<Vec<String>> {
+    let total: u64 = job.time.iter().map(|part| part.millis).sum();
+    let is_shown = |part: &&TimePart| {
+        all_parts || part.millis.max(part.usual_millis.unwrap_or(0)) * SHOWN_SHARE >= total
+    };
+    let (shown, rest): (Vec<_>, Vec<_>) = job.time.iter().partition(is_shown);
+    let row = |name: String, parts: &[&TimePart]| {
+        let usual = parts.iter().filter_map(|part| part.usual_millis).reduce(|sum, one| sum + one);
+        let took = format_millis(parts.iter().map(|part| part.millis).sum());
+        vec![job.key.clone(), name, took, table::or_dash(usual.map(format_millis).as_deref())]
+    };
+    let name = |part: &TimePart| {
+        let number = part.step.map(|step| format!("{step} ")).unwrap_or_default();
+        format!("{number}{}", table::sanitize(&part.name)).chars().take(MAX_STEP_NAME + 2).collect()
+    };
+    let rest = (!rest.is_empty()).then(|| row("The rest".to_owned(), &rest));
+    shown.iter().map(|part| row(name(part), &[part])).chain(rest).collect()
 }
 
 /// Prints everything about a run except its jobs.
@@ -86,6 +120,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("commit", joined(&[("", &commit), (" ", &run.title)])),
         ("delivery", run.delivery.clone().unwrap_or_default()),
         ("rerun of", format_rerun(run)),
+        ("set-up of", run.snapshot_of.clone().unwrap_or_default()),
         ("outcome", format_outcome(run)),
         ("paused", format_pause(run)),
         ("approval", format_approval(run)),
@@ -131,6 +166,8 @@ fn format_pause(run: &RunView) -> String {
 
 /// Longest step name to show, in characters.
 const MAX_STEP_NAME: usize = 48;
+/// A part gets its own row if it is at least one in this many of its job's time.
+const SHOWN_SHARE: u64 = 10;
 
 /// Returns a row for the attempt, and one for each of its steps.
 fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {

@@ -1,6 +1,8 @@
 //! System calls that std does not offer. The only place with unsafe code.
 #![allow(unsafe_code)] // A crate for a few calls would end the rule that init is compiled by plain rustc.
 
+pub mod ptrace;
+
 use std::io;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicI32, Ordering};

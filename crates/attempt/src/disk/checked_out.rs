@@ -1,0 +1,42 @@
+//! What the checkout of a set-up has written. Its snapshot holds everything else in the workspace.
+
+use std::path::Path;
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use storage::snapshots::FileIndex;
+use storage::traced::blocking;
+
+use super::directories::AttemptDirectory;
+
+const FILE: &str = "checked-out";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CheckedOut {
+    /// Relative to the workspace.
+    pub(crate) path: String,
+    pub(crate) index: FileIndex,
+}
+
+impl CheckedOut {
+    /// Call before the next step starts.
+    pub(crate) async fn write(directories: &AttemptDirectory, path: String) -> io::Result<()> {
+        let (workspace, file) = (directories.workspace.clone(), directories.staging.join(FILE));
+        blocking(move || {
+            let index = FileIndex::read(&workspace, Path::new(&path))?;
+            fs::write(file, codec::encode(&Self { path, index })?)
+        })
+        .await
+    }
+
+    /// Returns None if the set-up has no checkout.
+    pub(crate) async fn read(directories: &AttemptDirectory) -> io::Result<Option<Self>> {
+        let file = directories.staging.join(FILE);
+        blocking(move || match fs::read(file) {
+            Ok(bytes) => Ok(Some(codec::decode(&bytes, bytes.len())?)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        })
+        .await
+    }
+}

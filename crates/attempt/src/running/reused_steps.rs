@@ -1,0 +1,66 @@
+//! The node's part in the steps of a set-up that a snapshot replaces.
+
+use domain::Reuse;
+use storage::traced::blocking;
+use workflow::steps::StepOrder;
+
+use crate::builtin::context::StepContext;
+use crate::builtin::credentials::write_private_file;
+use crate::setup::files;
+use crate::steps::driver::StepDriver;
+
+/// What the node does for one order of a reused set-up.
+pub(super) struct ReusedOrder {
+    /// False for the checkout, which runs as usual.
+    pub(super) is_replaced: bool,
+    /// The line for the log. None if an earlier order of the same step has written it.
+    notice: Option<String>,
+    matchers: Vec<String>,
+    is_other_step: bool,
+    is_last: bool,
+}
+
+impl ReusedOrder {
+    pub(super) fn new(driver: &StepDriver, actual: &StepOrder) -> Option<Self> {
+        let decision = driver.setup.as_ref()?;
+        let Reuse::Hit { builder, run_number } = decision.report.reuse else { return None };
+        let orders = &decision.recording.as_ref()?.orders;
+        let (order, earlier) = driver.recorded_until(actual)?.split_last()?;
+        let is_first = !order.is_checkout && earlier.last().is_none_or(|before| before.step != order.step);
+        Some(Self {
+            is_replaced: !order.is_checkout,
+            notice: is_first
+                .then(|| format!("Reused from the snapshot of run #{run_number}, which {builder} built")),
+            matchers: order.matchers.clone(),
+            is_other_step: order.step != actual.step,
+            is_last: earlier.len() + 1 == orders.len(),
+        })
+    }
+
+    /// The snapshot's trees come with the last order, because a checkout empties its directory.
+    pub(super) async fn complete(self, ctx: &StepContext) -> Result<(), String> {
+        if self.is_other_step {
+            return Err("the steps differ from those of the snapshot; rerun the job with --fresh".to_owned());
+        }
+        if let Some(notice) = &self.notice {
+            ctx.output.write_line(notice).await;
+        }
+        let [_, temp] = ctx.directories.shared_mounts();
+        for (index, json) in self.matchers.into_iter().enumerate() {
+            let (name, directory) = (format!("matcher-{}-{index}.json", ctx.order), temp.from.clone());
+            let command = format!("::add-matcher::{}/{name}", temp.to);
+            let written =
+                blocking(move || write_private_file(&safe_fs::open_root(&directory)?, &name, &json, None));
+            written.await.map_err(|error| format!("cannot write a problem matcher: {error}"))?;
+            ctx.output.write_line(&command).await;
+        }
+        if self.is_last {
+            let (directories, write_guard) = (ctx.directories.clone(), ctx.write_guard.clone());
+            let moved = blocking(move || files::move_trees(&directories).map(|()| drop(write_guard)));
+            moved
+                .await
+                .map_err(|error| format!("cannot move the snapshot's files into the workspace: {error}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! Stores the snapshot of a set-up that has just run in an attempt of its own.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use containers::ContainerId;
+use containers::prepared::ContainerChanges;
+use domain::{Blob, CacheEntry, Outcome};
+use expansion::contexts;
+use futures::TryStreamExt;
+use init::trace::{self, Access};
+use storage::caches::CacheAccess;
+use storage::snapshots::{self, FileIndex, Rules, Tree, TreeWriter};
+use storage::traced::blocking;
+use tokio::time::Instant;
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use super::attempt::{RunningAttempt, StartError};
+use super::snapshot_lookup::{container_facts, image_id, list_commit, snapshot_key};
+use super::timing;
+use crate::builtin::cache;
+use crate::disk::checked_out::CheckedOut;
+use crate::prepared::spares::Recipe;
+use crate::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
+use crate::setup::recording::{Recorder, Recording};
+use crate::setup::tracked::TrackedInputs;
+
+const MAX_TRACE_BYTES: u64 = 256 << 20;
+
+/// Returns the attempt's outcome. The container must have ended, and its steps must have succeeded.
+pub(super) async fn store(running: &mut RunningAttempt, id: &ContainerId) -> (Outcome, String) {
+    let stored = async { build(running, id).await.map_err(|why| StartError::Ended(Outcome::Failed, why)) };
+    let deadline = Instant::now() + running.time_limit();
+    let (outcome, reason, line) = match running.with_deadline(deadline, "storing the snapshot", stored).await
+    {
+        Ok(bytes) => (Outcome::Succeeded, String::new(), format!("stored the snapshot ({bytes} bytes)")),
+        Err(StartError::Ended(outcome, why)) => {
+            let why = running.log.masked(&why);
+            (outcome, why.clone(), format!("no snapshot: {}", why.escape_debug()))
+        }
+        Err(StartError::ContainerGone) => (Outcome::Lost, "its container is gone".to_owned(), String::new()),
+    };
+    running.log.write_message(running.inputs.spec.steps.len() as u16 - 1, &line).await;
+    (outcome, reason)
+}
+
+/// Returns the size of the stored files.
+async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String> {
+    let RunningAttempt { node, inputs, task, .. } = running;
+    let (state, job) = (node.replica.state(), task.attempt.job);
+    let access = contexts::cache_access(&state, job).ok_or("its repository is gone")?;
+    let driver = running.log.driver().ok_or("its log is damaged")?;
+    let recording = complete_recording(running, &access, driver.recorder.clone().unwrap_or_default())?;
+    let checked_out = CheckedOut::read(&running.directories).await.map_err(|error| error.to_string())?;
+    let (checkout, index) = checked_out.map(|CheckedOut { path, index }| (path, index)).unzip();
+    let tracked = read_trace(running, checkout, &recording).await?;
+    let engine = node.executor.preparing().ok_or("this node runs jobs as plain processes")?;
+    let changes = engine.changes(id).await.map_err(|error| error.to_string())?;
+    if let Some(volume) = changes.volumes.first() {
+        return Err(format!("its image has a volume at {volume}, which a snapshot cannot hold"));
+    }
+    // The image's name may have moved to another image while the steps ran.
+    let base_image = changes.image_id.clone();
+    if base_image != image_id(running).await? {
+        return Err("its image was replaced meanwhile".to_owned());
+    }
+    let (files, layer_offset) =
+        pack(running, index.unwrap_or_default(), changes).await.map_err(|e| e.to_string())?;
+    let manifest = Manifest {
+        run_number: state.runs.get(&job.run).map_or(0, |run| run.number),
+        millis: timing::setup_millis(&inputs.spec, &driver.progress.steps, inputs.spec.steps.len()),
+        container: container_facts(node, inputs, &base_image),
+        recording,
+        tracked,
+        files,
+        layer_offset,
+    };
+    let manifest = store_manifest(running, &manifest).await?;
+    let key = snapshot_key(&state, job).ok_or("its run is gone")?.to_string();
+    // The files come first, so that no job finds a manifest without them.
+    for (version, blob) in [(CacheEntry::SNAPSHOT_FILES, files), (CacheEntry::SNAPSHOT_MANIFEST, manifest)] {
+        let entry = access.entry(key.clone(), version, blob, node.options.node);
+        node.storage.add_cache(access.repo(), entry, node.caches_quota()).await.map_err(|e| e.to_string())?;
+    }
+    node.spares.expect(Recipe::Snapshot { repo: access.repo(), blob: files, layer_offset, base_image });
+    Ok(files.size)
+}
+
+/// Adds the caches that were restored.
+fn complete_recording(
+    running: &RunningAttempt,
+    access: &CacheAccess,
+    recorder: Recorder,
+) -> Result<Recording, String> {
+    let Recorder { mut recording, cache_inputs, obstacle, .. } = recorder;
+    obstacle.map_or(Ok(()), Err)?;
+    let state = running.node.replica.state();
+    for (index, with) in cache_inputs {
+        let (order, found) = (
+            &mut recording.orders[index],
+            cache::best_match(&state, access, &running.inputs.workspace, &with),
+        );
+        if found.map(|entry| entry.key.as_str()) != order.output("cache-matched-key") {
+            return Err(format!("the cache of step {} has changed meanwhile", order.step + 1));
+        }
+        order.cache = found.map(|entry| entry.digest);
+    }
+    Ok(recording)
+}
+
+/// Returns the tracked files that the set-up has used. `checkout` is the path of its checkout.
+async fn read_trace(
+    running: &RunningAttempt,
+    checkout: Option<String>,
+    recording: &Recording,
+) -> Result<Option<TrackedInputs>, String> {
+    let (directories, workspace) = (running.directories.clone(), running.inputs.workspace.clone());
+    let listing = match checkout {
+        Some(_) => list_commit(&running.node, &running.inputs).await?.1,
+        None => git::Listing::new(),
+    };
+    let translate =
+        |patterns: &[String]| Vec::from_iter(patterns.iter().map(|one| workspace.translate_paths(one)));
+    let hashed = Vec::from_iter(recording.hashes.iter().map(|hash| translate(&hash.patterns)));
+    let read = move || {
+        let (file, mut bytes) = (directories.open_trace()?, Vec::new());
+        if file.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_TRACE_BYTES {
+            return Err(io::Error::other("it uses too many paths"));
+        }
+        let mut tracked = checkout.map(|path| TrackedInputs::new(workspace.path, path, &listing));
+        for (access, path) in trace::decode(&bytes) {
+            let added = match (access, &mut tracked) {
+                (Access::Event, _) => Err("it reads the event".to_owned()),
+                (Access::LeftRunning, _) => Err("it leaves a process running".to_owned()),
+                (Access::Untraceable, _) => Err("one of its programs cannot be traced".to_owned()),
+                (_, Some(tracked)) => tracked.add_access(access, path, &listing),
+                (_, None) => Ok(()),
+            };
+            added.map_err(io::Error::other)?;
+        }
+        if let Some(tracked) = &mut tracked {
+            hashed.iter().for_each(|patterns| tracked.add_hash(patterns, &listing));
+        }
+        Ok(tracked)
+    };
+    blocking(read).await.map_err(|error| error.to_string())
+}
+
+/// Returns the blob, and where its layer begins.
+async fn pack(
+    running: &RunningAttempt,
+    mut index: FileIndex,
+    changes: ContainerChanges,
+) -> io::Result<(Blob, u64)> {
+    let (node, directories) = (Arc::clone(&running.node), running.directories.clone());
+    let token = running.inputs.runtime_token().to_owned();
+    let ContainerChanges { changed, removed, export, .. } = changes;
+    let export = SyncIoBridge::new(StreamReader::new(export.map_err(io::Error::other)));
+    blocking(move || {
+        let rules = Rules { limits: node.options.cache, token: &token };
+        let mut trees = TreeWriter::new(CountingWriter(node.blobs.begin()?, 0), rules)?;
+        for (tree, directory) in directories.trees() {
+            let tracked =
+                if tree == Tree::Workspace { std::mem::take(&mut index) } else { FileIndex::default() };
+            trees.add(tree, directory, tracked)?;
+        }
+        let CountingWriter(blob, layer_offset) = trees.finish()?;
+        Ok((snapshots::pack_layer(blob, export, &changed, &removed, rules)?.finish()?, layer_offset))
+    })
+    .await
+}
+
+struct CountingWriter<W>(W, u64);
+
+impl<W: Write> Write for CountingWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).inspect(|count| self.1 += *count as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+async fn store_manifest(running: &RunningAttempt, manifest: &Manifest) -> Result<Blob, String> {
+    let bytes = codec::encode(manifest).map_err(|error| error.to_string())?;
+    if bytes.len() > MAX_MANIFEST_BYTES {
+        return Err("it uses too many tracked files, or its steps write too much output".to_owned());
+    }
+    let token = running.inputs.runtime_token();
+    if !token.is_empty() && String::from_utf8_lossy(&bytes).contains(token) {
+        return Err("it passes the job's token on to later steps".to_owned());
+    }
+    let blobs = running.node.blobs.clone();
+    blocking(move || blobs.put(&bytes[..])).await.map_err(|error| error.to_string())
+}

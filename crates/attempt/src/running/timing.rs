@@ -1,0 +1,84 @@
+//! Accounts for an attempt's time.
+
+use domain::{
+    Action, AttemptDetails, BuiltinAction, JobSpec, Phase, Reuse, SetupReport, StepResult, Timestamp,
+};
+use expansion::clock;
+
+use crate::inputs::job::JobInputs;
+use crate::steps::driver::StepDriver;
+
+pub(super) struct Stopwatch {
+    last: Timestamp,
+    phases: Vec<(Phase, u32)>,
+}
+
+impl Stopwatch {
+    pub(super) fn start() -> Self {
+        Self { last: clock::now(), phases: Vec::new() }
+    }
+
+    /// Adds the time since the last lap to a phase.
+    pub(super) fn lap(&mut self, phase: Phase) {
+        self.lap_at(phase, clock::now());
+    }
+
+    /// Leaves the time since the last lap out.
+    pub(super) fn skip(&mut self) {
+        self.last = clock::now();
+    }
+
+    fn lap_at(&mut self, phase: Phase, at: Timestamp) {
+        // The times of steps come from the container, so they may be anything.
+        let at = at.min(clock::now());
+        let millis = u32::try_from(at.millis_since(self.last)).unwrap_or(u32::MAX);
+        self.last = self.last.max(at);
+        match self.phases.iter_mut().find(|(known, _)| *known == phase) {
+            Some((_, sum)) => *sum = sum.saturating_add(millis),
+            None => self.phases.extend((millis > 0 || phase == Phase::Steps).then_some((phase, millis))),
+        }
+    }
+
+    pub(super) fn finish(&mut self, inputs: &JobInputs, driver: &StepDriver) -> AttemptDetails {
+        let steps = &driver.progress.steps;
+        if let Some((first_frame, last_frame)) = driver.frame_times() {
+            let ran = || steps.iter().filter(|step| step.started_at.0 > 0);
+            self.lap_at(Phase::Container, first_frame);
+            self.lap_at(Phase::PreSteps, ran().map(|step| step.started_at).min().unwrap_or(last_frame));
+            let end =
+                |step: &StepResult| if step.outcome.is_some() { step.finished_at } else { clock::now() };
+            self.lap_at(Phase::Steps, ran().map(end).max().unwrap_or(last_frame));
+            self.lap_at(Phase::PostSteps, last_frame);
+        }
+        self.lap(Phase::Results);
+        AttemptDetails { phases: std::mem::take(&mut self.phases), setup: setup_report(inputs, driver) }
+    }
+}
+
+fn setup_report(inputs: &JobInputs, driver: &StepDriver) -> Option<SetupReport> {
+    let mut report = match &driver.setup {
+        Some(decision) => decision.report.clone(),
+        None if inputs.is_builder || inputs.repo.as_ref().is_none_or(|(_, repo)| *repo.reuses_setup) => {
+            return None;
+        }
+        None => SetupReport {
+            steps: workflow::setup::count_steps(&inputs.spec).ok()? as u16,
+            millis: 0,
+            reuse: Reuse::Off,
+        },
+    };
+    if !matches!(report.reuse, Reuse::Hit { .. }) {
+        report.millis = setup_millis(&inputs.spec, &driver.progress.steps, report.steps.into());
+    }
+    Some(report)
+}
+
+/// Returns how long the first `count` steps took, without the checkout.
+pub(super) fn setup_millis(spec: &JobSpec, results: &[StepResult], count: usize) -> u32 {
+    let is_checkout =
+        |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
+    let steps = spec.steps.iter().zip(results).take(count);
+    let ran = steps.filter(|(step, result)| !is_checkout(&step.action) && result.started_at.0 > 0);
+    let millis = ran.map(|(_, result)| result.finished_at.millis_since(result.started_at));
+    u32::try_from(millis.fold(0, u64::saturating_add)).unwrap_or(u32::MAX)
+}

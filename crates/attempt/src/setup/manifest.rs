@@ -1,0 +1,90 @@
+//! The manifest of a snapshot, and the test of whether a job would run the same steps. Pure.
+
+use std::collections::BTreeMap;
+
+use domain::{Blob, Digest, Outcome};
+use serde::{Deserialize, Serialize};
+use workflow::expression::{Environment, Status, Value};
+use workflow::steps::{NextAction, SequencerInput, StepSequencer};
+
+use super::facts::Facts;
+use super::recording::{Recording, cache_inputs};
+use super::tracked::TrackedInputs;
+
+pub(crate) const MAX_MANIFEST_BYTES: usize = 16 << 20;
+
+/// Stored in a blob. A change to it needs a new [`domain::CacheEntry::SNAPSHOT_MANIFEST`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The number of the run whose set-up was repeated.
+    pub(crate) run_number: u64,
+    /// How long the steps took that the snapshot replaces.
+    pub(crate) millis: u32,
+    pub(crate) container: Facts,
+    pub(crate) recording: Recording,
+    /// None if the set-up has no checkout.
+    pub(crate) tracked: Option<TrackedInputs>,
+    pub(crate) files: Blob,
+    pub(crate) layer_offset: u64,
+}
+
+/// What a job would do if it ran its set-up.
+pub(crate) struct DryRun<'a> {
+    /// As the attempt that builds a snapshot would get it.
+    pub(crate) input: &'a SequencerInput,
+    /// The outputs of a checkout.
+    pub(crate) checkout: &'a [(String, String)],
+    /// Returns the cache that a step with these inputs would restore.
+    pub(crate) find_cache: &'a dyn Fn(&BTreeMap<String, String>) -> Option<Digest>,
+}
+
+impl DryRun<'_> {
+    /// Goes through the set-up with the recorded answers, and fails with the first difference. The files that
+    /// `hashFiles` reads must have been compared before.
+    pub(crate) fn check_same(&self, recording: &Recording) -> Result<(), String> {
+        let mut sequencer = StepSequencer::new(self.input.clone()).without_post_hooks();
+        for recorded in &recording.orders {
+            let other_steps = || format!("the steps have changed at step {}", recorded.step + 1);
+            let NextAction::Order(order) = next(&mut sequencer, recording) else { return Err(other_steps()) };
+            if order.step != recorded.step {
+                return Err(other_steps());
+            }
+            let in_step = |why: String| format!("step {}: {why}", order.step + 1);
+            recorded.facts.check_same(&Facts::of_order(&order)).map_err(in_step)?;
+            if cache_inputs(&order).is_some_and(|with| (self.find_cache)(with) != recorded.cache) {
+                return Err(in_step("it would restore another cache".to_owned()));
+            }
+            let mut result = recorded.result();
+            if recorded.is_checkout {
+                result.answer.outputs = self.checkout.to_vec();
+            }
+            sequencer.order_started(order.number);
+            sequencer.complete_order(order.number, result);
+        }
+        match next(&mut sequencer, recording) {
+            NextAction::Done(end) if end.outcome == Outcome::Succeeded => Ok(()),
+            _ => Err("the set-up has further steps".to_owned()),
+        }
+    }
+}
+
+fn next(sequencer: &mut StepSequencer, recording: &Recording) -> NextAction {
+    sequencer.next(&RecordedHashes(recording, sequencer.order_count()))
+}
+
+/// Answers `hashFiles` as it was answered after this many orders.
+struct RecordedHashes<'a>(&'a Recording, u32);
+
+impl Environment for RecordedHashes<'_> {
+    fn status(&self, _: Status, _: &[Value]) -> Result<bool, String> {
+        Err("status functions can only be used in `if`".to_owned())
+    }
+
+    fn hash_files(&self, patterns: &[String]) -> Result<String, String> {
+        let found = self.0.hashes_after(self.1).find(|(known, _)| known == patterns);
+        found.map_or_else(
+            || Err("the snapshot has no result for these patterns".to_owned()),
+            |(_, value)| value,
+        )
+    }
+}

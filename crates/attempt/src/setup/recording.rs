@@ -1,0 +1,151 @@
+//! What the steps of a set-up were told and what they answered. A job that reuses the set-up gets the same answers
+//! without running them. Pure.
+
+use std::collections::BTreeMap;
+
+use domain::{BuiltinAction, Digest, Outcome};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use workflow::steps::commands::Command;
+use workflow::steps::{BuiltInResult, EnvironmentFiles, OrderResult, PostState, StepOrder, StepWork};
+
+use super::facts::Facts;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Recording {
+    /// Order number n is at index n - 1.
+    pub(crate) orders: Vec<RecordedOrder>,
+    pub(crate) hashes: Vec<RecordedHash>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct RecordedOrder {
+    pub(crate) step: u16,
+    pub(crate) facts: Facts,
+    /// A checkout is never replaced, because it brings the new commit.
+    pub(crate) is_checkout: bool,
+    /// The cache that the order restored.
+    pub(crate) cache: Option<Digest>,
+    /// The JSON of the problem matchers that the order added.
+    pub(crate) matchers: Vec<String>,
+    /// In the order of [`init::wire::COMMAND_FILES`].
+    files: [Vec<u8>; 5],
+    outputs: Vec<(String, String)>,
+    /// Whether the post step runs only after a success, and its state.
+    post: Option<(bool, String)>,
+}
+
+/// The result of a `hashFiles` call.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RecordedHash {
+    /// How many orders had run before it.
+    pub(crate) after: u32,
+    pub(crate) patterns: Vec<String>,
+    pub(crate) value: String,
+}
+
+impl Recording {
+    pub(crate) fn hashes_after(
+        &self,
+        orders: u32,
+    ) -> impl Iterator<Item = (Vec<String>, Result<String, String>)> {
+        let wanted = self.hashes.iter().filter(move |hash| hash.after == orders);
+        wanted.map(|hash| (hash.patterns.clone(), Ok(hash.value.clone())))
+    }
+}
+
+impl RecordedOrder {
+    pub(crate) fn result(&self) -> OrderResult {
+        let [output, env, path, summary, state] = self.files.clone();
+        let post = self.post.clone().map(|(on_success, state)| PostState { on_success, state });
+        OrderResult {
+            exit_code: Some(0),
+            signal: None,
+            outcome: Outcome::Succeeded,
+            written: EnvironmentFiles { output, env, path, summary, state, unreadable: Vec::new() },
+            answer: BuiltInResult { outputs: self.outputs.clone(), post, why: None },
+        }
+    }
+
+    pub(crate) fn output(&self, name: &str) -> Option<&str> {
+        self.outputs.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+}
+
+/// Returns the inputs of an order that restores a cache.
+pub(crate) fn cache_inputs(order: &StepOrder) -> Option<&BTreeMap<String, String>> {
+    match &order.what {
+        StepWork::Native { what: BuiltinAction::Cache | BuiltinAction::CacheRestore, with, .. } => Some(with),
+        _ => None,
+    }
+}
+
+/// Builds a recording while a set-up runs.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Recorder {
+    pub(crate) recording: Recording,
+    /// The inputs of each order that restored a cache, by its index.
+    pub(crate) cache_inputs: Vec<(usize, BTreeMap<String, String>)>,
+    /// Why the recording must not be used. Completes the sentence "no snapshot: ...".
+    pub(crate) obstacle: Option<String>,
+    current: RecordedOrder,
+}
+
+impl Recorder {
+    /// Stores a command as the lines in a command file that have the same effect.
+    pub(crate) fn add_command(&mut self, command: &Command) {
+        let [output, env, path, _, state] = &mut self.current.files;
+        let pair = |name: &str, value: &str| {
+            let end = hex::encode(Sha256::digest(value));
+            format!("{name}<<{end}\n{value}\n{end}\n").into_bytes()
+        };
+        match command {
+            Command::Output(name, value) => output.extend(pair(name, value)),
+            Command::State(name, value) => state.extend(pair(name, value)),
+            Command::Env(name, value) => env.extend(pair(name, value)),
+            Command::Path(added) => path.extend(format!("{added}\n").bytes()),
+            Command::Matchers { add, remove } if remove.is_empty() => self.current.matchers.push(add.clone()),
+            Command::Matchers { .. } => self.refuse("it removes a problem matcher".to_owned()),
+            Command::Mask(value) if !value.trim().is_empty() => {
+                self.refuse("it masks a value as secret".to_owned())
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn add_order(&mut self, order: &StepOrder, result: &OrderResult) {
+        // `continue-on-error` lets the job go on, but a snapshot would keep the failure for a day.
+        if result.outcome != Outcome::Succeeded || !result.written.unreadable.is_empty() {
+            self.refuse(format!("step {} did not succeed", order.step + 1));
+        }
+        let mut recorded = std::mem::take(&mut self.current);
+        let EnvironmentFiles { output, env, path, summary, state, .. } = &result.written;
+        for (file, written) in recorded.files.iter_mut().zip([output, env, path, summary, state]) {
+            file.extend(written);
+        }
+        self.cache_inputs.extend(cache_inputs(order).map(|with| (self.recording.orders.len(), with.clone())));
+        self.recording.orders.push(RecordedOrder {
+            step: order.step,
+            facts: Facts::of_order(order),
+            is_checkout: matches!(order.what, StepWork::Native { what: BuiltinAction::Checkout, .. }),
+            outputs: result.answer.outputs.clone(),
+            post: result.answer.post.clone().map(|post| (post.on_success, post.state)),
+            ..recorded
+        });
+    }
+
+    pub(crate) fn add_hash(&mut self, patterns: &[String], result: &Result<String, String>) {
+        if patterns.iter().any(|pattern| pattern.split(['/', '\n']).any(|part| part == ".git")) {
+            self.refuse("hashFiles reads .git".to_owned());
+        }
+        let (after, patterns) = (self.recording.orders.len() as u32, patterns.to_vec());
+        match result {
+            Ok(value) => self.recording.hashes.push(RecordedHash { after, patterns, value: value.clone() }),
+            Err(why) => self.refuse(format!("hashFiles failed: {why}")),
+        }
+    }
+
+    fn refuse(&mut self, why: String) {
+        self.obstacle.get_or_insert(why);
+    }
+}

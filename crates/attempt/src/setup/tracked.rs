@@ -1,0 +1,250 @@
+//! The tracked files that a set-up depends on. They are compared with a commit's listing, so a job knows whether a
+//! snapshot fits before anything is checked out. Pure.
+//!
+//! Untracked files need no comparison: the set-up made them itself, from the same inputs.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::ops::Bound;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use git::{Listing, TrackedKind};
+use init::trace::Access;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::disk::hashes;
+
+/// A question about a commit. Paths are relative to its root.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Question {
+    /// Whether the path exists, and of which kind it is.
+    Kind(Vec<u8>),
+    /// For a directory, this covers everything below it.
+    Content(Vec<u8>),
+    Names(Vec<u8>),
+    /// Which files the patterns of a `hashFiles` call select.
+    Matches(Vec<String>),
+    /// The files that decide how git writes the others.
+    Attributes,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TrackedInputs {
+    /// Where the job sees its workspace.
+    workspace: String,
+    /// Where the commit is checked out, relative to the workspace.
+    checkout: String,
+    /// A digest of each answer. None for a path that does not exist.
+    answers: BTreeMap<Question, Option<[u8; 32]>>,
+}
+
+impl TrackedInputs {
+    pub(crate) fn new(workspace: String, checkout: String, listing: &Listing) -> Self {
+        let mut inputs = Self { workspace, checkout, answers: BTreeMap::new() };
+        inputs.ask(Question::Attributes, listing);
+        inputs
+    }
+
+    /// Adds a record of the trace. Fails if the set-up has looked into the repository itself.
+    pub(crate) fn add_access(
+        &mut self,
+        access: Access,
+        path: &Path,
+        listing: &Listing,
+    ) -> Result<(), String> {
+        let is_whole = access == Access::Read && Path::new(&self.checkout).starts_with(path);
+        let Ok(path) =
+            path.strip_prefix(&self.checkout).or(if is_whole { Ok(Path::new("")) } else { Err(()) })
+        else {
+            return Ok(());
+        };
+        // A search for `**/name` lists `.git` too. Git itself always opens a file there.
+        if path.starts_with(".git") {
+            return if access == Access::Read { Err(format!("it reads {}", path.display())) } else { Ok(()) };
+        }
+        // Nothing below a path that the commit lacks can be tracked, and a submodule has one id for all its files.
+        let mut from_top = Vec::from_iter(path.ancestors()).into_iter().rev().skip(1);
+        let last_known =
+            from_top.find(|part| listing.get(*part).is_none_or(|(kind, _)| *kind != TrackedKind::Directory));
+        let bytes = last_known.unwrap_or(path).as_os_str().as_bytes().to_vec();
+        let question = match (last_known.map(|part| listing.get(part)), access) {
+            (Some(Some((TrackedKind::Submodule, _))), _) | (None | Some(Some(_)), Access::Read) => {
+                Question::Content(bytes)
+            }
+            (None, Access::Listed) => Question::Names(bytes),
+            _ => Question::Kind(bytes),
+        };
+        self.ask(question, listing);
+        Ok(())
+    }
+
+    pub(crate) fn add_hash(&mut self, patterns: &[String], listing: &Listing) {
+        let selected = self.selected(patterns, listing);
+        let has_no_links =
+            |all: &Vec<&PathBuf>| all.iter().all(|path| listing[*path].0 != TrackedKind::Symlink);
+        // A link can lead to any file.
+        let Some(selected) = selected.filter(has_no_links) else {
+            return self.ask(Question::Content(Vec::new()), listing);
+        };
+        for path in selected {
+            self.ask(Question::Content(path.as_os_str().as_bytes().to_vec()), listing);
+        }
+        self.ask(Question::Matches(patterns.to_vec()), listing);
+    }
+
+    /// Fails with the first difference.
+    pub(crate) fn check_same(&self, listing: &Listing) -> Result<(), String> {
+        for (question, before) in &self.answers {
+            let now = self.answer(question, listing);
+            let shown = |path: &[u8]| match path {
+                [] => "the repository".to_owned(),
+                path => String::from_utf8_lossy(path).into_owned(),
+            };
+            return Err(match question {
+                _ if now == *before => continue,
+                Question::Kind(path) | Question::Content(path) | Question::Names(path)
+                    if before.is_none() =>
+                {
+                    format!("{} is new", shown(path))
+                }
+                Question::Kind(path) | Question::Content(path) | Question::Names(path) if now.is_none() => {
+                    format!("{} is gone", shown(path))
+                }
+                Question::Kind(path) | Question::Content(path) => format!("{} has changed", shown(path)),
+                Question::Names(path) => format!("files were added or removed in {}", shown(path)),
+                Question::Matches(patterns) => format!("other files match {}", patterns.join(", ")),
+                Question::Attributes => ".gitattributes has changed".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, question: Question, listing: &Listing) {
+        if !self.answers.contains_key(&question) {
+            self.answers.insert(question.clone(), self.answer(&question, listing));
+        }
+    }
+
+    fn answer(&self, question: &Question, listing: &Listing) -> Option<[u8; 32]> {
+        let path = |bytes| Path::new(OsStr::from_bytes(bytes));
+        let text = match question {
+            Question::Kind(bytes) if bytes.is_empty() => String::new(),
+            Question::Kind(bytes) => format!("{:?}", listing.get(path(bytes))?.0),
+            Question::Content(bytes) if bytes.is_empty() => {
+                format!("{:?}", Vec::from_iter(children(listing, Path::new(""))))
+            }
+            Question::Content(bytes) => format!("{:?}", listing.get(path(bytes))?),
+            Question::Names(bytes) => {
+                format!(
+                    "{:?}",
+                    Vec::from_iter(children(listing, path(bytes)).map(|(name, (kind, _))| (name, kind)))
+                )
+            }
+            Question::Matches(patterns) => format!("{:?}", self.selected(patterns, listing)),
+            Question::Attributes => {
+                format!(
+                    "{:?}",
+                    Vec::from_iter(listing.iter().filter(|(path, _)| path.ends_with(".gitattributes")))
+                )
+            }
+        };
+        Some(Sha256::digest(text).into())
+    }
+
+    /// Includes all submodules, whose files are not listed.
+    fn selected<'a>(&self, patterns: &[String], listing: &'a Listing) -> Option<Vec<&'a PathBuf>> {
+        let is_selected = hashes::selection(patterns, Path::new(&self.workspace))?;
+        let selected = listing.iter().filter(|(path, (kind, _))| match kind {
+            TrackedKind::Directory => false,
+            TrackedKind::Submodule => true,
+            _ => is_selected(&Path::new(&self.checkout).join(path)),
+        });
+        Some(selected.map(|(path, _)| path).collect())
+    }
+}
+
+fn children<'a>(
+    listing: &'a Listing,
+    directory: &'a Path,
+) -> impl Iterator<Item = (&'a PathBuf, &'a (TrackedKind, String))> {
+    let below = listing.range::<Path, _>((Bound::Excluded(directory), Bound::Unbounded));
+    below
+        .take_while(move |(path, _)| path.starts_with(directory))
+        .filter(move |(path, _)| path.parent() == Some(directory))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each entry is `PATH=ID`. A path that ends with `/` is a directory, one with `@` a link, one with `+` a submodule.
+    fn listing(entries: &str) -> Listing {
+        let entry = |text: &str| {
+            let (path, id) = text.split_once('=').unwrap();
+            let kind = match path.chars().last() {
+                Some('/') => TrackedKind::Directory,
+                Some('@') => TrackedKind::Symlink,
+                Some('+') => TrackedKind::Submodule,
+                _ => TrackedKind::File,
+            };
+            (PathBuf::from(path.trim_end_matches(['/', '@', '+'])), (kind, id.to_owned()))
+        };
+        entries.split_whitespace().map(entry).collect()
+    }
+
+    const BEFORE: &str = "lock=1 src/=1 src/a=1 src/deep/=1 src/deep/b=1 vendor+=1 link@=1";
+
+    fn compare(inputs: &TrackedInputs, changes: &str) -> String {
+        inputs.check_same(&listing(&format!("{BEFORE} {changes}"))).err().unwrap_or_default()
+    }
+
+    fn inputs() -> TrackedInputs {
+        TrackedInputs::new("/w".to_owned(), "app".to_owned(), &listing(BEFORE))
+    }
+
+    #[test]
+    fn only_what_was_used_matters() {
+        use Access::{Listed, Read, Seen};
+        for (access, path, unrelated, related, why) in [
+            (Read, "app/lock", "src/a=2", "lock=2", "lock has changed"),
+            (Seen, "app/lock", "lock=2", "lock/=2", "lock has changed"),
+            (Seen, "app/shrinkwrap", "other=1", "shrinkwrap=1", "shrinkwrap is new"),
+            (Read, "app/src/out/x/y", "src/a=2 src/=2", "src/out/=1", "src/out is new"),
+            (Listed, "app/src", "src/a=2 src/deep/c=1", "src/c=1", "files were added or removed in src"),
+            (Listed, "app", "src/c=1", "c=1", "files were added or removed in the repository"),
+            (Read, "app/src", "lock=2", "src/=2", "src has changed"),
+            (Seen, "app/vendor/x", "lock=2", "vendor+=2", "vendor has changed"),
+            (Read, "", "", "src/=2", "the repository has changed"),
+            (Read, "beside/lock", "lock=2", "src/.gitattributes=1", ".gitattributes has changed"),
+        ] {
+            let mut inputs = inputs();
+            inputs.add_access(access, Path::new(path), &listing(BEFORE)).unwrap();
+            assert_eq!(
+                (compare(&inputs, unrelated).as_str(), compare(&inputs, related).as_str()),
+                ("", why),
+                "{path}"
+            );
+        }
+    }
+
+    #[test]
+    fn repository_may_be_searched_but_not_read() {
+        let add = |access, path: &str| inputs().add_access(access, Path::new(path), &listing(BEFORE));
+        assert_eq!(add(Access::Seen, "app/.git"), Ok(()));
+        assert_eq!(add(Access::Read, "app/.git/HEAD"), Err("it reads .git/HEAD".to_owned()));
+        assert_eq!(add(Access::Listed, "app/.git/refs"), Ok(()));
+    }
+
+    #[test]
+    fn hashed_files_are_inputs() {
+        let (mut by_name, mut through_link) = (inputs(), inputs());
+        by_name.add_hash(&["**/lock".to_owned()], &listing(BEFORE));
+        assert_eq!(compare(&by_name, "src/a=2 src/c=1"), "");
+        assert_eq!(compare(&by_name, "lock=2"), "lock has changed");
+        assert_eq!(compare(&by_name, "src/lock=1"), "other files match **/lock");
+        through_link.add_hash(&["/w/app/link".to_owned()], &listing(BEFORE));
+        assert_eq!(compare(&through_link, "lock=2"), "the repository has changed");
+    }
+}

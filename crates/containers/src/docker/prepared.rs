@@ -1,0 +1,154 @@
+//! Implements [`PreparingExecutor`]: warm containers, and images for a job's own engine.
+
+use bollard::exec::{CreateExecOptions, StartExecResults};
+use bollard::models::HealthConfig;
+use bollard::query_parameters as query;
+use bytes::Bytes;
+use domain::{AttemptId, Fence};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
+use tokio::io::AsyncWriteExt;
+
+use super::classify_error::{request_error, start_error};
+use super::engine::Engine;
+use super::labels::{ATTEMPT, FENCE, WARM, claimant, claimed_name};
+use super::networks::slot_network;
+use super::responses::parse_leniently;
+use super::{DockerExecutor, body};
+use crate::prepared::{ContainerChanges, PreparingExecutor};
+use crate::{ContainerId, ContainerSpec, Error};
+
+impl Engine {
+    async fn start_warm(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
+        self.apply_default_user(&mut spec.extras.options);
+        spec.env.clear();
+        let network = self.network(slot_network(self.node, spec.slot)).await?;
+        self.create_volumes(&spec.extras).await?;
+        let mut body = body::job_container(spec, &self.init, network)?;
+        body.cmd = Some(vec!["wait".to_owned()]);
+        // A health check would run the image's or the workflow's code while the container waits.
+        body.healthcheck = Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() });
+        // Empty, not missing: a container inherits the labels of its image.
+        body.labels
+            .get_or_insert_default()
+            .extend([ATTEMPT, FENCE, WARM].map(|name| (name.to_owned(), String::new())));
+        self.adapt(&mut body).await?;
+        let created = self.docker.create_container(None::<query::CreateContainerOptions>, body).await;
+        let id = created.map_err(|e| start_error("create the container", &e))?.id;
+        self.docker.start_container(&id, None).await.map_err(|e| start_error("start the container", &e))?;
+        Ok(ContainerId(id))
+    }
+
+    async fn claim(&self, id: &ContainerId, attempt: AttemptId, fence: Fence) -> Result<(), Error> {
+        self.ensure_firewall_rules().await?;
+        let name = query::RenameContainerOptions { name: claimed_name(attempt, fence) };
+        self.docker.rename_container(&id.0, name).await.map_err(|e| request_error("rename the container", &e))
+    }
+
+    async fn unclaimed(&self) -> Result<Vec<ContainerId>, Error> {
+        let filters = Some(self.node_label_filter());
+        let options = query::ListContainersOptions { all: true, filters, ..Default::default() };
+        let all = parse_leniently(self.docker.list_containers(Some(options)).await);
+        let mut all = all.map_err(|e| request_error("list containers", &e))?;
+        all.retain(|one| {
+            let labels = one.labels.as_ref().filter(|labels| labels.contains_key(WARM));
+            labels.and_then(|labels| labels.get(ATTEMPT)).is_some_and(String::is_empty)
+                && claimant(one).is_none()
+        });
+        Ok(all.into_iter().filter_map(|one| one.id.map(ContainerId)).collect())
+    }
+
+    /// Asks inside the engine's container. The job can replace the socket on this machine with a link.
+    async fn pulled_images(&self, engine: &ContainerId) -> Result<Vec<String>, Error> {
+        // Its list of images would include those that the job has built, and lack the bases of BuildKit.
+        const SCRIPT: &str =
+            "docker events --since 1 --until 0s --filter event=pull --format 'pulled from {{.Actor.ID}}'
+            docker system df --verbose --format '{{range .BuildCache}}{{println .Description}}{{end}}' |
+                grep '^pulled from ' | cut -d@ -f1 | grep ':[^/]*$' | sort -u";
+        let (_, listed) = self.exec(engine, &["sh", "-c", SCRIPT]).await?;
+        let pulled = listed.lines().filter_map(|line| line.strip_prefix("pulled from "));
+        // An image that was pulled by its digest has no name to be saved under.
+        Ok(pulled.filter(|name| !name.contains('@')).map(str::to_owned).collect())
+    }
+
+    async fn load_images(&self, engine: &ContainerId, images: &[String]) -> Result<(), Error> {
+        const ACTION: &str = "copy images into the job's engine";
+        let failed = |e| request_error(ACTION, &e);
+        let refused = |why: String| Error::Machine { action: ACTION, why };
+        let mut names = Vec::new();
+        for image in images {
+            names.push(self.images.local_name(image).await?);
+        }
+        let options = CreateExecOptions {
+            cmd: Some(vec!["docker", "load", "--quiet"]),
+            attach_stdin: Some(true),
+            attach_stdout: Some(true),
+            ..Default::default()
+        };
+        let exec = self.docker.create_exec(&engine.0, options).await.map_err(failed)?.id;
+        if let StartExecResults::Attached { mut input, output } =
+            self.docker.start_exec(&exec, None).await.map_err(failed)?
+        {
+            let names = Vec::from_iter(names.iter().map(String::as_str));
+            let mut archive = self.images.long_timeout_client.export_images(&names).boxed();
+            while let Some(part) = archive.next().await {
+                input.write_all(&part.map_err(failed)?).await.map_err(|error| refused(error.to_string()))?;
+            }
+            input.shutdown().await.map_err(|error| refused(error.to_string()))?;
+            output.count().await;
+        }
+        match self.docker.inspect_exec(&exec).await.map_err(failed)?.exit_code {
+            Some(0) => Ok(()),
+            code => Err(refused(format!("`docker load` ended with {code:?}"))),
+        }
+    }
+}
+
+impl PreparingExecutor for DockerExecutor {
+    fn default_user(&self) -> Option<&str> {
+        self.options.user.as_deref()
+    }
+
+    fn changes<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerChanges, Error>> {
+        async move { self.engine()?.changes(id).await }.boxed()
+    }
+
+    fn add_layer<'a>(
+        &'a self,
+        name: &'a str,
+        base: &'a str,
+        layer: BoxStream<'static, std::io::Result<Bytes>>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        async move { self.engine()?.add_layer(name, base, layer).await }.boxed()
+    }
+
+    fn start_warm(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
+        async move { self.engine()?.start_warm(spec).await }.boxed()
+    }
+
+    fn claim<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        attempt: AttemptId,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        async move { self.engine()?.claim(id, attempt, fence).await }.boxed()
+    }
+
+    fn unclaimed(&self) -> BoxFuture<'_, Result<Vec<ContainerId>, Error>> {
+        async move { self.engine()?.unclaimed().await }.boxed()
+    }
+
+    fn pulled_images<'a>(&'a self, engine: &'a ContainerId) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        async move { self.engine()?.pulled_images(engine).await }.boxed()
+    }
+
+    fn load_images<'a>(
+        &'a self,
+        engine: &'a ContainerId,
+        images: &'a [String],
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        async move { self.engine()?.load_images(engine, images).await }.boxed()
+    }
+}

@@ -1,0 +1,71 @@
+//! What an engine can prepare before a job needs it: images of snapshots, containers that wait for a job, and the
+//! images of a job's own engine.
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use domain::{AttemptId, Fence};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+
+use super::sidecar::Bytestream;
+use super::{ContainerId, ContainerSpec, Error};
+
+/// What an ended container has changed in its image. Paths are relative to its root.
+pub struct ContainerChanges {
+    pub image_id: String,
+    /// Added or modified.
+    pub changed: HashSet<PathBuf>,
+    pub removed: Vec<PathBuf>,
+    /// Where the image has asked for volumes. Changes there are not listed.
+    pub volumes: Vec<String>,
+    /// All files of the container, as a tar archive.
+    pub export: Bytestream,
+}
+
+/// Returns the name of the image for a snapshot's files. No job can name such an image.
+#[must_use]
+pub fn snapshot_image(digest: &[u8; 32], base_id: &str) -> String {
+    format!("troupe.invalid/snapshot:{}-{:.32}", hex::encode(digest), base_id.trim_start_matches("sha256:"))
+}
+
+pub trait PreparingExecutor: Send + Sync {
+    /// Returns the user of the jobs that name none. None stands for the image's user.
+    fn default_user(&self) -> Option<&str>;
+
+    fn changes<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerChanges, Error>>;
+
+    /// Creates the image `name` from the image with the id `base` and a snapshot's layer, unless it exists.
+    fn add_layer<'a>(
+        &'a self,
+        name: &'a str,
+        base: &'a str,
+        layer: BoxStream<'static, std::io::Result<Bytes>>,
+    ) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Starts a container whose init waits for a job. Ignores the spec's attempt, fence, lease and variables.
+    /// [`crate::Executor::list`] leaves the container out until it is claimed.
+    fn start_warm(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>>;
+
+    /// Makes a warm container that of an attempt, also for a node that restarts.
+    fn claim<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        attempt: AttemptId,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Lists this node's warm containers that no attempt has claimed.
+    fn unclaimed(&self) -> BoxFuture<'_, Result<Vec<ContainerId>, Error>>;
+
+    /// Lists the tags that a job's own engine has pulled from a registry.
+    fn pulled_images<'a>(&'a self, engine: &'a ContainerId) -> BoxFuture<'a, Result<Vec<String>, Error>>;
+
+    /// Copies local images into a job's own engine.
+    fn load_images<'a>(
+        &'a self,
+        engine: &'a ContainerId,
+        images: &'a [String],
+    ) -> BoxFuture<'a, Result<(), Error>>;
+}

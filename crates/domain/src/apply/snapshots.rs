@@ -1,0 +1,122 @@
+//! Snapshots of set-ups: the runs that build them, and how many are kept (docs/adr/0040).
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::ApplyContext;
+use crate::limits::{MAX_SNAPSHOTS_PER_JOB, SNAPSHOT_MILLIS};
+use crate::{
+    AttemptId, CacheEntry, ClusterState, Condition, Job, JobChange, JobDefinition, JobId, JobState, Outcome,
+    RepoId, Requirements, Retry, Reuse, Run, RunChange, RunId, RunKind, SnapshotKey,
+};
+
+const LOWEST_PRIORITY: i8 = -100;
+
+impl ClusterState {
+    /// Returns the job whose set-up the run repeats, if the run builds a snapshot.
+    #[must_use]
+    pub fn snapshot_origin(&self, run: RunId) -> Option<JobId> {
+        self.snapshot_builders.get(&run).copied()
+    }
+
+    /// Returns the latest run that builds a snapshot for the same job of the same workflow, ref and trust level.
+    /// Cost: O(builders of the last day).
+    #[must_use]
+    pub fn latest_snapshot_builder(&self, job: JobId) -> Option<(RunId, &Run)> {
+        let identity = |job: JobId| {
+            let run = self.runs.get(&job.run)?;
+            Some((run.repo, &run.path, &run.event.git_ref, run.event.trust(), &self.jobs.get(&job)?.key))
+        };
+        let wanted = identity(job)?;
+        let builders =
+            self.snapshot_builders.iter().rev().filter_map(|(id, _)| Some((*id, self.runs.get(id)?)));
+        let mut recent =
+            builders.take_while(|(_, run)| self.now.millis_since(run.created_at) < SNAPSHOT_MILLIS);
+        recent.find(|(run, _)| identity(JobId { run: *run, index: 0 }) == Some(wanted))
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Creates the run that builds a snapshot, if the attempt has succeeded and asked for one. Such a run takes no
+    /// number, and causes no status, notification or further run.
+    pub(super) fn queue_snapshot_builder(&mut self, attempt: AttemptId) {
+        let (state, origin) = (&*self.state, attempt.job);
+        let succeeded = state.attempts.get(&attempt).filter(|one| one.outcome == Some(Outcome::Succeeded));
+        let reuse = succeeded.and_then(|one| Some(&one.details.as_ref()?.setup.as_ref()?.reuse));
+        let Some(&Reuse::Miss { builder: Some(id), .. }) = reuse else { return };
+        let (Some(run), Some(job), Some(spec)) =
+            (state.runs.get(&origin.run), state.jobs.get(&origin), state.specs.get(&origin).cloned())
+        else {
+            return;
+        };
+        if state.runs.contains(&id)
+            || state.snapshot_origin(origin.run).is_some()
+            || state.latest_snapshot_builder(origin).is_some_and(|(_, run)| run.outcome.is_none())
+            || !state.is_far_from_open_limits(run.repo)
+        {
+            return;
+        }
+        let (run, job) = (builder_run(run, job, state), builder_job(job));
+        let own = JobId { run: id, index: 0 };
+        self.state.snapshot_builders.insert(id, origin);
+        self.state.add_open_jobs(run.repo, 1);
+        self.state.put_run(id, run);
+        self.run_changed(id, RunChange::Created);
+        self.state.specs.insert(own, spec);
+        if let Some(contexts) = self.state.contexts.get(&origin).cloned() {
+            self.state.contexts.insert(own, contexts);
+        }
+        self.add_job(own, job, JobChange::State);
+        self.settle(id);
+    }
+
+    /// Removes a repository's expired snapshots, and all but the newest few of the job that `added` belongs to.
+    pub(super) fn prune_snapshots(&mut self, repo: RepoId, added: &CacheEntry) {
+        let Some(job) = added.snapshot_key().map(SnapshotKey::job) else { return };
+        let all = self.state.caches_of(repo).filter(|(_, entry)| entry.snapshot_key().is_some());
+        let (expired, mut rest): (Vec<_>, Vec<_>) =
+            all.partition(|(_, entry)| self.state.now.millis_since(entry.created_at) >= SNAPSHOT_MILLIS);
+        rest.retain(|(_, entry)| {
+            (&entry.scope, entry.version, *entry.trust) == (&added.scope, added.version, *added.trust)
+                && entry.snapshot_key().map(SnapshotKey::job) == Some(job)
+        });
+        rest.sort_by_key(|(_, entry)| Reverse(entry.created_at));
+        let gone = expired.into_iter().chain(rest.into_iter().skip(MAX_SNAPSHOTS_PER_JOB));
+        for id in Vec::from_iter(gone.map(|(id, _)| id.clone())) {
+            self.remove_cache(&id);
+        }
+    }
+}
+
+fn builder_run(origin: &Run, job: &Job, state: &ClusterState) -> Run {
+    let kind = RunKind {
+        delivery: None,
+        rerun_of: None,
+        rerun_by: None,
+        title: format!("Snapshot of the set-up of {}", job.name).into(),
+        jobs: 1,
+        declared: 1,
+        concurrency: None,
+        ..RunKind::clone(origin)
+    };
+    Run { number: origin.number, open_jobs: 1, created_at: state.now, ..Run::new(kind) }
+}
+
+fn builder_job(origin: &Job) -> Job {
+    let requirements = Requirements { preemptible: true, ..origin.requirements().clone() };
+    let kind = JobDefinition {
+        group: None,
+        may_fail: false,
+        concurrency: None,
+        priority: LOWEST_PRIORITY,
+        condition: Condition::Success,
+        lasting: false,
+        retry: Retry::only_on_loss(2),
+        spread: false,
+        environment: None,
+        needs: Arc::default(),
+        requirements: Some(Arc::new(requirements)).into(),
+        ..JobDefinition::clone(origin)
+    };
+    Job { state: JobState::Waiting(0), ..Job::new(kind) }
+}

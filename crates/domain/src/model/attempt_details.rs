@@ -1,0 +1,59 @@
+//! Where an attempt's time went, and whether it reused its set-up.
+
+use serde::{Deserialize, Serialize};
+
+use crate::RunId;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AttemptDetails {
+    /// Milliseconds by the node's clock, in order. A node that restarted reports only the time since then.
+    pub phases: Vec<(Phase, u32)>,
+    /// None if reuse is off and would not help the job, and for an attempt that builds a snapshot.
+    pub setup: Option<SetupReport>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Phase {
+    /// Reading the job's inputs, and creating its directories.
+    Preparation,
+    Image,
+    /// Looking for a snapshot of the set-up, and getting it ready.
+    Snapshot,
+    /// Fetching published actions and Node.js.
+    Actions,
+    /// Starting services and the job's Docker engine.
+    Services,
+    Container,
+    PreSteps,
+    Steps,
+    PostSteps,
+    /// Ending the containers, and storing artifacts and summaries.
+    Results,
+}
+
+/// What became of a job's set-up (docs/adr/0040).
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SetupReport {
+    /// How many leading steps are the set-up. 0 if the job has none that can be reused.
+    pub steps: u16,
+    /// How long the steps take that a snapshot replaces. For a hit, how long they took when it was built.
+    pub millis: u32,
+    pub reuse: Reuse,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Reuse {
+    /// The repository does not reuse set-ups.
+    Off,
+    Hit {
+        /// The run that built the snapshot.
+        builder: RunId,
+        /// The number of the run whose set-up the builder repeated.
+        run_number: u64,
+    },
+    Miss {
+        why: String,
+        /// The id for a run that builds a snapshot. The run is created only if the job succeeds.
+        builder: Option<RunId>,
+    },
+}

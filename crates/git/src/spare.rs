@@ -1,0 +1,73 @@
+//! Spares: the files of a commit, checked out before a job asks for them. Git then only has to apply what a later
+//! commit has changed. No container has seen a spare, and each is used once.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use domain::RepoId;
+
+use super::git::Git;
+use super::staging::{self, Commit};
+use super::{Error, Mirrors, index};
+
+#[derive(Debug, Clone)]
+pub struct Spare {
+    /// Must be on the file system of the workspaces.
+    pub directory: PathBuf,
+    pub commit: String,
+}
+
+impl Mirrors {
+    /// Checks out a commit that the mirror has, in the spare's empty directory.
+    pub async fn prepare_spare(&self, repo: RepoId, spare: &Spare) -> Result<(), Error> {
+        let (mirror, id, timeout) = (&self.dir(repo), &spare.commit, self.fetch_timeout);
+        let commit =
+            Commit { mirror, origin: "none", git_ref: "", id, depth: 1, tags: false, sparse: None, timeout };
+        staging::build(&commit, &spare.directory).await?;
+        let tree = spare.directory.clone();
+        blocking(move || index::mark_as_settled(&tree)).await
+    }
+}
+
+impl Spare {
+    /// Turns the spare into a checkout of `wanted` at the empty directory `tree`. Returns false, and leaves `tree`
+    /// empty, if the result could differ from a fresh checkout.
+    pub(super) async fn turn_into(&self, wanted: &Commit<'_>, tree: &Path) -> Result<bool, Error> {
+        // Attributes decide how files are written, and git does not write unchanged files again.
+        let attributes =
+            ["diff-tree", "-r", "--quiet", &self.commit, wanted.id, "--", ":(glob)**/.gitattributes"];
+        let same_attributes = Git::new(wanted.mirror, wanted.timeout).run_predicate(&attributes).await;
+        if wanted.sparse.is_some() || !matches!(same_attributes, Ok((true, _))) {
+            return Ok(false);
+        }
+        let (from, to) = (self.directory.clone(), tree.to_owned());
+        let update = async {
+            blocking(move || fs::rename(from, &to).and_then(|()| keep_only_index(&to))).await?;
+            staging::build(wanted, tree).await?;
+            let tree = tree.to_owned();
+            blocking(move || index::touch_files(&tree)).await
+        };
+        let Err(error) = update.await else { return Ok(true) };
+        tracing::warn!(%error, "cannot use a spare checkout; making a fresh one");
+        let tree = tree.to_owned();
+        blocking(move || safe_fs::remove_tree(&tree).and_then(|()| fs::create_dir(tree)))
+            .await
+            .map(|()| false)
+    }
+}
+
+/// Removes all of the spare's repository except the index, so that nothing else can differ from a fresh checkout.
+fn keep_only_index(tree: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(tree.join(".git"))? {
+        let entry = entry?;
+        if entry.file_name() != "index" {
+            safe_fs::remove_tree(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), Error> {
+    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|join| Err(io::Error::other(join)));
+    done.map_err(|source| Error::Io { action: "update a spare checkout".to_owned(), source })
+}

@@ -1,0 +1,133 @@
+//! Spares, warm containers and copies of tools, with real containers.
+
+use serde_json::json;
+
+use crate::docker_engines::CAPABILITIES;
+use crate::setup_support::{Project, docker, line, until};
+
+const WORKFLOW: &str = r#"on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - run: |
+          echo before $(ls -A . /troupe/temp /troupe-objects | grep -c -v -e : -e '^$' -e '^..$' -e '^info$' -e '^pack$'); touch $RUNNER_TEMP/begun
+      - uses: actions/checkout@v4
+      - { uses: actions/cache@v4, with: { path: deps, key: near } }
+      - { uses: actions/cache@v4, with: { path: ~/far, key: far } }
+      - run: |
+          echo container $(hostname)
+          echo got $GITHUB_RUN_NUMBER $(cat src/* deps/* ~/far) $(test -s $GITHUB_EVENT_PATH && wget -S -O- $ACTIONS_CACHE_URL 2>&1 | grep -c ^..HTTP)
+          echo inodes $(stat -c %i package-lock.json deps/a)
+          test $RUNNER_TEMP/begun -nt package-lock.json && echo stale
+          mkdir -p deps; echo dep >deps/a; echo far >~/far; echo dirty >src/dirty; mv deps moved; mv moved deps
+"#;
+
+fn spare_inode(project: &Project, file: &str) -> String {
+    let mut spares = std::fs::read_dir(project.team.node.data_dir().join("attempts/spares")).unwrap();
+    let found = spares.find_map(|spare| spare.unwrap().path().join(file).metadata().ok()).unwrap();
+    std::os::unix::fs::MetadataExt::ino(&found).to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_job_gets_unused_spares_and_a_warm_container() {
+    let project = Project::start(WORKFLOW, |_| {}).await;
+    project.push().await;
+    let warm = || project.docker("ps -q --filter label=troupe.warm");
+    let mut used = Vec::new();
+    for number in 2..4 {
+        project.until_ready(["checkout", "cache", "container"]).await;
+        let (waiting, inodes) =
+            (warm(), ["package-lock.json", "deps/a"].map(|file| spare_inode(&project, file)));
+        project.commit("src/code", &format!("code-{number}"));
+        let ended = project.push().await;
+        assert_eq!([line(&ended, "container")], waiting[..]);
+        assert_eq!(line(&ended, "inodes"), inodes.join(" "));
+        assert_eq!(
+            [line(&ended, "before"), line(&ended, "got")],
+            ["0", &format!("{number} code-{number} dep far 1")]
+        );
+        assert!(!ended.logs[0].lines().any(|line| line == "stale") && !used.contains(&waiting));
+        used.push(waiting);
+    }
+
+    // Another repository's job gets none of them.
+    project.until_ready(["checkout", "cache", "container"]).await;
+    let waiting = warm();
+    let script = "echo container $(hostname) $(ls -A /workspace /troupe-objects 2>/dev/null | grep -v :)";
+    let (_, run) = project.team.node.post("/v1/runs", json!({ "script": script })).await;
+    let ended = project.team.ended(run["id"].as_str().unwrap()).await;
+    assert!(
+        line(&ended, "container").len() == 12 && !waiting.iter().any(|id| id == line(&ended, "container"))
+    );
+    until(|| warm().len() == 2).await;
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn branches_get_private_copies_of_the_tools_that_they_ask_for() {
+    let workflow = "on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - { uses: team/setup-tool@v1, with: { tool-version: 2 } }
+      - run: echo got $(cd $RUNNER_TOOL_CACHE; cat */*/x64/by)
+      - { if: github.run_number > 1, run: echo $GITHUB_REF_NAME >$RUNNER_TOOL_CACHE/tool/2.1/x64/by }";
+    let project = Project::start(workflow, |_| {}).await;
+    let main = "cd /; test -d $RUNNER_TOOL_CACHE/tool/2.1 && exit; echo downloads now
+        for tool in other/2.1 tool/2.1 tool/20.0; do mkdir -p $RUNNER_TOOL_CACHE/$tool/x64; echo new >$RUNNER_TOOL_CACHE/$tool/x64/by
+        touch $RUNNER_TOOL_CACHE/$tool/x64.complete; done";
+    project.add_action("team/setup-tool", main, "");
+    project.register_action("team/setup-tool").await;
+    assert_eq!(line(&project.push().await, "downloads"), "now");
+    project.team.commit_at("refs/heads/side", "");
+    for _ in 0..2 {
+        let side = project.team.push("refs/heads/side").await;
+        assert_eq!(line(side.is("branch", "succeeded"), "got"), "new");
+    }
+    assert_eq!(line(&project.push().await, "got"), "new new new");
+    // That run has changed the tool.
+    assert_eq!(line(&project.team.push("refs/heads/side").await, "downloads"), "now");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_engine_gets_the_images_that_were_pulled_but_not_those_that_were_built() {
+    // The node has its own images of these names, so it asks no registry.
+    let [pulled, base, built] =
+        ["pulled", "base", "built"].map(|name| format!("registry.test:5000/{name}:{}", std::process::id()));
+    for image in [&pulled, &base, &built] {
+        docker(&format!("tag troupe/busybox:local {image}"));
+    }
+    let workflow = format!(
+        "on: push
+jobs:
+  test:
+    runs-on: linux
+    container: troupe/engine:local
+    services: {{ registry: {{ image: troupe/registry:local, ports: ['5000:5000'] }} }}
+    steps:
+      - run: echo has $(docker image ls --format '{{{{.Repository}}}}' | sort) end
+      - if: github.run_number == 1
+        run: |
+          tar -C / -c bin | docker import - own
+          docker run --rm --volume /etc/hosts:/hosts own /bin/sh -c 'echo 127.0.0.1 registry.test >>/hosts'
+          sleep 5 # Go keeps that file in memory for so long.
+          for image in {pulled} {base} {built}; do tar -c /etc/hosts | docker import - $image; docker push $image; done
+          docker rmi {pulled} {base}
+          docker pull {pulled}
+          echo FROM {base} >Dockerfile; echo COPY . / >>Dockerfile
+          DOCKER_BUILDKIT=1 docker build ."
+    );
+    let project = Project::start(&workflow, |config| {
+        config.runner.engine_image = "troupe/engine:local".to_owned();
+        config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
+    })
+    .await;
+    project.team.set("repo add team/demo --docker true").await;
+    assert_eq!(line(&project.push().await, "has"), "end");
+    assert_eq!(line(&project.push().await, "has"), "registry.test:5000/base registry.test:5000/pulled end");
+    project.stop().await;
+    docker(&format!("rmi {pulled} {base} {built}"));
+}

@@ -1,0 +1,224 @@
+//! Snapshots of set-ups, with real containers.
+
+use serde_json::json;
+
+use crate::setup_support::{MAIN, Project, WORKFLOW, docker, line, setup, until};
+use crate::trust_support::Ended;
+
+#[track_caller]
+fn assert_miss(ended: &Ended, why: &str) {
+    assert_eq!(
+        (&setup(ended)["reuse"], &setup(ended)["why"]),
+        (&json!("miss"), &json!(why)),
+        "{}",
+        ended.logs[0]
+    );
+    ended.says(0, "the set-up is not reused: ").says(0, "knows its run");
+}
+
+#[track_caller]
+fn assert_hit(ended: &Ended) {
+    assert_eq!(setup(ended)["reuse"], "hit", "{}", ended.logs[0]);
+}
+
+/// Pushes, and waits for the snapshot.
+async fn push_and_build(project: &Project) -> Ended {
+    let ended = project.push().await;
+    project.builder(&ended).await.is("protected_ref", "succeeded");
+    ended
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn second_push_skips_the_set_up_and_sees_the_same() {
+    let project = Project::start(WORKFLOW, |_| {}).await;
+    let team = &project.team;
+    team.set("secret set team/demo KEY").await;
+    let off = project.push().await;
+    assert_eq!((&setup(&off)["reuse"], &setup(&off)["steps"]), (&json!("off"), &json!(2)));
+    team.set("repo add team/demo --reuse-setup true").await;
+    let first = push_and_build(&project).await;
+    assert_miss(&first, "there is no snapshot yet");
+
+    project.commit("src/code", "code-2");
+    let second = project.push().await;
+    assert_hit(&second);
+    second.says(0, "Reused from the snapshot of run #2").says(0, "knows no run");
+    assert_eq!(line(&first, "got"), "code-1 lock-1 kept variable command,file /opt/tool");
+    assert_eq!(line(&second, "got"), line(&first, "got").replace("code-1", "code-2"));
+    assert_eq!([line(&first, "files"), line(&second, "files")], ["7:8 2 end"; 2]);
+    team.commit_at("refs/heads/side", "");
+    let side = team.push("refs/heads/side").await;
+    assert_eq!(line(side.is("branch", "succeeded"), "stamp"), line(&second, "stamp"));
+
+    // The runs that build snapshots take no number, and are not listed.
+    let listed = team.node.get("/v1/runs").await.1;
+    assert_eq!(
+        Vec::from_iter(listed["items"].as_array().unwrap().iter().map(|run| &run["number"])),
+        [4, 3, 2, 1]
+    );
+    let (job, id) = (&second.run["jobs"][0], second.run["id"].as_str().unwrap());
+    let parts = job["time"].as_array().unwrap();
+    let sum: u64 = parts.iter().map(|part| part["millis"].as_u64().unwrap()).sum();
+    assert_eq!(sum, job["finished_at"].as_u64().unwrap() - job["queued_at"].as_u64().unwrap(), "{parts:#?}");
+    assert!(parts.iter().any(|part| part["name"] == "Test" && part["usual_millis"].is_u64()), "{parts:#?}");
+    let shown = team.set(&format!("run show {id} --steps")).await;
+    assert!(
+        shown.contains("The set-up was reused from run #2")
+            && shown.contains("usually".to_uppercase().as_str()),
+        "{shown}"
+    );
+
+    let rerun = team.set(&format!("run rerun {id} --fresh")).await;
+    let fresh = team.ended(rerun.trim()).await;
+    assert_miss(&fresh, "the rerun is fresh");
+    project.builder(&fresh).await.is("protected_ref", "succeeded");
+    team.in_git(&["tag", "v1"]);
+    assert_miss(&team.push("refs/tags/v1").await, "tags always run it");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_miss_names_what_has_changed() {
+    let project = Project::reusing(WORKFLOW, |_| {}).await;
+    let team = &project.team;
+    // As `pip install .` does.
+    project.commit("more", "cp -r src node_modules/own");
+    push_and_build(&project).await;
+    // A failed job asks for no snapshot, so every push is compared with the first.
+    project.set_workflow(&format!("{WORKFLOW}      - run: exit 1"));
+    let base = team.in_git(&["rev-parse", "HEAD"]);
+    let image = format!("troupe-test/other:{}", std::process::id());
+    let created = docker("create troupe/busybox:local");
+    docker(&format!("commit {} {image}", created[0]));
+    docker(&format!("rm {}", created[0]));
+    let other_image = format!("{WORKFLOW}      - run: exit 1\n    container: {image}");
+    for (path, text, why) in [
+        ("package-lock.json", "lock-2", "package-lock.json has changed"),
+        ("npm-shrinkwrap.json", "wrapped", "npm-shrinkwrap.json is new"),
+        ("src/code", "code-2", "src/code has changed"),
+        ("src/new", "", "files were added or removed in src"),
+        (crate::trust_support::FILE, &other_image, "the image has changed"),
+    ] {
+        project.commit(path, text);
+        assert_miss(&team.push(MAIN).await, why);
+        team.in_git(&["reset", "-q", "--hard", &base]);
+    }
+    project.commit("README", "unrelated");
+    assert_hit(&team.push(MAIN).await);
+    team.node.put("/v1/repos/team/demo/variables/FLAVOR", json!({ "value": "other" })).await;
+    assert_miss(&team.push(MAIN).await, "step 1: the variable FLAVOR has changed");
+    project.stop().await;
+    docker(&format!("rmi {image}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_or_damaged_snapshot_is_a_miss() {
+    let project = Project::reusing(WORKFLOW, |config| config.caches.snapshot_seconds = 1).await;
+    push_and_build(&project).await;
+    let built = project.team.node.store().state().now;
+    until(|| expansion::clock::now().millis_since(built) >= 1000).await;
+    assert_miss(&push_and_build(&project).await, "the snapshot has expired");
+    project.stop().await;
+
+    let project = Project::reusing(WORKFLOW, |config| config.runner.spares_mib = 0).await;
+    push_and_build(&project).await;
+    let (state, data) = (project.team.node.store().state(), project.team.node.data_dir());
+    let (_, files) =
+        state.caches.iter().find(|(_, entry)| entry.version == domain::CacheEntry::SNAPSHOT_FILES).unwrap();
+    let path = storage::blobs::Blobs::new(data.join("blobs")).path(&files.digest);
+    std::fs::write(&path, vec![0; files.size as usize]).unwrap();
+    let damaged = push_and_build(&project).await;
+    assert_eq!(setup(&damaged)["reuse"], "miss");
+    assert_hit(&project.push().await);
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
+    let project = Project::reusing(WORKFLOW, |_| {}).await;
+    let team = &project.team;
+    // Each on a branch of its own, because a job waits an hour after a failed snapshot.
+    for (number, (more, why)) in [
+        ("cat .git/HEAD", "it reads .git/HEAD"),
+        ("cat /troupe/event.json", "it reads the event"),
+        ("sleep 600 >/dev/null 2>&1 &", "it leaves a process running"),
+        ("echo more >>src/code", "it changes src/code, which is checked out"),
+        ("env >/opt/all", "it writes the job's token into a file"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        project.commit("more", more);
+        let branch = format!("refs/heads/case-{number}");
+        team.commit_at(&branch, "");
+        let ended = team.push(&branch).await;
+        project.builder(ended.is("branch", "succeeded")).await.is("branch", "failed").says(0, why);
+    }
+    let again = team.push("refs/heads/case-0").await;
+    assert_miss(&again, "there is no snapshot yet, and the last try to build one failed: it reads .git/HEAD");
+    assert!(setup(&again)["builder"].is_null() && team.node.store().state().caches.is_empty());
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn actions_and_caches_of_a_reused_set_up_keep_their_post_steps() {
+    let workflow = r#"on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v1
+      - { id: cache, uses: actions/cache@v4, with: { path: deps, key: "k-${{ hashFiles('*.json') }}" } }
+      - run: echo got $(cat $RUNNER_TOOL_CACHE/node deps/*) ${{ steps.cache.outputs.cache-hit }}; mkdir -p deps; echo dep >deps/a; echo 'bad thing'
+"#;
+    let project = Project::reusing(workflow, |_| {}).await;
+    let matcher = r#"{"problemMatcher":[{"owner":"t","pattern":[{"regexp":"^bad (.*)$","message":1}]}]}"#;
+    let main = format!(
+        "mkdir -p $RUNNER_TOOL_CACHE; echo node >$RUNNER_TOOL_CACHE/node; echo left=state >>$GITHUB_STATE
+         echo '{matcher}' >$RUNNER_TEMP/m.json; echo ::add-matcher::$RUNNER_TEMP/m.json"
+    );
+    project.add_action("actions/setup-node", &main, "echo post $STATE_left");
+    project.register_action("actions/setup-node").await;
+    let first = project.push().await;
+    let builder = project.builder(&first).await;
+    assert!(!builder.is("protected_ref", "succeeded").logs[0].contains("post state"));
+    let second = project.push().await;
+    assert_hit(&second);
+    assert_eq!(
+        [line(&first, "got"), line(&second, "got"), line(&second, "post")],
+        ["node", "node dep true", "state"]
+    );
+    assert_eq!(second.run["annotations"][0]["message"], "thing", "{:#}", second.run);
+    project.team.set("cache remove team/demo --key k-").await;
+    let third = project.push().await;
+    assert_eq!(setup(&third)["why"], "step 3: it would restore another cache");
+    project.builder(&third).await;
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn steps_after_a_failure_are_not_taken_for_the_set_up() {
+    let workflow = "on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+        with: { submodules: true }
+      - run: bin/npm ci
+        id: install
+      - { if: always(), run: echo cleans up }
+    x-troupe: { setup: install }";
+    let project = Project::reusing(workflow, |_| {}).await;
+    push_and_build(&project).await;
+    let team = &project.team;
+    // The checkout fails, because it cannot fetch this submodule.
+    project.commit(".gitmodules", "[submodule \"lost\"]\npath = lost\nurl = http://127.0.0.1:1/lost");
+    team.in_git(&["update-index", "--add", "--cacheinfo", &format!("160000,{},lost", "1".repeat(40))]);
+    team.in_git(&["-c", "user.name=t", "-c", "user.email=t@example.com", "commit", "-m", "Add a submodule"]);
+    let failed = team.push(MAIN).await;
+    assert_hit(failed.is("protected_ref", "failed"));
+    assert_eq!(line(&failed, "cleans"), "up");
+    project.stop().await;
+}

@@ -1,0 +1,156 @@
+"""One Troupe node with Docker, and repositories that a git daemon serves to it on loopback."""
+
+import hashlib
+import hmac
+import json
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.error import URLError
+from urllib.request import Request, urlopen
+
+PORT = 17100
+SECRET = "the secret of a benchmark"
+TIMEOUT_SECONDS = 900
+
+
+def run(*words: str | Path, cwd: Path | None = None) -> str:
+    return subprocess.run(words, cwd=cwd, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def until(what: str, holds: Callable[[], object], pause: float = 0.05) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not holds():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"timed out waiting until {what}")
+        time.sleep(pause)
+
+
+class Node:
+    def __init__(self, binary: Path, directory: Path) -> None:
+        self.binary, self.directory = binary, directory
+        self.url = f"http://127.0.0.1:{PORT}"
+        self.token_file = directory / "data/admin-token"
+
+    def text(self, path: str, method: str = "GET", body: Any = None, headers: dict[str, str] | None = None) -> str:
+        own = {"Authorization": f"Bearer {self.token_file.read_text().strip()}", "Content-Type": "application/json"}
+        data = None if body is None else json.dumps(body).encode()
+        with urlopen(Request(self.url + path, data, own | (headers or {}), method=method)) as answer:
+            return str(answer.read().decode(errors="replace"))
+
+    def call(self, path: str, method: str = "GET", body: Any = None, headers: dict[str, str] | None = None) -> Any:
+        return json.loads(self.text(path, method, body, headers))
+
+    def is_ready(self) -> bool:
+        try:
+            return any(node["slots"] for node in self.call("/v1/nodes")["items"])
+        except (URLError, FileNotFoundError):
+            return False
+
+    def finished(self, run_id: str) -> Any:
+        until(f"run {run_id} ends", lambda: self.call(f"/v1/runs/{run_id}")["outcome"], 0.2)
+        return self.call(f"/v1/runs/{run_id}")
+
+    def settle(self) -> None:
+        """Waits until the machine has been nearly idle for a second, as it is between two pushes of a person."""
+
+        def busy_ticks() -> int:
+            fields = list(map(int, Path("/proc/stat").read_text().split()[1:9]))
+            return sum(fields) - fields[3] - fields[7]
+
+        def is_quiet() -> bool:
+            before = busy_ticks()
+            time.sleep(1)
+            return busy_ticks() - before < 20
+
+        run("sync")
+        until("the machine is idle", is_quiet, 0)
+
+
+class Repository:
+    def __init__(self, node: Node, name: str, reuses: bool) -> None:
+        self.node, self.name, self.path = node, name, node.directory / "git" / name
+        run("git", "init", "-q", "-b", "main", self.path)
+        settings = {"clone_url": f"git://127.0.0.1:{PORT + 3}/{name}", "webhook_secret": SECRET, "reuse_setup": reuses}
+        node.call(f"/v1/repos/{name}", "PUT", settings)
+
+    def git(self, *words: str | Path) -> str:
+        return run("git", "-c", "user.name=b", "-c", "user.email=b@example.com", "-c", "gc.auto=0", *words, cwd=self.path)
+
+    def write(self, path: str, text: str) -> None:
+        (self.path / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.path / path).write_text(text)
+
+    def commit(self) -> None:
+        self.git("add", "--all", "--force")
+        self.git("commit", "-q", "--allow-empty", "-m", "a change")
+
+    def push(self) -> tuple[float, Any, Any]:
+        """Sends the webhook. Returns its time in milliseconds, the finished job and its attempt."""
+        commit = self.git("rev-parse", "HEAD")
+        body = {"ref": "refs/heads/main", "after": commit, "sender": {"login": "b"}}
+        signature = hmac.new(SECRET.encode(), json.dumps(body).encode(), hashlib.sha256).hexdigest()
+        headers = {"X-GitHub-Event": "push", "X-GitHub-Delivery": commit, "X-Hub-Signature-256": f"sha256={signature}"}
+        sent = time.time() * 1000
+        delivery = "/v1/deliveries/" + self.node.call(f"/v1/hooks/{self.name}", "POST", body, headers)["delivery"]
+        until("the push is a run", lambda: self.node.call(delivery).get("runs"))
+        finished = self.node.finished(self.node.call(delivery)["runs"][0])
+        if not finished.get("jobs"):
+            raise SystemExit(f"the workflow cannot run: {finished['error']}")
+        job = finished["jobs"][0]
+        return sent, job, self.node.call(f"/v1/jobs/{job['id']}/attempts")["items"][-1]
+
+    def wait_for_snapshot(self, job: Any) -> str:
+        """Returns why no snapshot was built, if the job asked for one."""
+        setup = job.get("setup", {})
+        if setup.get("reuse") != "miss" or not setup["builder"]:
+            return ""
+        return str(self.node.finished(setup["builder"])["jobs"][0]["reason"] or "")
+
+
+@contextmanager
+def started(binary: Path, directory: Path, image: str) -> Iterator[Node]:
+    shutil.rmtree(directory, ignore_errors=True)
+    (directory / "git").mkdir(parents=True)
+    pki, node = directory / "pki", Node(binary, directory)
+    run(binary, "ca", "init", "--dir", pki)
+    run(binary, "ca", "issue", "bench", "--ca", pki, "--out", pki)
+    (directory / "config.toml").write_text(f"""
+        node = {{ name = 'bench', data_dir = '{directory}/data', slots = 8, labels = ['linux'], cpu_millis = 8000 }}
+        http = {{ listen = '127.0.0.1:{PORT}' }}
+        metrics = {{ listen = '127.0.0.1:{PORT + 2}' }}
+        runner = {{ default_image = '{image}' }}
+        actions = {{ source = 'http://127.0.0.1:1' }}
+        secrets = {{ key_file = '{directory}/secrets.key' }}
+        [cluster]
+        listen = '127.0.0.1:{PORT + 1}'
+        ca = '{pki}/ca.pem'
+        cert = '{pki}/bench.pem'
+        key = '{pki}/bench-key.pem'
+    """)
+    (directory / "secrets.key").write_text(run("openssl", "rand", "-hex", "32"))
+    daemon = Path(run("git", "--exec-path")) / "git-daemon"
+    commands: list[list[str | Path]] = [
+        [daemon, "--listen=127.0.0.1", f"--port={PORT + 3}", "--reuseaddr", "--export-all", f"--base-path={directory}/git"],
+        [binary, "node", "--config", directory / "config.toml"],
+    ]
+    with ExitStack() as stack:
+        stack.callback(remove_leftovers, node)
+        log = stack.enter_context((directory / "node.log").open("w"))
+        for command in commands:
+            stack.callback(stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log)).terminate)
+        until("the node is ready", node.is_ready)
+        yield node
+
+
+def remove_leftovers(node: Node) -> None:
+    label = "label=troupe.node=" + (node.directory / "data/node-id").read_text().strip()
+    for kind in ["container", "network", "volume", "image"]:
+        for name in set(run("docker", kind, "ls", "-aq" if kind == "container" else "-q", "--filter", label).split()):
+            run("docker", kind, "rm", *([] if kind == "network" else ["-f"]), name)
+    for part in ["data", "git"]:
+        shutil.rmtree(node.directory / part)
