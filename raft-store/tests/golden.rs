@@ -523,6 +523,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         domain::UpdateLinkedRepo {
             repo,
             facts: Some(facts),
+            is_missing: false,
             access: Some(access),
             pushes_checked_until: Some(Timestamp(1)),
         }
@@ -546,7 +547,13 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         domain::RemovePrefixSecret { prefix: text(), name: text() }.into(),
         domain::PutPrefixVariable { prefix: text(), name: text(), value: text() }.into(),
         domain::RemovePrefixVariable { prefix: text(), name: text() }.into(),
-        domain::RecordAction { action: text(), target: text(), refusal: Some(text()) }.into(),
+        domain::RecordAction {
+            action: text(),
+            target: text(),
+            repo: "a/b".parse().ok(),
+            refusal: Some(text()),
+        }
+        .into(),
         domain::RecordRefusedSignIn { connection: name, name: text(), address, refusal: text() }.into(),
         domain::RecordJobSecrets { node, attempt: ATTEMPT, names: vec![text()] }.into(),
         domain::ArchiveAudit { node, first: 1, last: 2, blob, places }.into(),

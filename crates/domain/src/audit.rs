@@ -39,6 +39,7 @@ impl ClusterState {
         let repo = match (command, self.resolve_subject(subject)) {
             (Command::PutRepo(put), _) => Some(put.name.clone()),
             (Command::EnableRepo(enable), _) => Some(enable.facts.name.clone()),
+            (Command::RecordAction(record), _) => record.repo.clone(),
             (_, Some(Subject::Repo(id))) => self.repos.get(&id).map(|repo| repo.name.clone()),
             _ => None,
         };

@@ -119,7 +119,13 @@ fn enable(name: &str) -> Command {
 }
 
 fn follow(facts: ForgeFacts) -> domain::UpdateLinkedRepo {
-    domain::UpdateLinkedRepo { repo: APP, facts: Some(facts), access: None, pushes_checked_until: None }
+    domain::UpdateLinkedRepo {
+        repo: APP,
+        facts: Some(facts),
+        is_missing: false,
+        access: None,
+        pushes_checked_until: None,
+    }
 }
 
 #[test]
@@ -235,6 +241,7 @@ fn enabled_repository_keeps_its_id_and_exact_grants_through_a_rename() {
             fetch_error(cluster).contains(why)
                 && cluster.state.repos.get(&APP).unwrap().name.as_str() == "acme/shop"
         );
+        assert_eq!(cluster.state.repos.get(&APP).unwrap().clone_url, facts(name).clone_url);
     }
     assert_eq!(cluster.apply_by(ADA, domain::DisableRepo { repo: APP }.into()), Reply::Done);
     assert!(cluster.refused(enable("acme/shop")).contains("enabling it by a rule"));
@@ -250,6 +257,24 @@ fn repository_that_is_moved_to_an_outsider_is_no_longer_built() {
     cluster.apply_by(ADA, enable("acme/app"));
     cluster.done(follow(ForgeFacts { owner_id: 2, ..facts("eve/app") }));
     assert!(fetch_error(cluster).contains("no longer built") && cluster.state.repo_links.is_empty());
+}
+
+#[test]
+fn schedules_rest_while_the_forge_does_not_find_the_repository() {
+    let cluster = &mut cluster();
+    cluster.apply_by(ADA, enable("acme/app"));
+    let (path, cron, zone) = ("n.yml".to_owned(), "0 2 * * *".to_owned(), String::new());
+    let schedule =
+        domain::Schedule { path: path.clone(), cron: cron.clone(), zone: zone.clone(), last: Timestamp(0) };
+    cluster
+        .state
+        .triggers
+        .insert(APP, domain::Triggers { schedules: [schedule].into(), ..Default::default() });
+    let first = domain::Tick { id: domain::DeliveryId(1), repo: APP, path, cron, zone, due: Timestamp(1) };
+    cluster.done(domain::UpdateLinkedRepo { facts: None, is_missing: true, ..follow(facts("acme/app")) });
+    assert_eq!(cluster.apply(first.clone()), Reply::Done);
+    cluster.done(follow(facts("acme/app")));
+    assert!(matches!(cluster.apply(domain::Tick { due: Timestamp(2), ..first }), Reply::Delivery { .. }));
 }
 
 #[test]

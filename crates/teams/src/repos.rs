@@ -65,10 +65,12 @@ impl Server {
         self.read_workflows(id, repo).await
     }
 
-    /// Removes the cluster's webhook from a repository.
-    pub async fn remove_webhook(&self, name: &str) -> Result<(), Error> {
+    /// Removes the webhook of `id` from a repository. The name may belong to another one by now.
+    pub async fn remove_webhook(&self, id: RepoId, name: &str) -> Result<(), Error> {
         if self.github_app().is_none() {
-            self.api(&self.secrets.token)?.remove_webhooks(name, &self.hooks_url()).await?;
+            self.api(&self.secrets.token)?
+                .remove_webhooks(name, &format!("{}{id}", self.hooks_url()))
+                .await?;
         }
         Ok(())
     }
@@ -161,7 +163,13 @@ impl Server {
         }
         let access = Some(self.seal_access(scope, &token)?);
         self.connector
-            .commit(UpdateLinkedRepo { repo: id, facts: None, access, pushes_checked_until: None })
+            .commit(UpdateLinkedRepo {
+                repo: id,
+                facts: None,
+                is_missing: false,
+                access,
+                pushes_checked_until: None,
+            })
             .await
             .map(drop)
     }

@@ -293,9 +293,15 @@ impl Watcher {
         let facts = server.facts(&repo)?;
         let (name, is_renamed) = (facts.name.clone(), facts.name != record.name);
         let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
-        if stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public) {
-            let update =
-                UpdateLinkedRepo { repo: id, facts: Some(facts), access: None, pushes_checked_until: None };
+        if link.is_missing || stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public)
+        {
+            let update = UpdateLinkedRepo {
+                repo: id,
+                facts: Some(facts),
+                is_missing: false,
+                access: None,
+                pushes_checked_until: None,
+            };
             self.connector.commit(update).await?;
         }
         let state = self.connector.state();
@@ -345,14 +351,28 @@ impl Watcher {
         let result = read.await;
         match &result {
             Err(Error::Server(connections::Error::Rejected(_))) => server.forget_installation_tokens(),
-            Err(Error::Server(connections::Error::NotFound(_)))
-                if self.connector.state().public_repos.contains(&id) =>
-            {
-                self.connector.commit(SetPublic { repo: id, is_public: false }).await?;
-            }
+            Err(Error::Server(connections::Error::NotFound(_))) => self.mark_missing(id).await?,
             _ => {}
         }
         result
+    }
+
+    async fn mark_missing(&self, repo: RepoId) -> Result<(), Error> {
+        let state = self.connector.state();
+        if state.public_repos.contains(&repo) {
+            self.connector.commit(SetPublic { repo, is_public: false }).await?;
+        }
+        if state.repo_links.get(&repo).is_some_and(|link| !link.is_missing) {
+            let update = UpdateLinkedRepo {
+                repo,
+                facts: None,
+                is_missing: true,
+                access: None,
+                pushes_checked_until: None,
+            };
+            self.connector.commit(update).await?;
+        }
+        Ok(())
     }
 
     /// Returns false if some pushes are too recent to count as missed.
@@ -384,8 +404,13 @@ impl Watcher {
             self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
             self.lacks_webhook.insert(id);
         }
-        let update =
-            UpdateLinkedRepo { repo: id, facts: None, access: None, pushes_checked_until: Some(until) };
+        let update = UpdateLinkedRepo {
+            repo: id,
+            facts: None,
+            is_missing: false,
+            access: None,
+            pushes_checked_until: Some(until),
+        };
         self.connector.commit(update).await.map(|_| is_complete)
     }
 

@@ -143,7 +143,11 @@ pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answe
             Ok(enter(api, request, &sessions::open(api, &link.caller, None, Some(link.key)).await?, next))
         }
         (None, Some(_)) => Ok(reply::redirect(next)),
-        (None, None) => Ok(form(api, request, next, Some("This link has been used or has expired."))),
+        (None, None) => {
+            let problem = Problem::new(Code::Unauthorized, "the sign-in link has been used or has expired");
+            record_refusal(api, Arc::default(), request.address, &problem).await;
+            Ok(form(api, request, next, Some("This link has been used or has expired.")))
+        }
     }
 }
 

@@ -133,7 +133,9 @@ pub(crate) async fn record_denial(
     let values = request.path_values.0.iter().filter(|(name, _)| *name != "token");
     let values = values.map(|(_, value)| common::text::shorten(value, 200).to_string());
     let target = Vec::from_iter([operation.id()].into_iter().chain(values)).join(" ");
-    let command = RecordAction { action: "denied".to_owned(), target, refusal: Some(problem.detail.clone()) };
+    let repo = request.path_values.get("repo").parse().ok();
+    let command =
+        RecordAction { action: "denied".to_owned(), target, repo, refusal: Some(problem.detail.clone()) };
     tracing::warn!(what = operation.id(), token = %caller.token, why = problem.detail, "refused a request");
     if RECORDED.try_count()
         && let Err(error) = record(api, caller, command).await

@@ -48,7 +48,7 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     match super::audit::record(
         call.api,
         call.caller,
-        RecordAction { action: "backup".to_owned(), target, refusal: None },
+        RecordAction { action: "backup".to_owned(), target, repo: None, refusal: None },
     )
     .await
     {

@@ -177,12 +177,17 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
     call.commit(domain::DisableRepo { repo }.into()).await?;
     Ok(RepoDisabled {
         removed: name.to_owned(),
-        warnings: remove_webhook(call, connection, name).await.into_iter().collect(),
+        warnings: remove_webhook(call, connection, repo, name).await.into_iter().collect(),
     })
 }
 
 /// Returns a warning if the webhook is still there.
-pub(super) async fn remove_webhook(call: &Context<'_>, connection: &str, repo: &str) -> Option<String> {
-    let removal = async { call.api.connector.server(connection).await?.remove_webhook(repo).await };
+pub(super) async fn remove_webhook(
+    call: &Context<'_>,
+    connection: &str,
+    id: domain::RepoId,
+    name: &str,
+) -> Option<String> {
+    let removal = async { call.api.connector.server(connection).await?.remove_webhook(id, name).await };
     removal.await.err().map(|error| format!("remove its webhook in the forge yourself: {error}"))
 }

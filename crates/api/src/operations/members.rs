@@ -79,6 +79,7 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
     let record = domain::RecordAction {
         action: "leader.transfer".to_owned(),
         target: target.unwrap_or_default(),
+        repo: None,
         refusal,
     };
     // Leadership must be able to leave a node whose disk is full.

@@ -203,7 +203,8 @@ async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem
     let link = call.queries().repo_link(repo).cloned();
     call.commit(Command::from(domain::RemoveRepo { id: repo })).await?;
     if let Some(link) = link
-        && let Some(warning) = super::forge_repos::remove_webhook(call, &link.connection, name.as_str()).await
+        && let Some(warning) =
+            super::forge_repos::remove_webhook(call, &link.connection, repo, name.as_str()).await
     {
         tracing::warn!(repository = %name, warning, "removed a repository, but not its webhook");
     }

@@ -17,6 +17,7 @@ use crate::{
 pub struct RecordAction {
     pub action: String,
     pub target: String,
+    pub repo: Option<crate::RepoName>,
     pub refusal: Option<String>,
 }
 

@@ -77,7 +77,13 @@ impl ApplyCommand for EnableRepo {
         let pushes_checked_until =
             context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
         let (forge_id, is_public) = (facts.id, facts.is_public);
-        let link = RepoLink { connection: Arc::clone(connection), forge_id, is_public, pushes_checked_until };
+        let link = RepoLink {
+            connection: Arc::clone(connection),
+            forge_id,
+            is_public,
+            is_missing: false,
+            pushes_checked_until,
+        };
         let is_new_link = context.state.repo_links.insert(id, link).is_none();
         context.state.linked_repos.insert(key, Some(id));
         context
@@ -231,6 +237,8 @@ impl ApplyCommand for DisableRepo {
 pub struct UpdateLinkedRepo {
     pub repo: RepoId,
     pub facts: Option<ForgeFacts>,
+    /// True if the forge does not find the repository. That holds until there are facts again.
+    pub is_missing: bool,
     /// The connection's current token, sealed for this repository.
     pub access: Option<ForgeAccess>,
     pub pushes_checked_until: Option<Timestamp>,
@@ -249,6 +257,9 @@ impl ApplyCommand for UpdateLinkedRepo {
         }
         if !context.state.repo_links.contains(&self.repo) {
             return Ok(Reply::Done);
+        }
+        if self.is_missing {
+            context.state.repo_links.update(&self.repo, |link| link.is_missing = true);
         }
         if let Some(access) = &self.access {
             context.replace_access(self.repo, access);
@@ -303,9 +314,16 @@ impl ApplyContext<'_> {
     fn update_facts(&mut self, id: RepoId, facts: &ForgeFacts) {
         let Some(link) = self.state.repo_links.get(&id) else { return };
         let (name, connection) = (&facts.name, Arc::clone(&link.connection));
-        let why = match self.state.rename_obstacle(id, facts) {
+        let (obstacle, fence) = (self.state.rename_obstacle(id, facts), self.fence);
+        self.state.repo_links.update(&id, |link| link.is_missing = false);
+        // Even if it keeps its name here, another repository may take its old address.
+        self.state
+            .repos
+            .update(&id, |repo| (repo.clone_url, repo.version) = (facts.clone_url.clone(), fence));
+        let why = match obstacle {
             Some(RenameObstacle::MovedAway) => {
                 self.unlink_repo(id);
+                self.state.triggers.remove(&id);
                 self.state.repos.update(&id, |repo| repo.access = ForgeAccess::default());
                 format!(
                     "it was moved to {name}, outside the organisations of {connection}, so it is no longer built"

@@ -152,12 +152,15 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Returns whether the token, or its person, pushed, dispatched or reran the run. A webhook names the pusher
-    /// only by name.
+    /// Returns whether the token, or its person, pushed, dispatched or reran the run or its cause. A webhook names
+    /// the pusher only by name.
     fn has_started_run(&self, token: TokenId, id: RunId, run: &Run) -> bool {
         let asker = self.askers.get(&id).copied();
         let Some((person, record)) = self.person_of_token(token) else { return asker == Some(token) };
-        let mut senders = [Some(run.event.sender.as_str()), run.rerun_by.as_deref()].into_iter().flatten();
+        let causes = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
+        let rerun_by =
+            causes.take(crate::limits::MAX_WORKFLOW_RUN_DEPTH + 1).filter_map(|run| run.rerun_by.as_deref());
+        let mut senders = rerun_by.chain([run.event.sender.as_str()]);
         senders.any(|sender| sender.eq_ignore_ascii_case(&record.profile.name))
             || asker.is_some_and(|asker| asker.for_person(person) == asker)
     }

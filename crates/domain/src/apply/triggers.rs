@@ -58,6 +58,9 @@ impl ApplyCommand for Tick {
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
         context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
+        if context.state.repo_links.get(&repo).is_some_and(|link| link.is_missing) {
+            return Ok(Reply::Done);
+        }
         // If an earlier delivery of this schedule is still pending, for example because the git server is
         // down, do not add another.
         let waits = context.state.pending_deliveries.iter().find(|(id, ())| {

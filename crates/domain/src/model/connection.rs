@@ -75,6 +75,8 @@ pub struct RepoLink {
     pub forge_id: u64,
     /// True if anyone can read the repository in the forge.
     pub is_public: bool,
+    /// True while the forge does not find it. Its address may then lead to another repository.
+    pub is_missing: bool,
     /// Pushes up to this time are known to have arrived.
     pub pushes_checked_until: Timestamp,
 }
