@@ -155,7 +155,11 @@ async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
         project.builder(ended.is("branch", "succeeded")).await.is("branch", "failed").says(0, why);
     }
     let again = team.push("refs/heads/case-0").await;
-    assert_miss(&again, "there is no snapshot yet, and the last try to build one failed: it reads .git/HEAD");
+    let why = setup(&again)["why"].as_str().unwrap();
+    assert!(
+        why.starts_with("there is no snapshot yet; the next") && why.ends_with("failed: it reads .git/HEAD"),
+        "{why}"
+    );
     assert!(setup(&again)["builder"].is_null() && team.node.store().state().caches.is_empty());
     project.stop().await;
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 use common::duration;
-use domain::{Attempt, ClusterState, Job, JobId, Outcome, Phase, Reuse, Run, RunId};
+use domain::{Attempt, ClusterState, Job, JobId, Outcome, Phase, Reuse, Run, RunId, StepSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ pub struct SetupView {
     pub reuse: String,
     /// Number of leading steps that are the set-up.
     pub steps: u16,
-    /// How long the steps take that a snapshot replaces, in milliseconds.
+    /// How long the steps take that a snapshot replaces, in milliseconds. For a hit, less the time to get it.
     pub millis: u64,
     /// Why it is a miss; otherwise null.
     pub why: Option<String>,
@@ -111,34 +111,36 @@ impl<'a> EarlierJobs<'a> {
 
     /// Splits the time from a job's last queueing to its end. Empty if its node has reported no details.
     pub(crate) fn time_parts(&self, state: &ClusterState, id: JobId, job: &Job) -> Vec<TimePart> {
-        let earlier =
-            self.0.get(&*job.key).into_iter().flatten().filter_map(|(id, job)| split_time(state, *id, job));
+        if job.outcome().is_none() {
+            return Vec::new();
+        }
+        let own = step_specs(state, id);
+        let Some(mut parts) = split_time(state, id, job, &own) else { return Vec::new() };
+        let earlier = self.0.get(&*job.key).into_iter().flatten().filter_map(|(other, job)| {
+            // Decoding is slow, and most runs have the same steps.
+            let changed = (state.specs.get(other) != state.specs.get(&id)).then(|| step_specs(state, *other));
+            split_time(state, *other, job, changed.as_ref().unwrap_or(&own))
+        });
         let earlier = Vec::from_iter(earlier.take(EARLIER_JOBS));
-        let mut parts = split_time(state, id, job).unwrap_or_default();
-        let specs = Vec::from_iter(step_specs(state, id));
         for part in &mut parts {
             let same = |other: &&TimePart| (&other.name, other.step) == (&part.name, part.step);
             let mut times =
                 Vec::from_iter(earlier.iter().filter_map(|all| Some(all.iter().find(same)?.millis)));
             times.sort_unstable();
             part.usual_millis = times.get(times.len() / 2).copied();
-            let spec = part.step.and_then(|number| specs.get(number as usize - 1));
-            if let Some(spec) = spec.filter(|_| part.name.is_empty()) {
-                part.name.clone_from(&spec.name);
-            }
         }
         parts
     }
 }
 
-fn split_time(state: &ClusterState, id: JobId, job: &Job) -> Option<Vec<TimePart>> {
+fn split_time(state: &ClusterState, id: JobId, job: &Job, specs: &[StepSpec]) -> Option<Vec<TimePart>> {
     let attempt = state.attempts.get(&job.attempt_id(id))?;
     let part =
         |name: &str, millis| TimePart { name: name.to_owned(), step: None, millis, usual_millis: None };
     let sum = |parts: &[TimePart]| parts.iter().map(|part| part.millis).fold(0, u64::saturating_add);
     let mut parts = Vec::new();
     for &(phase, millis) in &attempt.details.as_ref()?.phases {
-        let steps = if phase == Phase::Steps { step_parts(attempt) } else { Vec::new() };
+        let steps = if phase == Phase::Steps { step_parts(attempt, specs) } else { Vec::new() };
         let rest = u64::from(millis).saturating_sub(sum(&steps));
         parts.extend(steps.into_iter().chain([part(phase_name(phase), rest)]));
     }
@@ -148,11 +150,10 @@ fn split_time(state: &ClusterState, id: JobId, job: &Job) -> Option<Vec<TimePart
     Some(parts)
 }
 
-/// Leaves the names empty that only the job's specification has, because that is slow to decode.
-fn step_parts(attempt: &Attempt) -> Vec<TimePart> {
-    let ran = attempt.steps.iter().zip(1..).filter(|(result, _)| result.started_at.0 > 0);
-    let parts = ran.map(|(result, number)| TimePart {
-        name: result.name.clone(),
+fn step_parts(attempt: &Attempt, specs: &[StepSpec]) -> Vec<TimePart> {
+    let ran = attempt.steps.iter().zip(specs).zip(1..).filter(|((result, _), _)| result.started_at.0 > 0);
+    let parts = ran.map(|((result, spec), number)| TimePart {
+        name: if result.name.is_empty() { &spec.name } else { &result.name }.clone(),
         step: Some(number),
         millis: result.finished_at.millis_since(result.started_at),
         usual_millis: None,

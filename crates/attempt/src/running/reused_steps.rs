@@ -30,7 +30,7 @@ impl ReusedOrder {
         Some(Self {
             is_replaced: !order.is_checkout,
             notice: is_first
-                .then(|| format!("Reused from the snapshot of run #{run_number}, which {builder} built")),
+                .then(|| format!("Reused from the snapshot of run #{run_number} (built by run {builder})")),
             matchers: order.matchers.clone(),
             is_other_step: order.step != actual.step,
             is_last: earlier.len() + 1 == orders.len(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use containers::ContainerId;
 use containers::prepared::ContainerChanges;
-use domain::{Blob, CacheEntry, Outcome};
+use domain::{Blob, CacheEntry, ClusterState, Outcome, RunId};
 use expansion::contexts;
 use futures::TryStreamExt;
 use init::trace::{self, Access};
@@ -17,7 +17,6 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::attempt::{RunningAttempt, StartError};
 use super::snapshot_lookup::{container_facts, image_id, list_commit, snapshot_key};
-use super::timing;
 use crate::builtin::cache;
 use crate::disk::checked_out::CheckedOut;
 use crate::prepared::spares::Recipe;
@@ -68,7 +67,7 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
         pack(running, index.unwrap_or_default(), changes).await.map_err(|e| e.to_string())?;
     let manifest = Manifest {
         run_number: state.runs.get(&job.run).map_or(0, |run| run.number),
-        millis: timing::setup_millis(&inputs.spec, &driver.progress.steps, inputs.spec.steps.len()),
+        millis: origin_millis(&state, job.run).unwrap_or(0),
         container: container_facts(node, inputs, &base_image),
         recording,
         tracked,
@@ -84,6 +83,12 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
     }
     node.spares.expect(Recipe::Snapshot { repo: access.repo(), blob: files, layer_offset, base_image });
     Ok(files.size)
+}
+
+/// Returns how long the set-up took in the job that asked for the snapshot. A traced one is slower.
+fn origin_millis(state: &ClusterState, builder: RunId) -> Option<u32> {
+    let (_, attempt) = state.attempts_of(state.snapshot_origin(builder)?).last()?;
+    Some(attempt.details.as_ref()?.setup.as_ref()?.millis)
 }
 
 /// Adds the caches that were restored.

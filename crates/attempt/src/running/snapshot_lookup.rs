@@ -57,7 +57,10 @@ pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String
                 .await?;
             let found = found.unwrap_or_else(|_| Err("fetching the snapshot took too long".to_owned()));
             found.map_err(|why| match recent_failure(&state, job) {
-                Some(failure) => (format!("{why}, and the last try to build one failed: {failure}"), None),
+                Some(failure) => (format!("{why}; {failure}"), None),
+                None if is_being_built(&state, job) => {
+                    (format!("{why}; a snapshot is being built"), builder_id(&state, job))
+                }
                 None => (why, builder_id(&state, job)),
             })
         }
@@ -119,7 +122,14 @@ fn recent_failure(state: &ClusterState, job: JobId) -> Option<String> {
     let (run, record) = state.latest_snapshot_builder(job)?;
     let is_recent = record.outcome?.is_failure() && state.now.millis_since(record.finished_at) < RETRY_MILLIS;
     let (_, attempt) = state.attempts_of(JobId { run, index: 0 }).last().filter(|_| is_recent)?;
-    Some(attempt.reason.to_string())
+    Some(format!(
+        "the next snapshot waits an hour or for `rerun --fresh`, because run {run} failed: {}",
+        attempt.reason
+    ))
+}
+
+fn is_being_built(state: &ClusterState, job: JobId) -> bool {
+    state.latest_snapshot_builder(job).is_some_and(|(_, run)| run.outcome.is_none())
 }
 
 /// Returns what the container of a set-up must have in common with that of its snapshot.

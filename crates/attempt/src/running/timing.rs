@@ -51,11 +51,16 @@ impl Stopwatch {
             self.lap_at(Phase::PostSteps, last_frame);
         }
         self.lap(Phase::Results);
-        AttemptDetails { phases: std::mem::take(&mut self.phases), setup: setup_report(inputs, driver) }
+        let fetching =
+            self.phases.iter().find(|(phase, _)| *phase == Phase::Snapshot).map_or(0, |(_, millis)| *millis);
+        AttemptDetails {
+            phases: std::mem::take(&mut self.phases),
+            setup: setup_report(inputs, driver, fetching),
+        }
     }
 }
 
-fn setup_report(inputs: &JobInputs, driver: &StepDriver) -> Option<SetupReport> {
+fn setup_report(inputs: &JobInputs, driver: &StepDriver, fetching_millis: u32) -> Option<SetupReport> {
     let mut report = match &driver.setup {
         Some(decision) => decision.report.clone(),
         None if inputs.is_builder || inputs.repo.as_ref().is_none_or(|(_, repo)| *repo.reuses_setup) => {
@@ -67,14 +72,15 @@ fn setup_report(inputs: &JobInputs, driver: &StepDriver) -> Option<SetupReport> 
             reuse: Reuse::Off,
         },
     };
-    if !matches!(report.reuse, Reuse::Hit { .. }) {
-        report.millis = setup_millis(&inputs.spec, &driver.progress.steps, report.steps.into());
-    }
+    report.millis = match report.reuse {
+        Reuse::Hit { .. } => report.millis.saturating_sub(fetching_millis),
+        _ => setup_millis(&inputs.spec, &driver.progress.steps, report.steps.into()),
+    };
     Some(report)
 }
 
 /// Returns how long the first `count` steps took, without the checkout.
-pub(super) fn setup_millis(spec: &JobSpec, results: &[StepResult], count: usize) -> u32 {
+fn setup_millis(spec: &JobSpec, results: &[StepResult], count: usize) -> u32 {
     let is_checkout =
         |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
     let steps = spec.steps.iter().zip(results).take(count);

@@ -36,7 +36,7 @@ pub enum Phase {
 pub struct SetupReport {
     /// How many leading steps are the set-up. 0 if the job has none that can be reused.
     pub steps: u16,
-    /// How long the steps take that a snapshot replaces. For a hit, how long they took when it was built.
+    /// How long the steps take that a snapshot replaces. For a hit, less the time to get it.
     pub millis: u32,
     pub reuse: Reuse,
 }

@@ -26,7 +26,7 @@ impl RunPage<'_> {
         let usual = job.time.iter().filter_map(|part| part.usual_millis).reduce(|sum, one| sum + one);
         let rows = html! { @for part in &job.time { (part_row(part)) } };
         html! {
-            details open[is_open] {
+            details.times open[is_open] {
                 summary.row {
                     span.grow { b { (job.name) } @if let Some(setup) = &job.setup { br; span.muted { (describe(setup)) } } }
                     span { (format_millis(total)) @if let Some(usual) = usual { span.muted { ", usually " (format_millis(usual)) } } }
@@ -40,7 +40,7 @@ impl RunPage<'_> {
     fn setup_details(&self, setup: &SetupView) -> Markup {
         html! {
             @if let Some(builder) = &setup.builder {
-                p.padded { a href={ "/runs/" (builder) } { "Open the run that builds the snapshot" } }
+                p.padded { a href={ "/runs/" (builder) } { "Open the run " (if setup.reuse == "hit" { "that built the snapshot" } else { "for the next snapshot" }) } }
             } @else if setup.reuse == "off" && setup.millis >= MIN_HINT_MILLIS {
                 p.padded.muted {
                     "An administrator can turn reuse on: "

@@ -94,7 +94,10 @@ pub fn count_steps(spec: &JobSpec) -> Result<usize, String> {
 /// Returns the number of leading set-up steps, and why the next step is not one.
 fn detect(steps: &[StepSpec]) -> (usize, String) {
     let end = steps.iter().enumerate().find_map(|(index, step)| {
-        let unknown = || (!is_listed(&step.action)).then(|| "is not a known set-up step".to_owned());
+        let unknown = || {
+            (!is_listed(&step.action))
+                .then(|| "is not a known set-up step, and x-troupe.setup does not name it".to_owned())
+        };
         Some((
             index,
             format!(": step {} {}", index + 1, unknown().or_else(|| obstacle(step, &steps[..index]))?),

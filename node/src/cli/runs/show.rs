@@ -69,7 +69,12 @@ fn print_times(run: &RunView, all_parts: bool) -> Result<(), Failure> {
         table::print(&["job", "part", "took", "usually"], rows.into_iter())?;
     }
     for (job, setup) in run.jobs.iter().filter_map(|job| Some((job, job.setup.as_ref()?))) {
-        let builder = setup.builder.as_ref().map(|run| format!(" Snapshot: run {run}")).unwrap_or_default();
+        let builder = match (setup.reuse.as_str(), &setup.builder) {
+            ("hit", Some(run)) => format!(" Run {run} built the snapshot."),
+            (_, Some(run)) => format!(" Run {run} is for the next snapshot."),
+            ("off", None) => " `troupe repo add NAME --reuse-setup true` turns reuse on.".to_owned(),
+            _ => String::new(),
+        };
         output::print(&table::sanitize(&format!("{}: {}{builder}", job.key, setup.describe())))?;
     }
     Ok(())
