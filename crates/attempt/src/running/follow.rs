@@ -26,7 +26,6 @@ use super::pausing::{self, PauseTracker};
 use super::reused_steps::ReusedOrder;
 use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
 use crate::builtin::{self, container_step};
-use crate::disk::directories::AttemptDirectory;
 use crate::inputs::plan;
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
@@ -36,7 +35,9 @@ use crate::steps::results::BuiltinOutput;
 /// Delay between two reads of the spool. It is skipped while data remains, and grows while the job is silent.
 /// The maximum dominates the latency of live logs.
 const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(40));
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// A wakeup brings no data if the spool was read just before it. But the job could also send such wakeups endlessly,
+/// so after this many they are ignored until data arrives.
+const MAX_EMPTY_WAKEUPS: u8 = 4;
 
 /// The state of the loop that follows a container.
 struct FollowState {
@@ -45,9 +46,8 @@ struct FollowState {
     wakeup: Option<pipe::Receiver>,
     /// The init has written to the FIFO since the last read of the spool.
     was_woken: bool,
-    /// Set when a wakeup brought no data. The job could send such wakeups endlessly, so they are ignored
-    /// until data arrives.
-    ignores_wakeups: bool,
+    /// The wakeups that brought no data since data last arrived.
+    empty_wakeups: u8,
     /// Output of a step that the node itself runs.
     output: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
     /// Why this node is stopping the container, if it is.
@@ -90,7 +90,7 @@ pub(super) async fn follow_container(
     let mut state = FollowState {
         wakeup: running.directories.open_wakeup_fifo().ok(),
         was_woken: false,
-        ignores_wakeups: false,
+        empty_wakeups: 0,
         output: mpsc::channel(64),
         cause: None,
         exit_deadline: exit_deadline(running),
@@ -101,7 +101,6 @@ pub(super) async fn follow_container(
         pausing: PauseTracker::new(is_paused, running.pause_record),
     };
     running.log.set_paused_since(is_paused.then(clock::now));
-    let directories = running.directories.clone();
     let exit = loop {
         poll_spool(running, &mut state).await;
         let killed = matches!(state.cause, Some(StopCause::Killed));
@@ -110,8 +109,6 @@ pub(super) async fn follow_container(
         if !killed {
             pausing::pause_or_resume(running, id, &mut state.pausing, state.cause.is_some()).await;
         }
-        let may_end_early =
-            state.cause.is_none() && !state.pausing.is_paused() && can_conclude_without_engine(running);
         // The select is biased and the spool is read once per iteration, so that a job with endless output
         // can still be stopped.
         tokio::select! {
@@ -130,7 +127,6 @@ pub(super) async fn follow_container(
                 state.exit_deadline = request_cancel(running, );
             }
             exit = &mut ended => break exit,
-            () = until_init_exits(&directories), if may_end_early => break Ok(Exit { code: 0, oom_killed: false, error: None }),
             Some((order, done)) = state.node_steps.next() => {
                 while let Ok((stream, bytes)) = state.output.1.try_recv() {
                     log_step_output(running, &mut state, stream, bytes).await;
@@ -169,7 +165,9 @@ pub(super) async fn follow_container(
                 state.stops.spawn(task.in_current_span());
             }
             Some((stream, bytes)) = state.output.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
-            () = wait_for_wakeup(&mut state.wakeup), if !state.ignores_wakeups => state.was_woken = true,
+            () = wait_for_wakeup(&mut state.wakeup), if state.empty_wakeups < MAX_EMPTY_WAKEUPS => {
+                state.was_woken = true;
+            }
             () = wait_for_next_poll(state.poll_delay) => {}
         }
     };
@@ -185,22 +183,6 @@ pub(super) async fn follow_container(
     conclude(state.cause, running.steps_outcome(), &exit, running.is_cancel_requested(), running.inputs.size)
 }
 
-/// The engine takes a tenth of a second or more to report that a container has ended. A job that has succeeded need not
-/// wait for that, unless the node reads its files next: its other processes die only just after the init.
-fn can_conclude_without_engine(running: &RunningAttempt) -> bool {
-    let end = running.log.driver().and_then(|driver| driver.end.as_ref());
-    end.is_some_and(|end| end.outcome == Outcome::Succeeded)
-        && running.inputs.spec.artifacts.is_empty()
-        && !running.inputs.is_builder
-        && running.inputs.containers.engine.is_none()
-}
-
-async fn until_init_exits(directories: &AttemptDirectory) {
-    while directories.is_init_listening() {
-        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
-    }
-}
-
 /// Copies new data from the spool, gives the init its next order, and starts or ends steps that the node
 /// itself runs.
 async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
@@ -209,7 +191,7 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
         false
     });
     state.poll_delay = (!more).then(|| POLL_BACKOFF.next(state.poll_delay));
-    state.ignores_wakeups = !more && (state.ignores_wakeups || state.was_woken);
+    state.empty_wakeups = if more { 0 } else { state.empty_wakeups + u8::from(state.was_woken) };
     state.was_woken = false;
     if more {
         return;
