@@ -274,6 +274,29 @@ fn warm_nodes_are_preferred_until_they_are_much_busier() {
 }
 
 #[test]
+fn node_with_the_snapshot_of_a_job_is_preferred_to_one_with_other_caches() {
+    for (jobs, expected) in [(["lint", "job"], 3), (["job", "lint"], 2)] {
+        let mut cluster = cluster(3, 8);
+        for (node, job) in (2..).zip(jobs) {
+            let entry = CacheEntry {
+                scope: support::MAIN.to_owned(),
+                key: domain::SnapshotKey::new("ci.yml", job, domain::RunId(9)).to_string(),
+                version: CacheEntry::SNAPSHOT_FILES,
+                size: 1,
+                digest: [node as u8; 32],
+                node: NodeId(node),
+                created_at: Timestamp(START),
+                used_at: Timestamp(START),
+                trust: None.into(),
+            };
+            cluster.done(domain::PutCache { repo: REPO, entry, max_bytes: 9 });
+        }
+        cluster.add(REPO, [1], &plain(0, 1));
+        assert_eq!(cluster.planned_nodes(), [expected]);
+    }
+}
+
+#[test]
 fn each_device_has_one_job_until_its_containers_are_gone() {
     let mut cluster = cluster(1, 9);
     cluster.done(traits(1, |it| it.devices = [("gpu".into(), ["a".into(), "b".into()].into())].into()));

@@ -50,10 +50,10 @@ impl Docker {
         nodes.iter().flat_map(|node| self.lines(&[paused.as_slice(), &[&label(node)]].concat())).collect()
     }
 
-    /// Lists all containers of a node with their states.
+    /// Lists all containers of a node: the state, the name, and the attempt unless it was started warm.
     #[must_use]
     pub fn containers(&self, node: &str) -> Vec<String> {
-        let format = r#"{{.State}} {{.Label "troupe.attempt"}}"#;
+        let format = r#"{{.State}} {{.Names}} {{.Label "troupe.attempt"}}"#;
         self.lines(&["ps", "-a", "--filter", &label(node), "--format", format])
     }
 

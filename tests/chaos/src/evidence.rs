@@ -107,6 +107,7 @@ fn containers(events: &[Event], engine: &[Gap]) -> Vec<Container> {
         else {
             continue;
         };
+        let claim = label("name").filter(|_| attempt.is_empty()).and_then(|name| claimant(&name));
         let container = found.entry(&event.actor.id).or_insert_with(|| Container {
             id: event.actor.id.clone(),
             node,
@@ -118,6 +119,11 @@ fn containers(events: &[Event], engine: &[Gap]) -> Vec<Container> {
             exit: None,
             still: Vec::new(),
         });
+        if let Some((attempt, fence)) = claim.filter(|_| container.attempt.is_empty()) {
+            // A warm container runs nothing of a job until it is claimed.
+            let started = container.ended.is_none().then_some(event.at);
+            (container.attempt, container.fence, container.started) = (attempt, fence, started);
+        }
         match event.action.as_str() {
             "start" => container.started = container.started.or(Some(event.at)),
             "die" if container.ended.is_none() => {
@@ -153,7 +159,13 @@ fn containers(events: &[Event], engine: &[Gap]) -> Vec<Container> {
             container.cut_off = true;
         }
     }
-    found.into_values().collect()
+    found.into_values().filter(|container| !container.attempt.is_empty()).collect()
+}
+
+/// Returns the attempt and fence in the name of a warm container that a job has claimed.
+pub(crate) fn claimant(name: &str) -> Option<(String, u64)> {
+    let (attempt, fence) = name.trim_start_matches('/').strip_prefix("troupe-")?.split_once("-fence-")?;
+    Some((attempt.replace('-', "/"), fence.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -181,6 +193,18 @@ mod tests {
         // A repeated event changes nothing.
         let twice = [&events[..2], &events[1..]].concat();
         assert_eq!(ran(&twice), [(2, 4), (7, 9)]);
+    }
+
+    #[test]
+    fn warm_container_runs_from_its_claim() {
+        let mut events = [("start", 2), ("rename", 5), ("die", 8)].map(|(action, at)| event(action, "a", at));
+        for (event, name) in events.iter_mut().zip(["any", "troupe-R.0-2-fence-9", "troupe-R.0-2-fence-9"]) {
+            let attributes = [("troupe.attempt", ""), ("troupe.fence", ""), ("name", name)];
+            event.actor.attributes.extend(attributes.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        }
+        assert!(containers(&events[..1], &[]).is_empty());
+        let claimed = &containers(&events, &[])[0];
+        assert_eq!((claimed.attempt.as_str(), claimed.fence, claimed.ran(20)), ("R.0/2", 9, vec![(5, 8)]));
     }
 
     #[test]

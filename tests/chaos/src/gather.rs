@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, change};
 use crate::containers::Docker;
+use crate::evidence::claimant;
 use crate::history::{Action, Answer, Attempt, Gauges, Operation, Output, View};
+use crate::round::WARM_CONTAINERS;
 use crate::stored;
 use crate::work::NO_NODE;
 use crate::world::{World, within};
@@ -194,11 +196,12 @@ fn left_on(
     name: &str,
     attempts: &std::path::Path,
 ) -> Vec<String> {
-    let mut left: Vec<String> = docker
-        .containers(&node.id)
-        .into_iter()
-        .map(|container| format!("{name} left a container: {container}"))
-        .collect();
+    let is_waiting = |container: &String| matches!(Vec::from_iter(container.split_whitespace())[..], [_, own] if claimant(own).is_none());
+    let (waiting, used): (Vec<_>, Vec<_>) = docker.containers(&node.id).into_iter().partition(is_waiting);
+    let extra = waiting.iter().skip(WARM_CONTAINERS.into());
+    let mut left = Vec::from_iter(
+        used.iter().chain(extra).map(|container| format!("{name} left a container: {container}")),
+    );
     let networks = docker.networks(&node.id).len();
     if networks > node.slots {
         left.push(format!("{name} has {networks} networks but only {} slots", node.slots));

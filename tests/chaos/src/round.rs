@@ -26,6 +26,8 @@ use crate::world::{World, within};
 
 /// Slots of each node, as in `Plan`.
 const SLOTS: usize = 2;
+/// Warm containers of each node, in runs with an odd seed. The others have none.
+pub(crate) const WARM_CONTAINERS: u16 = 2;
 /// Leases of the leader and the nodes. They are short, so that attempts are lost within a run.
 const LEASES_MS: [u64; 2] = [5_000, 2_500];
 /// Size of each node's disk in MiB. One more is added for each second of faults, to hold their uploads.
@@ -110,6 +112,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
         shim: true,
         small_disks: fills_disks.then_some(DISK_MIB + settings.length.as_secs()),
         docker,
+        warm_containers: Some(if settings.seed % 2 == 1 { WARM_CONTAINERS } else { 0 }),
         raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"),
         more: format!("leases = {{ leader_ms = {}, node_ms = {} }}\n", LEASES_MS[0], LEASES_MS[1]),
         ..Plan::docker(settings.nodes)
