@@ -39,9 +39,13 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
     let first = push_and_build(&project).await;
     assert_miss(&first, "there is no snapshot yet");
 
+    // One is for a hit, and one for a miss.
+    project.until_ready(["container"; 2]).await;
+    let waiting = project.docker("ps -q --filter label=troupe.warm");
     project.commit("src/code", "code-2");
     let second = project.push().await;
     assert_hit(&second);
+    assert!(waiting.iter().any(|id| id == line(&second, "container")), "the first hit starts warm");
     second.says(0, "Reused from the snapshot of run #2").says(0, "knows no run");
     assert_eq!(line(&first, "got"), "code-1 lock-1 kept variable command,file /opt/tool");
     assert_eq!(line(&second, "got"), line(&first, "got").replace("code-1", "code-2"));

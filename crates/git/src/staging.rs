@@ -52,8 +52,7 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
             tokio::fs::write(tree.join(".git/shallow"), boundary).await.map_err(staging_error)?;
         }
     }
-    git.run(&["config", "remote.origin.url", wanted.origin]).await?;
-    git.run(&["config", "remote.origin.fetch", "+refs/heads/*:refs/remotes/origin/*"]).await?;
+    git.run(&["remote", "add", "--", "origin", wanted.origin]).await?;
     let branch = wanted.git_ref.strip_prefix("refs/heads/");
     let refs = build_packed_refs(wanted, branch.unwrap_or_default()).await?;
     if !refs.is_empty() {
@@ -67,9 +66,9 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
     }
     if let Some(branch) = branch {
         check_ref(branch)?;
-        git.run(&["update-ref", &format!("refs/remotes/origin/{branch}"), wanted.id]).await?;
-        git.run(&["checkout", "--quiet", "--force", "-B", branch, wanted.id, "--"]).await?;
-        git.run(&["branch", "--quiet", &format!("--set-upstream-to=origin/{branch}"), branch]).await?;
+        let upstream = format!("refs/remotes/origin/{branch}");
+        git.run(&["update-ref", &upstream, wanted.id]).await?;
+        git.run(&["checkout", "--quiet", "--force", "--track", "-B", branch, &upstream, "--"]).await?;
     } else {
         git.run(&["checkout", "--quiet", "--force", "--detach", wanted.id, "--"]).await?;
     }

@@ -43,7 +43,7 @@ jobs:
       - { id: install, run: npm ci }
       - name: Test
         run: |
-          echo stamp $(cat node_modules/tool/stamp)
+          echo stamp $(cat node_modules/tool/stamp); echo container $(hostname)
           echo got $(cat src/code node_modules/dep/lock $RUNNER_TEMP/note) $FROM_SETUP ${{ join(steps.install.outputs.*) }} ${PATH%%:*}
           echo files $(stat -c '%u:%g %h' /opt/tool/link) $(ls /bin/yes 2>/dev/null) end
           grep -e ^GITHUB_SHA= -e k3y-value /opt/tool/env >/dev/null && echo knows its run || echo knows no run
@@ -121,10 +121,12 @@ impl Project {
         self.team.ended(id).await
     }
 
-    /// Waits until one spare or warm container of each kind is ready.
+    /// Waits until a spare or warm container is ready for each entry of `kinds`.
     pub async fn until_ready<const N: usize>(&self, kinds: [&str; N]) {
-        let is_ready =
-            |kind: &&str| METRICS.render().contains(&format!("troupe_prepared_ready{{kind=\"{kind}\"}} 1"));
+        let is_ready = |kind: &&str| {
+            let count = kinds.iter().filter(|other| *other == kind).count();
+            METRICS.render().contains(&format!("troupe_prepared_ready{{kind=\"{kind}\"}} {count}"))
+        };
         until(|| kinds.iter().all(is_ready)).await;
     }
 

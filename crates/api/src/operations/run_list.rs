@@ -76,7 +76,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
     let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
-    let mut found = Vec::new();
+    let mut found = Vec::with_capacity(limit + 1);
     if let Some(ids) = ids_beginning_with(&id).filter(|_| filter.repo != Some(None)) {
         let end =
             cursor.filter(|cursor| cursor <= ids.end()).map_or(Bound::Included(*ids.end()), Bound::Excluded);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use containers::eviction::{Budget, DiskSpace};
-use domain::{Blob, Digest, RepoId};
+use domain::{Blob, Digest, RepoId, RunId};
 use rustix::fs::{AtFlags, statat};
 use storage::caches::Paths;
 use storage::traced::blocking;
@@ -47,6 +47,7 @@ pub(crate) enum Recipe {
     },
     Snapshot {
         repo: RepoId,
+        builder: RunId,
         blob: Blob,
         layer_offset: u64,
         base_image: String,

@@ -5,9 +5,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use containers::sidecar::Volume;
 use containers::{ContainerId, ContainerSpec, Error, Executor, PreparingExecutor};
+use domain::RunId;
 use storage::traced::blocking;
 use tokio::sync::{Notify, RwLock};
 use tokio_util::sync::CancellationToken;
@@ -28,13 +30,14 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub(crate) struct Template {
     spec: ContainerSpec,
-    /// Equal for containers that can stand in for each other.
-    shape: String,
+    image_id: String,
+    /// Of the mounts from outside the attempt's directory, with the times of their creation.
+    inodes: Vec<(u64, Option<SystemTime>)>,
 }
 
 impl Template {
     /// Returns None for a container that cannot be started ahead. Blocking.
-    fn new(mut spec: ContainerSpec, image_id: &str, attempt: &Path) -> Option<Self> {
+    fn new(mut spec: ContainerSpec, image_id: String, attempt: &Path) -> Option<Self> {
         let can_pass =
             |(name, value): (&String, &String)| !name.contains(['=', '\0']) && !value.contains('\0');
         if !spec.extras.devices.is_empty() || !spec.env.iter().all(can_pass) {
@@ -49,9 +52,20 @@ impl Template {
                 Err(_) => inodes.push(path.metadata().ok().map(|found| (found.ino(), found.created().ok()))?),
             }
         }
-        let ContainerSpec { mounts, resources, pids, slot, extras, .. } = &spec;
-        let shape = format!("{:?}", (image_id, mounts, inodes, resources, pids, slot, extras));
-        Some(Self { spec, shape })
+        Some(Self { spec, image_id, inodes })
+    }
+
+    /// Returns whether containers of the two can stand in for each other.
+    fn is_like(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|Self { spec, image_id, inodes }| {
+            (image_id, inodes, &spec.mounts, spec.resources, spec.pids, spec.slot, &spec.extras)
+        });
+        own == other
+    }
+
+    pub(crate) fn with_volumes(mut self, change: impl FnMut(Volume) -> Volume) -> Self {
+        self.spec.extras.volumes = self.spec.extras.volumes.into_iter().map(change).collect();
+        self
     }
 }
 
@@ -72,6 +86,8 @@ pub(crate) struct WarmContainers {
     executor: Arc<dyn Executor>,
     /// The most recently asked for comes first.
     wanted: Mutex<Vec<Wanted>>,
+    /// For each run that builds a snapshot, the container that will need its image. The newest comes first.
+    without_image: Mutex<Vec<(RunId, Template)>>,
     asked: Notify,
     claiming: RwLock<()>,
     /// Containers are left over after a restart, and possibly after a request that failed.
@@ -80,12 +96,13 @@ pub(crate) struct WarmContainers {
 
 impl WarmContainers {
     pub(crate) fn new(attempts: &Path, limit: usize, executor: Arc<dyn Executor>) -> Self {
-        let (wanted, asked, claiming) = Default::default();
+        let (wanted, without_image, asked, claiming) = Default::default();
         Self {
             directory: attempts.join(DIRECTORY),
             limit,
             executor,
             wanted,
+            without_image,
             asked,
             claiming,
             has_leftovers: true.into(),
@@ -101,7 +118,7 @@ impl WarmContainers {
         let image_id =
             self.executor.sidecars().filter(|_| self.limit > 0)?.image_id(&spec.image).await.ok()?;
         let (spec, root) = (spec.clone(), attempt.root.clone());
-        blocking(move || Ok(Template::new(spec, &image_id, &root))).await.ok()?
+        blocking(move || Ok(Template::new(spec, image_id, &root))).await.ok()?
     }
 
     /// Gives a waiting container to the attempt of `spec`, and returns it. The caller must send its init the start
@@ -138,16 +155,34 @@ impl WarmContainers {
     /// Asks for a container like that of an attempt that has ended.
     pub(crate) fn expect(&self, template: Template) {
         let mut all = lock(&self.wanted);
-        let known = all.iter().position(|one| one.template.shape == template.shape).map(|at| all.remove(at));
+        let known = all.iter().position(|one| one.template.is_like(&template)).map(|at| all.remove(at));
         // A waiting container keeps its age, so that it is replaced before its init gives up.
         let new = Wanted { template, asked_at: Instant::now(), waiting: None };
         all.insert(0, known.filter(|known| known.waiting.is_some()).unwrap_or(new));
         self.asked.notify_one();
     }
 
+    /// Remembers the container of a job whose snapshot `builder` will build, so that the first hit can start warm.
+    pub(crate) fn expect_snapshot(&self, builder: RunId, template: Template) {
+        let mut all = lock(&self.without_image);
+        all.insert(0, (builder, template));
+        all.truncate(self.limit);
+    }
+
+    /// Asks for the container that [`Self::expect_snapshot`] has remembered, if this node ran that job.
+    pub(crate) async fn snapshot_is_ready(&self, builder: RunId, image: String) {
+        let found = lock(&self.without_image).extract_if(.., |(run, _)| *run == builder).next();
+        if let Some(((_, mut template), engine)) = found.zip(self.executor.sidecars())
+            && let Ok(image_id) = engine.image_id(&image).await
+        {
+            (template.spec.image, template.image_id) = (image, image_id);
+            self.expect(template);
+        }
+    }
+
     fn update<T>(&self, template: &Template, change: impl FnOnce(&mut Wanted) -> T) -> Option<T> {
         let mut all = lock(&self.wanted);
-        let changed = all.iter_mut().find(|one| one.template.shape == template.shape).map(change);
+        let changed = all.iter_mut().find(|one| one.template.is_like(template)).map(change);
         set_ready("container", all.iter().filter(|one| one.waiting.is_some()).count());
         changed
     }
@@ -184,7 +219,7 @@ impl WarmContainers {
             let Some(template) = missing() else { continue };
             if let Err(error) = self.start(engine, &template).await {
                 tracing::info!(%error, "cannot start a warm container");
-                lock(&self.wanted).retain(|one| one.template.shape != template.shape);
+                lock(&self.wanted).retain(|one| !one.template.is_like(&template));
                 self.note_leftovers();
             }
         }
@@ -202,10 +237,10 @@ impl WarmContainers {
         let (directory, spec) = (WarmDirectory::new_in(&self.directory), template.spec.clone());
         let own = directory.clone();
         let (spec, image) = (blocking(move || own.create(spec)).await.map_err(failed)?, &template.spec.image);
-        // The shape has the image's id, but the container is created by name. That may have moved since.
+        // The template has the image's id, but the container is created by name. That may have moved since.
         let sidecars = self.executor.sidecars().ok_or_else(|| Error::ImageGone(image.clone()))?;
         let id = engine.start_warm(spec).await?;
-        if !template.shape.contains(&sidecars.image_id(image).await?) {
+        if template.image_id != sidecars.image_id(image).await? {
             return Err(Error::ImageGone(image.clone()));
         }
         directory.until_waiting().await.map_err(failed)?;

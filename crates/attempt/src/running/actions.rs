@@ -39,8 +39,13 @@ pub(super) async fn tool_cache_volume(
     let volume = Volume::for_tools(*repo, running.task.slot, &id, TOOL_CACHE);
     Ok(Some(match inputs.event.may_use(Resource::InstalledTools) && !has_snapshot {
         true => volume,
-        false => Volume { path: format!("{CONTROL_MOUNT}/{}", init::wire::TOOLS), read_only: true, ..volume },
+        false => for_copying(volume),
     }))
+}
+
+/// Mounts a volume of tools where the init copies them from.
+pub(super) fn for_copying(tools: Volume) -> Volume {
+    Volume { path: format!("{CONTROL_MOUNT}/{}", init::wire::TOOLS), read_only: true, ..tools }
 }
 
 /// Fetches the job's actions and the Node.js versions that they need. Returns the mounts for the job's

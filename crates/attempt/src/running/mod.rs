@@ -19,7 +19,7 @@ mod timing;
 use std::sync::Arc;
 
 use containers::Error;
-use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, JobId, Outcome, Reuse, limits};
 use expansion::contexts;
 use faults::Point;
 use futures::FutureExt;
@@ -63,7 +63,7 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     result
 }
 
-/// Runs an attempt to its end. On return, none of its steps is running, so the job can safely go to
+/// Runs an attempt to its end. On return, none of its containers is running, so the job can safely go to
 /// another node.
 async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
@@ -87,9 +87,7 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
             if end.0 == Outcome::Succeeded && running.inputs.is_builder {
                 end = snapshot_build::store(running, &id).await;
             }
-            if let Some(template) = running.template.take() {
-                running.node.warm.expect(template);
-            }
+            expect_similar_job(running);
             if end.0 == Outcome::Succeeded {
                 engine::remember_images(running).await;
             }
@@ -115,6 +113,17 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
         running.log.write_message(0, &line).await;
     }
     results::store(owned, outcome, reason).await
+}
+
+/// Asks for warm containers for the next run of this job.
+fn expect_similar_job(running: &mut RunningAttempt) {
+    let Some(template) = running.template.take() else { return };
+    let setup = running.log.driver().and_then(|driver| driver.setup.as_ref());
+    if let Some(Reuse::Miss { builder: Some(builder), .. }) = setup.map(|setup| &setup.report.reuse) {
+        // A job that may get a snapshot has no volume but that of its tools.
+        running.node.warm.expect_snapshot(*builder, template.clone().with_volumes(actions::for_copying));
+    }
+    running.node.warm.expect(template);
 }
 
 /// Returns the job that preempted this attempt, or `None` if the attempt was cancelled instead.

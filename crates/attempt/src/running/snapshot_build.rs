@@ -81,7 +81,13 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
         let entry = access.entry(key.clone(), version, blob, node.options.node);
         node.storage.add_cache(access.repo(), entry, node.caches_quota()).await.map_err(|e| e.to_string())?;
     }
-    node.spares.expect(Recipe::Snapshot { repo: access.repo(), blob: files, layer_offset, base_image });
+    node.spares.expect(Recipe::Snapshot {
+        repo: access.repo(),
+        builder: job.run,
+        blob: files,
+        layer_offset,
+        base_image,
+    });
     Ok(files.size)
 }
 

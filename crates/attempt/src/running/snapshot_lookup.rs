@@ -206,7 +206,7 @@ impl Lookup<'_> {
             .ok_or_else(|| unusable("its files are gone".to_owned()))?;
         let repo = self.access.repo();
         let (image, ..) = tokio::join!(
-            self.prepare_files(repo, &manifest),
+            self.prepare_files(repo, key.builder, &manifest),
             cache::record_use(node, repo, entry),
             cache::record_use(node, repo, files)
         );
@@ -221,14 +221,19 @@ impl Lookup<'_> {
             .check_same(&manifest.recording)
     }
 
-    async fn prepare_files(&self, repo: RepoId, manifest: &Manifest) -> Result<String, String> {
+    async fn prepare_files(
+        &self,
+        repo: RepoId,
+        builder: RunId,
+        manifest: &Manifest,
+    ) -> Result<String, String> {
         let (node, trees) = (&self.running.node, self.running.directories.snapshot_trees());
         let (Manifest { files: blob, layer_offset, .. }, base_image) = (manifest, self.image_id.clone());
         let image = files::ensure_image(node, *blob, *layer_offset, &base_image).await?;
         let _pinned = node.pinned_images.pin(&image);
         let (trash, earlier) = (Arc::clone(&node.trash), trees.clone());
         blocking(move || trash.discard([&earlier])).await.map_err(|error| error.to_string())?;
-        let recipe = Recipe::Snapshot { repo, blob: *blob, layer_offset: *layer_offset, base_image };
+        let recipe = Recipe::Snapshot { repo, builder, blob: *blob, layer_offset: *layer_offset, base_image };
         if node.spares.take(recipe, trees.clone(), Again::Likely).await.is_none() {
             files::unpack_trees(node, *blob, trees).await?;
         }
