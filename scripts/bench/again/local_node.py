@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 import json
+import os
 import shutil
 import subprocess
 import time
@@ -13,7 +14,7 @@ from typing import Any
 from urllib.error import URLError
 from urllib.request import Request, urlopen
 
-PORT = 17100
+PORT = int(os.environ.get("BENCH_PORT", "17100"))
 SECRET = "the secret of a benchmark"
 TIMEOUT_SECONDS = 900
 
