@@ -13,7 +13,6 @@ pub mod metrics;
 pub mod queue;
 pub mod root;
 pub mod runner;
-pub mod shells;
 pub mod supervisor;
 
 pub use raft_store::replica;

@@ -1,7 +1,6 @@
 //! The messages between nodes and their encoding. Every request has one reply, which may be a refusal.
 
-use attempt::shells::{InputResult, ShellInput};
-use domain::{AttemptId, BootId, DeliveryId, Fence, HeldAttempt, NodeId, ShellId, UnavailableNodes};
+use domain::{AttemptId, BootId, DeliveryId, Fence, HeldAttempt, NodeId, UnavailableNodes};
 use serde::{Deserialize, Serialize};
 
 use crate::checkup::Checkup;
@@ -40,8 +39,6 @@ pub enum Request {
     Absences,
     /// Asks a node for its health report. Releases before 0.3 refuse this request as malformed.
     Checkup,
-    /// Passes input to a shell on the node. Idempotent. Sent only once all nodes have release 0.3.
-    WriteToShell { id: ShellId, input: ShellInput },
 }
 
 impl Request {
@@ -56,8 +53,7 @@ impl Request {
             | Self::StartExpansion { .. }
             | Self::Introduce { .. }
             | Self::Absences
-            | Self::Checkup
-            | Self::WriteToShell { .. } => None,
+            | Self::Checkup => None,
         }
     }
 }
@@ -85,7 +81,6 @@ pub enum Answer {
     },
     Absences(UnavailableNodes),
     Checkup(Box<Checkup>),
-    ShellInput(InputResult),
 }
 
 /// Why a request was refused. Variants may only be appended, to keep the encoding stable.

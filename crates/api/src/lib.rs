@@ -21,7 +21,6 @@ mod routes;
 mod routing;
 mod services;
 pub mod surviving;
-pub mod test_results;
 
 pub use declaration::{Operation, Raw};
 pub use expansion::clock::now;

@@ -85,8 +85,6 @@ pub enum Error {
     /// Git LFS files cannot be fetched.
     #[error("large files (Git LFS): {why}")]
     LargeFiles { why: String },
-    #[error("cannot use the changes of this trial: {why}")]
-    Trial { why: String },
     /// A commit's workflow files exceed the limit on their number or total size.
     #[error("{path}: {why}")]
     TooLarge {
@@ -101,17 +99,11 @@ pub(super) struct Git<'a> {
     dir: &'a Path,
     deadline: Duration,
     remote: Option<&'a Remote>,
-    input: Option<&'a Path>,
 }
 
 impl<'a> Git<'a> {
     pub(super) fn new(dir: &'a Path, deadline: Duration) -> Self {
-        Self { dir, deadline, remote: None, input: None }
-    }
-
-    /// Gives git a file as its standard input.
-    pub(super) fn with_input(self, file: &'a Path) -> Self {
-        Self { input: Some(file), ..self }
+        Self { dir, deadline, remote: None }
     }
 
     /// Allows git to contact this server with its credentials.
@@ -137,12 +129,7 @@ impl<'a> Git<'a> {
         codes: &[i32],
     ) -> Result<(bool, Vec<u8>), Error> {
         let action = subcommand(args);
-        let mut command = self.command(args);
-        if let Some(input) = self.input {
-            let file = std::fs::File::open(input);
-            command.stdin(file.map_err(|source| Error::Io { action: action.clone(), source })?);
-        }
-        let ended = tokio::time::timeout(self.deadline, run_to_end(&mut command, &action)).await;
+        let ended = tokio::time::timeout(self.deadline, run_to_end(&mut self.command(args), &action)).await;
         let (status, stdout, stderr) = ended
             .map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
         if status.code().is_some_and(|code| codes.contains(&code)) {
@@ -255,8 +242,7 @@ impl<'a> Git<'a> {
 }
 
 fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
-    let after_options = args.chunks(2).find(|pair| pair[0].as_ref() != "-c").unwrap_or_default();
-    after_options.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
+    args.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
 /// A git process and its children, such as transport helpers. Dropping this value kills them all.

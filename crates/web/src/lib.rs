@@ -19,7 +19,6 @@ mod log;
 mod login;
 mod nodes;
 mod overview;
-pub mod path_prefix;
 mod queue;
 mod reply;
 mod repos;
@@ -28,8 +27,7 @@ mod run;
 mod runs;
 mod settings;
 mod sign_in;
-mod test_cards;
 mod visit;
 mod why;
 
-pub use routes::{answer, not_found, serves};
+pub use routes::{answer, serves};

@@ -1,7 +1,5 @@
-//! Turns the frames of a log into text, events or numbered lines, and finds failures in them.
+//! Turns the frames of a log into text or events.
 
 pub(crate) mod events;
-pub mod failure;
-pub mod outlined;
 pub(crate) mod steps;
 pub mod text;

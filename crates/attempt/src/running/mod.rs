@@ -4,7 +4,6 @@ mod actions;
 mod attempt;
 mod engine;
 mod follow;
-mod keeping;
 mod lookups;
 mod node_steps;
 mod pausing;
@@ -12,12 +11,9 @@ mod permit;
 mod results;
 mod reused_steps;
 mod services;
-mod shells;
 mod snapshot_build;
 mod snapshot_lookup;
 mod start;
-mod test_results;
-mod test_tally;
 mod timing;
 
 use std::sync::Arc;
@@ -34,7 +30,6 @@ use crate::node::toolkit;
 use crate::steps::outcome::{StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use attempt::{RunningAttempt, StartError};
-use shells::AttemptShells;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
 pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
@@ -85,18 +80,15 @@ async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
 
 async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let running = &mut owned;
-    // The job counts as running before its container does. Requests for a shell wait here until then.
-    let shells = AttemptShells::new(running.node.shells.add_attempt(running.task.attempt));
     let (outcome, reason) = match start::start_container(running).await {
         Ok((id, is_paused)) => {
             faults::at(Point::Started).await;
-            let mut end = follow::follow_container(running, &id, is_paused, shells).await;
+            let mut end = follow::follow_container(running, &id, is_paused).await;
             if end.0 == Outcome::Succeeded && running.inputs.is_builder {
                 end = snapshot_build::store(running, &id).await;
             }
             expect_similar_job(running);
-            if end.0 == Outcome::Succeeded && !running.node.replica.state().was_entered(running.task.attempt)
-            {
+            if end.0 == Outcome::Succeeded {
                 engine::remember_images(running).await;
             }
             if end.0 == Outcome::Failed {

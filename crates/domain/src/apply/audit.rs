@@ -65,8 +65,7 @@ impl ApplyCommand for RecordJobSecrets {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        context.note_limited_secrets(self.attempt.job, &self.names);
+    fn apply(&self, _: &mut ApplyContext<'_>) -> ApplyResult {
         Ok(Reply::Done)
     }
 }

@@ -2,7 +2,6 @@
 //! the attempt ends, the log is sealed into a blob and replicated like any other blob.
 
 mod holders;
-mod lines;
 mod pull;
 mod read;
 mod seal;
@@ -10,7 +9,6 @@ mod serve;
 
 use std::convert::Infallible;
 
-pub use lines::Collector;
 pub use serve::LogRequest;
 
 use crate::ClusterStorage;

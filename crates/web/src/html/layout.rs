@@ -132,7 +132,7 @@ impl Page {
 
     #[must_use]
     pub fn render(&self, viewer: &Viewer) -> String {
-        let page = html! {
+        html! {
             (DOCTYPE)
             html lang="en" {
                 head {
@@ -165,8 +165,8 @@ impl Page {
                     }
                 }
             }
-        };
-        super::text::without_direction_controls(page.into_string())
+        }
+        .into_string()
     }
 
     fn navigation(&self, account: &Account) -> Markup {

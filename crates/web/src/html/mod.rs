@@ -10,7 +10,6 @@ mod layout;
 pub mod log;
 pub mod markdown;
 mod status;
-mod text;
 pub mod widgets;
 
 pub use layout::{Account, Banner, Page, Section, Viewer};
