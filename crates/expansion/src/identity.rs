@@ -71,7 +71,7 @@ impl Issuer {
         let key = state.signing_identity_key(now).ok_or("there is no key yet")?;
         let text = self.vault.open(CLUSTER_SCOPE, Purpose::IdentityKey, &key.private.0);
         let text = text.map_err(|error| {
-            format!("cannot open the key; run `troupe identity rotate --after 0`: it is {error}")
+            format!("cannot open the signing key: it is {error}. To replace it, run `troupe identity rotate --after 0`")
         })?;
         let header = json!({ "alg": "RS256", "typ": "JWT", "kid": secrets::key_name(&key.modulus) });
         let token = SigningKey::parse(&text)?.sign_jwt(&header.to_string(), &claims.to_string());

@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn web_token_names_the_app_and_is_valid_for_minutes() {
-        let claims = jwt_parts("Iv1.abc", 1000)[1].clone().into_bytes();
-        assert_eq!(String::from_utf8_lossy(&claims), r#"{"exp":1300,"iat":940,"iss":"Iv1.abc"}"#);
+        let [_, claims] = jwt_parts("Iv1.abc", 1000);
+        assert_eq!(claims, r#"{"exp":1300,"iat":940,"iss":"Iv1.abc"}"#);
     }
 }

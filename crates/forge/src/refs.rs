@@ -1,6 +1,8 @@
 //! Validates untrusted ref names and commit ids. Rejects names that git could read as an option or a revision
 //! expression.
 
+use common::text::is_commit_id;
+
 use crate::body::{excerpt, no_run};
 use crate::error::malformed;
 use crate::event::{Event, Push, RefChange, RefKind};
@@ -19,10 +21,11 @@ pub(crate) enum CommitId {
 
 impl CommitId {
     pub(crate) fn parse(text: &str) -> Self {
-        if !matches!(text.len(), 40 | 64) || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
+        let id = text.to_ascii_lowercase();
+        if !is_commit_id(&id) {
             return Self::Unknown;
         }
-        if text.bytes().all(|b| b == b'0') { Self::Zero } else { Self::Id(text.to_ascii_lowercase()) }
+        if id.bytes().all(|b| b == b'0') { Self::Zero } else { Self::Id(id) }
     }
 
     /// Returns the id, or an empty string for `Zero` and `Unknown`.

@@ -16,7 +16,7 @@ pub type IdentitySource =
 
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    #[error("this job gets no identity token: {0}")]
+    #[error("cannot give this job an identity token: {0}")]
     Refused(&'static str),
     #[error("cannot issue an identity token: {0}")]
     Unavailable(String),

@@ -1,5 +1,6 @@
 //! `troupe identity`: shows, rotates and exports the keys of the jobs' identity tokens.
 
+use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
@@ -41,16 +42,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             output::notice("if you serve exported keys, export them again now: troupe identity export DIR");
         }
         Command::Export { dir } => {
-            let issuer = client.call(&GetIdentity {}).await?;
-            if issuer.parse()?.keys.is_empty() {
+            let answer = client.call(&GetIdentity {}).await?;
+            let IdentityView { issuer, keys } = answer.parse()?;
+            if keys.is_empty() {
                 let why = "there is no key yet; create one with `troupe identity rotate`".to_owned();
                 return Err(Failure::WrongInput { why });
             }
             export(client, &GetKeySet {}, &dir).await?;
             export(client, &GetOpenIdConfiguration {}, &dir).await?;
-            let done =
-                format!("serve {}/.well-known at {}/.well-known", dir.display(), issuer.parse()?.issuer);
-            output::print_result(&issuer, &done, json)?;
+            let done = format!("serve {}/.well-known at {issuer}/.well-known", dir.display());
+            output::print_result(&answer, &done, json)?;
         }
     }
     Ok(0)
@@ -67,7 +68,11 @@ fn print(answer: &Reply<IdentityView>, json: bool) -> Result<(), Failure> {
     }
     let signing = keys.iter().position(|key| key.is_signing);
     let row = |(at, key): (usize, IdentityKeyView)| {
-        let state = ["retired", "signing", "next"][(Some(at).cmp(&signing) as i8 + 1) as usize];
+        let state = match Some(at).cmp(&signing) {
+            Ordering::Less => "retired",
+            Ordering::Equal => "signing",
+            Ordering::Greater => "next",
+        };
         vec![key.id, state.to_owned(), times::relative(Some(key.signs_from))]
     };
     table::print(&["key", "state", "signs from"], keys.into_iter().enumerate().map(row))

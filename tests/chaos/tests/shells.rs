@@ -122,5 +122,5 @@ async fn kept_job_outlives_a_restart_of_its_node_but_its_shell_does_not() {
     let log = node.log_of(&format!("{job}/1")).await;
     assert_eq!(log.matches("the job is kept for").count(), 1, "{log}");
     // A restarted node says this again, because the kill may have lost the first line.
-    assert!(log.contains("has opened a shell"), "{log}");
+    assert!(matches!(log.matches("has opened a shell").count(), 1 | 2), "{log}");
 }
