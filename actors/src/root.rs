@@ -102,8 +102,8 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
     let handler = handler(Arc::clone(&replica), heartbeats.clone(), runners.clone(), Arc::clone(&checkups));
     let (gateway, sessions) = Gateway::new(gateway, Arc::clone(&replica), handler, wire);
     let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
-    children.extend(replication_tasks(storage));
-    children.push(queue::child(replica, gateway.clone(), heartbeats.clone(), queue, policy.clone()));
+    children.extend(replication_tasks(storage.clone()));
+    children.push(queue::child(replica, storage, gateway.clone(), heartbeats.clone(), queue, policy.clone()));
     let runner_arguments = (runners.clone(), gateway.clone(), sources);
     children.push(Child::supervisor("runner supervisor", policy.clone(), move || {
         let (runners, gateway, sources) = &runner_arguments;

@@ -151,6 +151,7 @@ pub(crate) async fn start(
         queue: queue::Options {
             lease,
             retention: Duration::from_secs(config.queue.retention_hours * 3600),
+            statement_retention: Duration::from_secs(config.artifacts.provenance_days * 24 * 3600),
             outbox: notify,
             // Use a separate set of child processes, so that job decisions do not queue behind workflow
             // expansions.

@@ -24,9 +24,9 @@ jobs:
   TEAM-build:
     runs-on: linux
     steps:
-      - run: echo TEAM-output | tee out.txt
+      - run: echo TEAM-output | tee out.txt; touch empty.txt
       - uses: actions/upload-artifact@v4
-        with: {name: out, path: out.txt}
+        with: {name: out, path: '*.txt'}
   TEAM-queued:
     runs-on: nowhere
     steps: [run: 'true']
@@ -61,7 +61,7 @@ fn rule(id: &str) -> Rule {
     let rules = [
         (
             Rule::Open,
-            "health ready describe receiveWebhook receiveAppWebhook getOpenIdConfiguration getKeySet",
+            "health ready describe receiveWebhook receiveAppWebhook getOpenIdConfiguration getKeySet listProvenanceKeys",
         ),
         (
             Rule::Refused,
@@ -69,7 +69,7 @@ fn rule(id: &str) -> Rule {
              getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
              removeRole listAudit listConnections putConnection removeConnection getIdentity rotateIdentityKey \
-             listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy",
+             listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey",
         ),
         (
             Rule::Named,
@@ -79,9 +79,10 @@ fn rule(id: &str) -> Rule {
              rerunRun getJob approveJob rejectJob listAttempts getAttempt explainJob readLog listRunArtifacts \
              listArtifacts readArtifactZip readArtifact putVisibility checkCredentials disableRepo \
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
-             getRepoTests startTrial openShell writeToShell releaseJob",
+             getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
+             readNewestArtifact",
         ),
-        (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents"),
+        (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile"),
         (Rule::AdHoc, "submitRun planJob"),
         (Rule::Shared, "createSignInLink listNodes getNode getMe"),
         (Rule::Personal, "listOwnTokens createOwnToken revokeOwnToken listForgeRepos"),
@@ -120,6 +121,10 @@ impl Ids {
             ("{shell}", "01J9ZC3V8K0000000000000003"),
             ("{path}", "out.txt?name=out"),
             ("artifacts.zip", "artifacts.zip?name=out"),
+            ("/1/provenance", "/1/provenance?name=out"),
+            ("{workflow}", "ci.yml?name=out"),
+            // Both teams upload an empty file.
+            ("{sha256}", "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
             ("{secret}", "NEW"),
             ("{variable}", "NEW"),
             ("{environment}", "new"),
@@ -268,6 +273,7 @@ impl World {
         let Some(needed) = operation.right() else { return };
         let path = match id {
             "watchEvents" => "/v1/events?after=0-0".to_owned(),
+            "compareRuns" => format!("{}?base={{run}}", operation.path),
             _ if id.contains("NotificationRule") => format!("{}?repo={{repo}}", operation.path),
             _ => operation.path.clone(),
         };
@@ -300,6 +306,7 @@ impl World {
             // The run may be in the wrong state for a change, and another caller may have removed a setting.
             let is_too_late = match operation.method.as_str() {
                 "post" if id == "writeToShell" => status == 404 && text.contains("no shell"),
+                "get" => status == 404 && text.contains("no successful run"),
                 "post" => status == 409 && !text.contains("token"),
                 "delete" => status == 404 && is_person,
                 _ => false,
@@ -447,6 +454,9 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             "/runs/{run}/cancel",
             "/jobs/{job}",
             "/jobs/{job}/approve",
+            "/jobs/{job}/rebuild",
+            "/compare/{run}",
+            "/attempts/{job}/1/provenance",
             "/attempts/{job}/1/log",
             "/repos/{repo}",
             "/dispatch/{repo}?workflow=.github/workflows/ci.yml",

@@ -117,9 +117,17 @@ async fn the_copy_in_docs_is_fresh() {
 /// Requests and rights from the first two columns of the tables in `docs/reference/`.
 fn requests_in_docs() -> BTreeMap<String, String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
-    let text = ["api.md", "api-teams.md", "identity.md", "../operations/policies.md"]
-        .map(|page| std::fs::read_to_string(folder.join(page)).unwrap())
-        .concat();
+    let text = [
+        "api.md",
+        "api-teams.md",
+        "identity.md",
+        "provenance.md",
+        "rebuilds.md",
+        "artifacts.md",
+        "../operations/policies.md",
+    ]
+    .map(|page| std::fs::read_to_string(folder.join(page)).unwrap())
+    .concat();
     let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let requests = rows.filter(|(request, _)| request.contains(" /"));
     requests

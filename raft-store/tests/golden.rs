@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 114;
+const COMMANDS: usize = 119;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -584,6 +584,31 @@ fn commands_of_shells() -> Vec<Command> {
     ]
 }
 
+fn commands_of_provenance() -> Vec<Command> {
+    let key =
+        domain::ProvenanceKey { public: [1].into(), private: Sealed([2].into()), created_at: Timestamp(3) };
+    let (blob, job) = (domain::Blob { digest: [4; 32], size: 5 }, JobId { run: RunId(6), index: 7 });
+    let segment = domain::StatementSegment { blob, statements: 8, signed_at: Timestamp(9) };
+    let segment =
+        Some(domain::NewSegment { segment, node: NodeId(10), places: vec![domain::CopyLocation::Bucket] });
+    let attempts = vec![(AttemptId { job, number: 1 }, Some(domain::FileCounts { same: 11, different: 12 }))];
+    vec![
+        domain::CreateProvenanceKey(key.clone()).into(),
+        domain::RotateProvenanceKey(key).into(),
+        domain::AddStatements { attempts, segment: segment.clone() }.into(),
+        domain::ReplaceSegments { old: vec![(13, blob)], merged: segment }.into(),
+        domain::RebuildJob {
+            id: RunId(14),
+            job,
+            with_secrets: true,
+            on_any_node: false,
+            sender: Some("ann".to_owned()),
+            key: "k".to_owned(),
+        }
+        .into(),
+    ]
+}
+
 fn commands_of_proofs() -> Vec<Command> {
     let key = domain::IdentityKey { modulus: [1].into(), exponent: [2].into(), private: Sealed([3].into()) };
     let policy = domain::WorkflowPolicy {
@@ -620,12 +645,13 @@ fn reply_name(reply: &Reply) -> &'static str {
             Refusal::NameTaken { .. } => "Refused.NameTaken",
             Refusal::AlreadyDone { .. } => "Refused.AlreadyDone",
             Refusal::TooManyOpen { .. } => "Refused.TooManyOpen",
+            Refusal::NotRebuildable { .. } => "Refused.NotRebuildable",
         },
     }
 }
 
 /// The number of these names. A new command needs a sample below.
-const REPLIES: usize = 16;
+const REPLIES: usize = 17;
 
 fn replies() -> Vec<Reply> {
     let text = || "x".to_owned();
@@ -646,6 +672,7 @@ fn replies() -> Vec<Reply> {
         Reply::Refused(Refusal::NameTaken { what: text(), name: text(), owner: text() }),
         Reply::Refused(Refusal::AlreadyDone { what: text() }),
         Reply::Refused(Refusal::TooManyOpen { scope: text(), open: 1, more: 2, limit: 3 }),
+        Reply::Refused(Refusal::NotRebuildable { job: text(), why: text() }),
     ]
 }
 
@@ -699,6 +726,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_teams()?,
         commands_of_shells(),
         commands_of_proofs(),
+        commands_of_provenance(),
     ]
     .concat()
     {

@@ -16,6 +16,7 @@ mod resealing;
 mod retention;
 mod retry;
 mod scheduler;
+mod statements;
 mod supervisor;
 mod timer;
 
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use domain::{BootId, HeldAttempt, NodeId, RenewError};
+use replication::ClusterStorage;
 
 use crate::gateway::{Answer, Gateway, Outcome, Rejection};
 use crate::replica::SharedReplica;
@@ -47,6 +49,8 @@ pub struct Options {
     pub expansion: Duration,
     /// This node's `queue.retention_hours`. Zero keeps finished runs for ever.
     pub retention: Duration,
+    /// This node's `artifacts.provenance_days`.
+    pub statement_retention: Duration,
     /// How often to look for runs past retention.
     pub retention_every: Duration,
     /// How often to ask forges about a repository, for example for webhooks that did not arrive.
@@ -66,6 +70,7 @@ impl Default for Options {
             debounce: Duration::from_millis(2),
             expansion: Duration::from_secs(300),
             retention: Duration::from_secs(90 * 24 * 3600),
+            statement_retention: Duration::MAX,
             retention_every: Duration::from_secs(60),
             missed_every: Duration::from_secs(300),
             outbox: notify::Settings::default(),
@@ -151,6 +156,7 @@ impl HeartbeatReceiver {
 #[derive(Clone)]
 struct QueueContext {
     replica: SharedReplica,
+    storage: ClusterStorage,
     gateway: Gateway,
     options: Options,
     leases: Arc<Leases>,

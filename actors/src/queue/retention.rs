@@ -51,7 +51,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 
 /// Returns how long finished runs are kept: the longest retention of any member. None if no run may be
 /// deleted.
-fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
+pub(super) fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
     let longest = own.max(Duration::from_secs(state.largest_setting(&RETENTION_HOURS).saturating_mul(3600)));
     (!own.is_zero() && state.is_agreed_for_deletion(&RETENTION_HOURS)).then_some(longest)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
+use replication::ClusterStorage;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -11,7 +12,7 @@ use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
     HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases,
-    missed_webhooks, notifier, outbox, resealing, retention, timer,
+    missed_webhooks, notifier, outbox, resealing, retention, statements, timer,
 };
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
@@ -31,6 +32,7 @@ pub(super) enum Message {
 #[derive(Clone)]
 pub(super) struct Arguments {
     replica: SharedReplica,
+    storage: ClusterStorage,
     gateway: Gateway,
     heartbeats: HeartbeatReceiver,
     options: Options,
@@ -62,12 +64,13 @@ impl Drop for RunningQueue {
 #[must_use]
 pub fn child(
     replica: SharedReplica,
+    storage: ClusterStorage,
     gateway: Gateway,
     heartbeats: HeartbeatReceiver,
     options: Options,
     policy: Policy,
 ) -> Child {
-    let arguments = Arguments { replica, gateway, heartbeats, options, policy };
+    let arguments = Arguments { replica, storage, gateway, heartbeats, options, policy };
     Child::with_mailbox("queue", move |backlog| (QueueSupervisor, (arguments.clone(), backlog)))
 }
 
@@ -166,6 +169,7 @@ impl State {
         let (term, arguments) = (self.leadership.term, &self.arguments);
         let queue = QueueContext {
             replica: Arc::clone(&arguments.replica),
+            storage: arguments.storage.clone(),
             gateway: arguments.gateway.clone(),
             options: arguments.options.clone(),
             leases: Arc::new(Leases::new(term, arguments.options.lease, confirmed)),
@@ -225,5 +229,6 @@ fn children(queue: &QueueContext) -> Vec<Child> {
         task("connections", |queue, stop| Box::pin(connection_watchers::run(queue, stop))),
         task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
         task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
+        task("statements", |queue, stop| Box::pin(statements::run(queue, stop))),
     ]
 }

@@ -193,6 +193,7 @@ impl From<Refusal> for Problem {
             Refusal::Invalid { field, .. } => Self { field: Some(field), ..Self::new(Code::Invalid, detail) },
             Refusal::StaleFence { .. }
             | Refusal::WrongState { .. }
+            | Refusal::NotRebuildable { .. }
             | Refusal::NodeUnfit { .. }
             | Refusal::KeyConflict { .. }
             | Refusal::NameTaken { .. }

@@ -326,10 +326,22 @@ pub trait SidecarExecutor: Send + Sync {
         resources: Resources,
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>>;
-    /// Returns the id of a local image.
-    fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>>;
+    /// Returns the digests of a local image.
+    fn identify_image<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<ImageIdentity, Error>>;
+    fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move { Ok(self.identify_image(image).await?.id) })
+    }
     /// Returns whether a local image contains the absolute `path`. Results are cached by image id.
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
+}
+
+/// Both digests have the form `sha256:HEX`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageIdentity {
+    /// The engine's id. Docker's two image stores compute it differently.
+    pub id: String,
+    /// The digest under which its registry has it. None for an image that was built or loaded here.
+    pub manifest: Option<String>,
 }
 
 /// A container's name and its network's name. The engine accepts both in place of ids.

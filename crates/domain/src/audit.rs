@@ -224,6 +224,10 @@ impl ClusterState {
             }
             C::RemoveWorkflowPolicy(remove) => ("workflow_policy.remove", remove.repos.clone()),
             C::RotateIdentityKey(rotate) => ("identity.rotate", format!("revoke={}", rotate.revokes)),
+            C::RotateProvenanceKey(_) => ("provenance.rotate", String::new()),
+            C::RebuildJob(rebuild) => {
+                ("job.rebuild", format!("{} secrets={}", rebuild.job, rebuild.with_secrets))
+            }
             C::ForgetLostOutput(_) => ("storage.forget_lost", String::new()),
             C::RecordAction(record) => (&record.action, record.target.clone()),
             // A new command gets a record even if nobody has described it here.

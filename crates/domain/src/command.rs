@@ -7,23 +7,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AcceptTrial, AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings,
-    AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority, CancelDelivery, CancelRun,
-    CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken, CreateOwnToken, CreateToken, DecideJob,
-    DeferDelivery, DeleteArtifact, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
-    ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetRuns, FreeSlot,
-    InitCluster, JobStatusSent, Join, KeepAttempt, LoseNode, NoticeSent, OpenSession, PauseRun, Place,
-    PutArtifact, PutCache, PutConnection, PutEnvironment, PutEnvironmentSecret, PutEnvironmentVariable,
-    PutLimitedSecret, PutPolicy, PutPrefixSecret, PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret,
-    PutVariable, PutWorkflowPolicy, RaiseRelease, RecordAction, RecordBackup, RecordJobSecrets,
-    RecordRefusedSignIn, Release, ReleaseJob, RemoveCaches, RemoveConnection, RemoveEnvironment,
-    RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveMember, RemovePerson, RemovePrefixSecret,
-    RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule, RemoveSecret, RemoveVariable,
-    RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials, ReportConnection, ReportContact,
-    ReportNotification, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal,
-    ResealShared, Reserve, ResumeRun, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey, SealLogs,
-    SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo,
-    UseCache,
+    AcceptDelivery, AcceptTrial, AddCopies, AddStatements, AdoptSettings, AnnounceContents, AnnounceKeys,
+    AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority, CancelDelivery,
+    CancelRun, CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken, CreateOwnToken,
+    CreateProvenanceKey, CreateToken, DecideJob, DeferDelivery, DeleteArtifact, DisableRepo, DropCopies,
+    EnableRepo, EndBackoff, EndReservation, EnterJob, ExpandDelivery, ExpireArtifacts, ExpireJobs,
+    FinishAttempt, ForgetLostOutput, ForgetRuns, FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt,
+    LoseNode, NoticeSent, OpenSession, PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment,
+    PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutPrefixSecret,
+    PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy, RaiseRelease,
+    RebuildJob, RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn, Release, ReleaseJob,
+    RemoveCaches, RemoveConnection, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
+    RemoveMember, RemovePerson, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule,
+    RemoveSecret, RemoveVariable, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials, ReplaceSegments,
+    ReportConnection, ReportContact, ReportNotification, ReportStatus, Rerun, RerunDebug, RerunFresh,
+    RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun, ReviewJob, RevokeOwnToken,
+    RevokeToken, RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat,
+    SubmitRun, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -163,7 +163,8 @@ commands! {
             ReportContact, RerunFromForge, PutPrefixSecret, RemovePrefixSecret, PutPrefixVariable,
             RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit, RerunFresh,
             AcceptTrial, RerunDebug, KeepAttempt, ReleaseJob, EnterJob, CreateIdentityKey, RotateIdentityKey,
-            PutWorkflowPolicy, RemoveWorkflowPolicy,
+            PutWorkflowPolicy, RemoveWorkflowPolicy, CreateProvenanceKey, RotateProvenanceKey, AddStatements,
+            ReplaceSegments, RebuildJob,
         }
     }
 }

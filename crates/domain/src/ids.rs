@@ -277,6 +277,15 @@ pub struct AttemptId {
     pub number: u16,
 }
 
+impl FromStr for AttemptId {
+    type Err = ParseIdError;
+    fn from_str(s: &str) -> Result<Self, Self::Err> {
+        let bad = || ParseIdError::new("attempt id", s, "RUN.INDEX/NUMBER");
+        let (job, number) = s.split_once('/').ok_or_else(bad)?;
+        Ok(Self { job: job.parse().map_err(|_| bad())?, number: number.parse().map_err(|_| bad())? })
+    }
+}
+
 impl fmt::Display for AttemptId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.job, self.number)

@@ -54,6 +54,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     storage::copies_match_used_blobs(state)?;
     storage::output_belongs_to_attempts(state)?;
     storage::open_logs_have_a_follower(state)?;
+    storage::provenance_follows_ended_attempts(state)?;
     pending_deliveries_are_those_not_expanded(state)
 }
 

@@ -186,3 +186,7 @@ pub const MAX_IDENTITY_KEYS: usize = 8;
 pub const MAX_KEY_DELAY_SECONDS: u32 = 30 * 24 * 3600;
 /// Each is matched against the repository of every job that starts.
 pub const MAX_WORKFLOW_POLICIES: usize = 256;
+/// Maximum size of the texts in an attempt's materials.
+pub const MAX_MATERIAL_BYTES: usize = 32 * 1024;
+/// Old keys stay, because their statements do.
+pub const MAX_PROVENANCE_KEYS: usize = 1000;

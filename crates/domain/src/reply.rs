@@ -68,4 +68,6 @@ pub enum Refusal {
     /// The queue's policy allows no more open jobs. `scope` describes what is limited, such as a repository.
     #[error("too many open jobs for {scope}: {open} open and {more} new, the limit is {limit}")]
     TooManyOpen { scope: String, open: u32, more: u32, limit: u32 },
+    #[error("cannot rebuild job {job:?}: {why}")]
+    NotRebuildable { job: String, why: String },
 }

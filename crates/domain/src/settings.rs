@@ -80,6 +80,7 @@ pub const COMMITS_ONLY: Setting<bool> = Setting::new("actions.commits_only");
 pub const PREFER_JAVASCRIPT: Setting<bool> = Setting::new("actions.prefer_javascript");
 pub const ARTIFACT_MIB: Setting<u64> = Setting::new("artifacts.artifact_mib");
 pub const ARTIFACT_FILES: Setting<u64> = Setting::new("artifacts.files");
+pub const PROVENANCE_DAYS: Setting<u64> = Setting::new("artifacts.provenance_days");
 pub const ARTIFACTS_REPOSITORY_MIB: Setting<u64> = Setting::new("artifacts.repository_mib");
 pub const CACHES_REPOSITORY_MIB: Setting<u64> = Setting::new("caches.repository_mib");
 pub const DEAD_AFTER_MS: Setting<u64> = Setting::new("cluster.dead_after_ms");

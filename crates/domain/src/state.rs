@@ -223,6 +223,16 @@ macro_rules! tables {
             identity_keys: IdentityKey(u32 => $crate::ScheduledKey),
             /// By a repository's name, or a prefix followed by `*`.
             workflow_policies: WorkflowPolicy(::std::sync::Arc<str> => ::std::sync::Arc<$crate::WorkflowPolicy>),
+            /// The keys that have signed statements, numbered from 0. The last one signs.
+            provenance_keys: ProvenanceKey(u32 => $crate::ProvenanceKey),
+            /// Attempts that have ended and wait for their statements, each with the time of its end.
+            unsigned: Unsigned($crate::AttemptId => $crate::Timestamp),
+            /// The blobs that hold statements, by the index of the entry that added their newest.
+            statement_segments: StatementSegment($crate::LogIndex => $crate::StatementSegment),
+            /// The runs that are rebuilds, each with the attempt that it repeats.
+            rebuild_origins: RebuildOrigin($crate::RunId => $crate::AttemptId),
+            /// The same runs, by that attempt.
+            rebuilds: Rebuild(($crate::AttemptId, $crate::RunId) => $crate::Rebuild),
         }
     };
 }

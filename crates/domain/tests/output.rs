@@ -176,7 +176,10 @@ fn only_output_without_any_copy_is_forgotten() {
     // A lost node may come back with its copies.
     cluster.done(domain::LoseNode { node: NODE, boot: BootId(1) });
     let artifacts = [(attempt, "lost".to_owned())].into();
-    assert_eq!(cluster.state.lost_output(), domain::LostOutput { logs: vec![attempt], artifacts, caches: 0 });
+    assert_eq!(
+        cluster.state.lost_output(),
+        domain::LostOutput { statements: 0, logs: vec![attempt], artifacts, caches: 0 }
+    );
     cluster.done(domain::ForgetLostOutput);
     assert_eq!(cluster.state.lost_output(), domain::LostOutput::default());
     assert_eq!(Vec::from_iter(cluster.state.artifacts_of(attempt).map(|(name, _)| name)), ["kept"]);

@@ -16,7 +16,7 @@ fn miss(cluster: &mut Cluster, id: u128, outcome: Outcome) -> Option<JobId> {
     let setup = Some(SetupReport { steps: 1, millis: 1, reuse });
     let mut finished = Progress::finished(outcome, "");
     if let Progress::Finished { details, .. } = &mut finished {
-        *details = Some(AttemptDetails { phases: Vec::new(), setup, tests: None }.into()).into();
+        *details = Some(AttemptDetails { setup, ..AttemptDetails::default() }.into()).into();
     }
     cluster.report(job(id, 0), finished);
     cluster.state.jobs.contains(&builder).then_some(builder)

@@ -168,6 +168,7 @@ fn cluster_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_
     let prefixes =
         state.prefix_secrets.iter().map(|((prefix, name), one)| (Purpose::Prefix(prefix, name), &one.value));
     let keys = state.identity_keys.iter().map(|(_, one)| (Purpose::IdentityKey, &one.key.private));
+    let keys = keys.chain(state.signing_provenance_key().map(|key| (Purpose::ProvenanceKey, &key.private)));
     let all = connections.chain(people).chain(prefixes).chain(keys).filter(|(_, sealed)| !sealed.is_empty());
     all.map(|(purpose, sealed)| StoredSecret { repo: None, name: CLUSTER_SCOPE, purpose, sealed })
 }

@@ -40,7 +40,7 @@ impl workflow::RunIdsAndEncoding for RunFactory {
             Spec::Job(spec) if self.release < Release::THIRD => {
                 let mut spec = spec.clone();
                 downgrade_steps(&mut spec.steps)?;
-                (*spec.setup_steps, *spec.test_reports) = (None, None);
+                (*spec.setup_steps, *spec.test_reports, *spec.reproduce) = (None, None, false);
                 codec::encode(&spec)
             }
             Spec::Job(spec) => codec::encode(spec),

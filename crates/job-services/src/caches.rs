@@ -4,7 +4,7 @@ pub(crate) mod v2;
 
 use std::sync::Arc;
 
-use domain::{Blob, CacheEntry};
+use domain::{Blob, CacheEntry, Material, MaterialKind};
 use http::StatusCode;
 use http::header::CONTENT_RANGE;
 use serde::Deserialize;
@@ -102,7 +102,9 @@ pub(crate) fn list(job: &Job, request: &Request) -> Result<Response, Error> {
 pub(crate) async fn download(job: &Job, digest: &str, request: &Request) -> Result<Response, Error> {
     let digest = hex::decode(digest).unwrap_or_default();
     let found = job.caches(|entry| entry.digest[..] == digest);
-    let blob = found.first().ok_or_else(|| Error::NotFound("the cache".to_owned()))?.blob();
+    let entry = found.first().ok_or_else(|| Error::NotFound("the cache".to_owned()))?;
+    job.materials.add(Material::hashed(MaterialKind::Cache, &entry.key, &entry.digest)).await?;
+    let blob = entry.blob();
     Ok(response::download(request, blob.size, |range| job.storage.read(blob, range)).await?)
 }
 

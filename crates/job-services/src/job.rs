@@ -1,17 +1,19 @@
 //! The job that a server belongs to, with its permissions and limits.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use domain::{AttemptId, Blob, CacheEntry, ClusterState, Fence};
+use domain::{AttemptId, Blob, CacheEntry, ClusterState, Fence, Material};
 use replication::ClusterStorage;
 use storage::blobs::Blobs;
 use storage::caches::CacheAccess;
+use storage::materials::MaterialLog;
 use storage::traced::blocking;
 
 use crate::error::Error;
-use crate::{Access, IdentitySource};
+use crate::{Access, IdentitySource, lock};
 
 /// Recording a cache's use only affects the eviction order, so a job waits at most this long for it.
 const MARK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,9 +26,31 @@ pub struct Job {
     pub access: Access,
     pub identity: IdentitySource,
     pub limits: Limits,
+    pub materials: ServedMaterials,
     /// The directory for the server's temporary files. It must exist, be on the same disk as the blobs, and
     /// be inaccessible to the job. The caller removes it after the attempt.
     pub directory: PathBuf,
+}
+
+/// Records each cache and artifact once, however often the job reads from it.
+pub struct ServedMaterials {
+    log: MaterialLog,
+    recorded: Mutex<BTreeSet<Material>>,
+}
+
+impl ServedMaterials {
+    #[must_use]
+    pub fn new(log: MaterialLog) -> Self {
+        Self { log, recorded: Mutex::default() }
+    }
+
+    pub(crate) async fn add(&self, material: Material) -> std::io::Result<()> {
+        if !lock(&self.recorded).contains(&material) {
+            self.log.add(material.clone()).await?;
+            lock(&self.recorded).insert(material);
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug, Clone, Copy)]

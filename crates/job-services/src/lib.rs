@@ -19,7 +19,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use access::Access;
 pub use identity::{IdentityError, IdentitySource};
-pub use job::{Job, Limits};
+pub use job::{Job, Limits, ServedMaterials};
 pub use server::Server;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

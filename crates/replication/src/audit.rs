@@ -42,11 +42,8 @@ impl ClusterStorage {
         let (first, last, blobs) = (records[0].0, records[records.len() - 1].0, self.parts.blobs.clone());
         let blob = blocking(move || blobs.put(encode(&records)?.as_slice())).await?;
         // The records leave the replicated state, so copy the blob first.
-        let copies = self.spread(blob).await;
-        if copies.is_transient && copies.created.is_empty() {
-            return Err(io::Error::other(copies.failures.join("; ")));
-        }
-        let command = ArchiveAudit { node: self.parts.node, first, last, blob, places: copies.places };
+        let places = self.copy_unlisted(blob).await?;
+        let command = ArchiveAudit { node: self.parts.node, first, last, blob, places };
         Ok(replica.propose(command.into()).await.map_err(io::Error::other)? == Reply::Done)
     }
 

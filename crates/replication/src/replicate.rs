@@ -47,6 +47,16 @@ impl ClusterStorage {
         spread
     }
 
+    /// Copies a local blob before the state lists it, and returns where it is now. Fails if no copy was made and
+    /// another try may help.
+    pub async fn copy_unlisted(&self, blob: Blob) -> std::io::Result<Vec<CopyLocation>> {
+        let copies = self.spread(blob).await;
+        if copies.is_transient && copies.created.is_empty() {
+            return Err(std::io::Error::other(copies.failures.join("; ")));
+        }
+        Ok(copies.places)
+    }
+
     /// Uploads a blob to the bucket, or copies it to other nodes if there is no working bucket.
     async fn make_copies(&self, blob: Blob) -> ReplicationResult {
         let places = self.parts.replica.state().copy_locations(&blob.digest).to_vec();

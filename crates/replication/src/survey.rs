@@ -28,6 +28,7 @@ pub struct AtRisk {
     pub logs: u64,
     pub artifacts: u64,
     pub caches: u64,
+    pub statements: u64,
     /// Number of the node's blobs and logs that still have to be copied elsewhere.
     pub to_copy: u64,
 }
@@ -95,6 +96,8 @@ impl ClusterStorage {
         let packs = state.artifacts.iter().map(|(_, entry)| entry.pack.blobs());
         risk.artifacts +=
             packs.filter(|blobs| blobs.iter().any(|blob| only_there(*blob, None))).count() as u64;
+        let segments = state.statement_segments.iter().filter(|(_, one)| only_there(one.blob, None));
+        risk.statements = segments.map(|(_, one)| one.statements).sum();
         risk.caches =
             state.caches.iter().filter(|(_, cache)| only_there(cache.blob(), Some(cache.node))).count()
                 as u64;

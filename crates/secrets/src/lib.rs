@@ -3,6 +3,7 @@
 //!
 //! The keys are in a file on every node, and never in the replicated state.
 
+mod ecdsa;
 mod reload;
 mod signing;
 
@@ -18,6 +19,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
+pub use ecdsa::{EcdsaKey, EcdsaPublicKey};
 pub use signing::{SigningKey, SigningKeyError, key_name};
 
 const KEY_BYTES: usize = 32;
@@ -53,6 +55,8 @@ pub enum Purpose<'a> {
     Prefix(&'a str, &'a str),
     /// A private key that signs the identity tokens of jobs.
     IdentityKey,
+    /// A private key that signs the statements about artifacts.
+    ProvenanceKey,
 }
 
 /// Used in place of a repository name when sealing the secrets of connections, people and name prefixes. No
@@ -242,6 +246,7 @@ fn associated_data(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
         Purpose::Fetching => ("fetching", String::new()),
         Purpose::Statuses => ("statuses", String::new()),
         Purpose::IdentityKey => ("identity key", String::new()),
+        Purpose::ProvenanceKey => ("provenance key", String::new()),
         Purpose::RuleUrl(name) => ("rule url", name.to_owned()),
         Purpose::RuleSecret(name) => ("rule secret", name.to_owned()),
         Purpose::Connection(name) => ("connection", name.to_owned()),

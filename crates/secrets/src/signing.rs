@@ -89,10 +89,10 @@ impl SigningKey {
     }
 }
 
-/// Returns the name by which a token refers to the key with this modulus.
+/// Returns the name of the key with this modulus or point.
 #[must_use]
-pub fn key_name(modulus: &[u8]) -> String {
-    hex::encode(&Sha256::digest(modulus)[..16])
+pub fn key_name(public: &[u8]) -> String {
+    hex::encode(&Sha256::digest(public)[..16])
 }
 
 #[cfg(test)]

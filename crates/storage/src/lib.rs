@@ -4,5 +4,6 @@ pub mod artifacts;
 pub mod blobs;
 pub mod caches;
 pub mod logs;
+pub mod materials;
 pub mod snapshots;
 pub mod traced;

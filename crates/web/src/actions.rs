@@ -2,7 +2,7 @@
 //! action.
 
 use api::dto::Drain;
-use api::operations::{jobs, nodes, runs, shells};
+use api::operations::{jobs, nodes, rebuilds, runs, shells};
 use api::query::Queries;
 use api::{Answer, Problem};
 use common::text::count;
@@ -37,6 +37,7 @@ enum RunAction {
     Rerun,
     RerunFailed,
     RerunJob(JobId),
+    RebuildJob(JobId),
     ApproveJob(JobId),
     RejectJob(JobId),
     ReleaseJob(JobId),
@@ -57,10 +58,11 @@ pub(super) fn button(visit: &Visit, run: RunId, path: &str, label: &str) -> Mark
 pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
     let button = |verb: &str, label| button(visit, id, &format!("/runs/{id}/{verb}"), label);
     html! {
+        @if run.outcome.is_some() && visit.has_right(Right::Read, Subject::Run(id)) { a.button href={ "/compare/" (id) } { "Compare" } }
         @if run.outcome.is_none() {
             @if !queries.is_paused(id) { (button("pause", "Pause")) }
             (button("cancel", "Cancel run"))
-        } @else if run.jobs > 0 && !queries.builds_snapshot(id) {
+        } @else if run.jobs > 0 && !queries.is_side_run(id) {
             @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
             (button("rerun", "Rerun all jobs"))
         }
@@ -89,6 +91,7 @@ impl Action {
             ["runs", id, "rerun"] => run(id, RunAction::Rerun),
             ["runs", id, "rerun-failed"] => run(id, RunAction::RerunFailed),
             ["jobs", id, "rerun"] => job(id, RunAction::RerunJob),
+            ["jobs", id, "rebuild"] => job(id, RunAction::RebuildJob),
             ["jobs", id, "approve"] => job(id, RunAction::ApproveJob),
             ["jobs", id, "reject"] => job(id, RunAction::RejectJob),
             ["jobs", id, "release"] => job(id, RunAction::ReleaseJob),
@@ -162,6 +165,16 @@ async fn perform_on_run(
         RunAction::Rerun => rerun(run, None, None).await,
         RunAction::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
         RunAction::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        RunAction::RebuildJob(job) => {
+            let [with_secrets, any_node] =
+                ["with_secrets", "any_node"].map(|name| Some(form.is_checked(name)));
+            Ok(Some(
+                visit
+                    .post(rebuilds::RebuildJob { job: job.to_string(), with_secrets, any_node }, form, &())
+                    .await?
+                    .id,
+            ))
+        }
         RunAction::ApproveJob(job) => {
             visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
         }
@@ -203,6 +216,9 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
             rerun_consequences(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
+        RunAction::RebuildJob(one) => {
+            (format!("Rebuild {}?", job_name(job(one)?)), rebuild_consequences(queries, one)?, "Rebuild job")
+        }
         RunAction::ApproveJob(one) => {
             let environment = job(one)?.environment.as_deref().unwrap_or_default();
             let words =
@@ -254,6 +270,20 @@ fn rerun_consequences(queries: &Queries, run: RunId, scope: RerunScope) -> Resul
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
+    })
+}
+
+fn rebuild_consequences(queries: &Queries, job: JobId) -> Result<Markup, Problem> {
+    // The names of secrets are not public.
+    let rights =
+        queries.check_rebuildable(job)?.filter(|_| queries.has_right(Right::Read, Subject::Run(job.run)));
+    Ok(html! {
+        p { "Another node runs the job from the same commits and images, without caches. Then its artifacts are compared." }
+        @if let Some(rights) = rights {
+            p.notice.held { "This job may deploy again, because it has " (rights) "." }
+            label.check { input type="checkbox" name="with_secrets" required; "Run it with them" }
+        }
+        label.check { input type="checkbox" name="any_node"; "Also allow the node that ran it" }
     })
 }
 

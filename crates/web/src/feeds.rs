@@ -99,9 +99,7 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let (workflow, branch) =
         (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
     let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
-    let is_selected = |run: &&Run| {
-        ["", &run.name, &run.path, run.path.rsplit('/').next().unwrap_or_default()].contains(&workflow)
-    };
+    let is_selected = |run: &&Run| workflow.is_empty() || run.is_of_workflow(workflow);
     let runs = all.values().filter_map(|one| Some(&one.last_result.as_ref()?.1)).filter(is_selected);
     let worst = runs.max_by_key(|run| run.outcome != Some(Outcome::Succeeded));
     let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |run| &run.name);

@@ -155,3 +155,7 @@ pub(super) fn inputs(all: &BTreeMap<String, String>) -> Markup {
 pub(super) fn granted_repos(repos: &[String], ad_hoc: bool) -> Markup {
     widgets::tags(repos.iter().map(String::as_str).chain(ad_hoc.then_some("ad hoc jobs")))
 }
+
+pub(super) fn statement_link(attempt: &str, artifact: &str) -> Markup {
+    html! { a href=(crate::visit::url(&format!("/attempts/{attempt}/provenance"), [("name", artifact)])) { "Statement" } }
+}

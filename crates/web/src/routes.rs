@@ -10,14 +10,14 @@ use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
 use crate::account::{self, terminal, tokens};
-use crate::admin::{audit, connection_form, connections, github_app, people, roles};
+use crate::admin::{audit, connection_form, connections, github_app, people, roles, trust};
 use crate::forms::Fields;
 use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, cluster, dispatch, enable, feeds, log, login, nodes, overview, queue, repos, run, runs,
-    settings, sign_in,
+    actions, cluster, compare, dispatch, enable, feeds, find, log, login, nodes, overview, queue, repos, run,
+    runs, settings, sign_in,
 };
 use Handler::{Get, Post, Public};
 
@@ -60,6 +60,7 @@ const REPO_ROUTES: &[(&str, Handler)] = &[
     ("runs/*", page!(|visit, key| run::page(visit, parse("run", key)?).await?)),
     ("jobs/*", page!(|visit, id| log::page(visit, parse("job", id)?).await?)),
     ("attempts/**", Get(|visit, _| Box::pin(visit.download()))),
+    ("latest/**", Get(|visit, _| Box::pin(visit.download()))),
     ("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?)),
 ];
 
@@ -82,6 +83,8 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("runs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("jobs/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("jobs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
+    ("compare/*", page!(|visit, key| compare::page(visit, parse("run", key)?).await?)),
+    ("find", page!(|visit, _| find::page(visit).await?)),
     ("repos", page!(|visit, _| repos::list(visit).await?)),
     ("enable", page!(|visit, _| enable::page(visit, None).await)),
     ("enable", Post(|visit, form, _| Box::pin(enable::submit(visit, form)))),
@@ -126,6 +129,7 @@ const ADMIN_ROUTES: &[(&str, Handler)] = &[
     ("people/*/remove", page!(|visit, id| people::remove_dialog(visit, parse("person", id)?)?)),
     ("people/*/remove", Post(|visit, form, id| Box::pin(people::remove(visit, id, form)))),
     ("audit", page!(|visit, _| audit::page(visit).await?)),
+    ("trust", page!(|visit, _| trust::page(visit).await?)),
 ];
 
 fn all_routes() -> impl Iterator<Item = (Access, &'static str, &'static Handler)> {

@@ -47,7 +47,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         @if visit.caller.is_anonymous() {
             div.heading { h1 { "Runs of " a href={ "/repos/" (visit.query("repo")) } { (visit.query("repo")) } } }
         } @else {
-            div.heading { h1 { "Runs" } @if is_filtered { a href="/runs" { "Clear filters" } } }
+            div.heading { h1 { "Runs" } div.actions { @if is_filtered { a.button href="/runs" { "Clear filters" } } a.button href="/find" { "Find by file" } } }
             form.filters role="search" {
                 (filter(visit, "search", "Search"))
                 (choice(visit, "repo", "Repository", queries.repo_names().map(|(name, _)| name.as_str())))

@@ -8,9 +8,9 @@ use common::duration;
 
 use super::client::Reply;
 use super::{Client, Failure, output, table, times};
-use api::Operation;
 use api::dto::{IdentityKeyView, IdentityView, RotateKey};
 use api::operations::identity::{GetIdentity, GetKeySet, GetOpenIdConfiguration, RotateIdentityKey};
+use api::{Code, Operation, Problem};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -45,8 +45,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let answer = client.call(&GetIdentity {}).await?;
             let IdentityView { issuer, keys } = answer.parse()?;
             if keys.is_empty() {
-                let why = "there is no key yet; create one with `troupe identity rotate`".to_owned();
-                return Err(Failure::WrongInput { why });
+                let why = "there is no key yet; create one with `troupe identity rotate`";
+                return Err(Problem::new(Code::NotFound, why).into());
             }
             export(client, &GetKeySet {}, &dir).await?;
             export(client, &GetOpenIdConfiguration {}, &dir).await?;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::Failure;
 use api::dto::MAX_SECRET_BYTES;
+use sha2::{Digest as _, Sha256};
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark (as PowerShell's `>` writes it). Strips the mark.
 pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
@@ -34,10 +35,27 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 pub fn read_text(path: &Path) -> Result<String, Failure> {
-    decode_text(&read_bytes(path)?).map_err(|why| Failure::ReadInput {
+    decode_text(&read_bytes(path)?).map_err(|why| invalid_file(path, why))
+}
+
+pub fn invalid_file(path: &Path, why: impl Into<String>) -> Failure {
+    Failure::ReadInput {
         path: path.to_owned(),
-        source: std::io::Error::new(std::io::ErrorKind::InvalidData, why),
-    })
+        source: std::io::Error::new(std::io::ErrorKind::InvalidData, why.into()),
+    }
+}
+
+/// Returns the SHA-256 of a file in hexadecimal.
+pub fn hash_file(path: &Path) -> Result<String, Failure> {
+    let hash = || {
+        let (mut file, mut digest, mut block) =
+            (std::fs::File::open(path)?, Sha256::new(), vec![0; 64 * 1024]);
+        while let read @ 1.. = file.read(&mut block)? {
+            digest.update(&block[..read]);
+        }
+        Ok(hex::encode(digest.finalize()))
+    };
+    hash().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
 }
 
 /// Reads a secret from a file. Strips the byte-order mark and trailing newlines that editors add.

@@ -32,7 +32,7 @@ pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Fa
 
 /// Formats the lost counts, such as "2 logs, 1 cache". Returns `None` if nothing is lost.
 pub(super) fn summary(lost: &LostOutputView) -> Option<String> {
-    storage::describe_output_counts(lost.logs, lost.artifacts, lost.caches)
+    storage::describe_output_counts(lost.logs, lost.artifacts, lost.caches, lost.statements)
 }
 
 /// Prints a table of the most recent lost logs and artifacts.

@@ -1,6 +1,6 @@
 //! The command line, with one module per group of commands. `failure` maps errors to exit codes.
 //!
-//! Commands use the HTTP API, except for `node`, `config`, `ca`, `completions`, the offline `workflow`
+//! Commands use the HTTP API, except for `node`, `config`, `ca`, `completions`, `verify`, the offline `workflow`
 //! commands, `cluster recover`, `cluster restore`, `cluster backup --verify`, and benchmarks of the cluster
 //! port.
 
@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod cluster_options;
 mod colour;
+mod compare;
 mod config;
 mod confirm_removal;
 mod connections;
@@ -50,6 +51,7 @@ mod people;
 mod plan;
 mod policy_file;
 mod queue;
+mod rebuild;
 mod recover;
 mod reference;
 mod repos;
@@ -67,7 +69,9 @@ mod secrets;
 mod serve;
 mod settings_owner;
 mod shell;
+mod statements;
 mod times;
+mod verify;
 
 mod event_file;
 mod input;
@@ -169,6 +173,8 @@ enum Command {
     /// Check, plan or try workflow files, or list a repository's workflows.
     #[command(subcommand)]
     Workflow(workflows::Command),
+    /// Check a file against its signed statement, without a cluster; the exit code is 1 if it is refused.
+    Verify(verify::Args),
     /// Sign in to a cluster, and remember it for later commands.
     Login(login::Args),
     /// Forget the remembered cluster, and revoke its token if that is a person's.
@@ -207,6 +213,13 @@ enum RemoteCommand {
     Shell(shell::Args),
     /// List or download the artifacts of jobs.
     Artifacts(artifacts::Args),
+    /// Find which runs built a file, or get the signed statements about artifacts and their key.
+    #[command(subcommand)]
+    Provenance(statements::Command),
+    /// Show what differs between two runs: commits, images, actions, variables and files.
+    Compare(compare::Args),
+    /// Run a job again on another node, and compare its artifacts; the exit code is 1 unless they are the same.
+    Rebuild(rebuild::Args),
     /// Show a repository's flakiest and slowest tests, and the times of its workflows.
     Tests {
         #[arg(help = checkout_repo::REPO_HELP)]
@@ -362,6 +375,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
             std::io::stdout().write_all(&text)?;
         }
         Command::Workflow(command) => return workflows::run(client, command, cli.json).await,
+        Command::Verify(args) => return verify::run(&args, cli.json),
         Command::Login(args) => return login::login(options, &args, cli.json).await,
         Command::Logout => return login::logout(options, cli.json).await,
         Command::Remote(command) => {
@@ -388,6 +402,9 @@ async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Resu
         RemoteCommand::Logs(args) => logs::run(client, &args, json).await,
         RemoteCommand::Shell(args) => shell::run(client, args, json).await,
         RemoteCommand::Artifacts(args) => artifacts::run(client, &args, json).await,
+        RemoteCommand::Provenance(command) => statements::run(client, command, json).await,
+        RemoteCommand::Compare(args) => compare::run(client, &args, json).await,
+        RemoteCommand::Rebuild(args) => rebuild::run(client, &args, json).await,
         RemoteCommand::Tests { repo } => test_statistics::run(client, repo, json).await,
         RemoteCommand::Top => top::run(client, json).await,
         RemoteCommand::Ui { target } => ui::run(client, target.as_ref(), json).await,

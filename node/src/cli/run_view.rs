@@ -28,19 +28,28 @@ pub fn suggest_next(id: RunId, run: &RunView, is_explained: bool) {
         && std::io::stdout().is_terminal()
     {
         // Refer to the job by index, because its key could contain shell metacharacters.
-        let run = label(run);
+        let (can_rerun, run) = (!is_side_run(run), label(run));
         output::notice(&match is_explained {
             true => format!("to see the whole log: troupe logs {run}.{}", job.index),
             false => format!("to see why it failed: troupe logs {run} --failed"),
         });
-        output::notice(&format!("to try again: troupe run rerun {run} --failed"));
+        if can_rerun {
+            output::notice(&format!("to try again: troupe run rerun {run} --failed"));
+        }
     }
 }
 
-/// Returns a name that commands accept: `REPO#NUMBER`, or the id of a run without a repository.
+fn is_side_run(run: &RunView) -> bool {
+    run.snapshot_of.is_some() || run.rebuild_of.is_some()
+}
+
+/// Returns a name that commands accept: `REPO#NUMBER`, or the id of a run without a repository or a number of its own.
 #[must_use]
 pub fn label(run: &RunView) -> String {
-    run.repo.as_ref().map_or_else(|| run.id.clone(), |repo| format!("{repo}#{}", run.number))
+    run.repo
+        .as_ref()
+        .filter(|_| !is_side_run(run))
+        .map_or_else(|| run.id.clone(), |repo| format!("{repo}#{}", run.number))
 }
 
 /// Formats a one-line summary of a run: `REPO#NUMBER`, workflow name, status and title.

@@ -28,12 +28,17 @@ pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorag
 
 /// Counts the logs, artifacts and caches that exist only on this node, as text. `None` if there are none.
 pub(super) fn describe_sole_copies(node: &NodeStorageView) -> Option<String> {
-    describe_output_counts(node.logs, node.artifacts, node.caches)
+    describe_output_counts(node.logs, node.artifacts, node.caches, node.statements)
 }
 
 /// Formats the non-zero counts, such as "2 logs, 1 cache". Returns `None` if all counts are 0.
-pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> Option<String> {
-    let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache")];
+pub(super) fn describe_output_counts(
+    logs: u64,
+    artifacts: u64,
+    caches: u64,
+    statements: u64,
+) -> Option<String> {
+    let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache"), (statements, "statement")];
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
     some.map(|(count, noun)| text::count(count as usize, noun)).reduce(|list, next| format!("{list}, {next}"))
 }

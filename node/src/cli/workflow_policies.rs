@@ -46,7 +46,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::List => {
             let columns = &["repos", "mode", "events", "actions", "pinned", "permissions"];
-            ListFormat { noun: "policies", columns, row: &row }
+            ListFormat { noun: "policies", columns, row: &WorkflowPolicyView::into_row }
                 .print(&client.call(&ListWorkflowPolicies {}).await?, json)?;
         }
         Command::Set { repos, events, actions, pinned, permissions, report_only } => {
@@ -64,24 +64,4 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
-}
-
-fn row(policy: WorkflowPolicyView) -> Vec<String> {
-    let list = |all: Option<Vec<String>>| match all {
-        None => "any".to_owned(),
-        Some(all) if all.is_empty() => "none".to_owned(),
-        Some(all) => all.join(","),
-    };
-    let permissions =
-        policy.permissions.map(|all| all.iter().map(|(name, level)| format!("{name}={level}")).collect());
-    let (mode, pinned) =
-        (if policy.report_only { "reports" } else { "enforced" }, if policy.pinned { "yes" } else { "no" });
-    vec![
-        policy.repos,
-        mode.to_owned(),
-        list(policy.events),
-        list(policy.actions),
-        pinned.to_owned(),
-        list(permissions),
-    ]
 }

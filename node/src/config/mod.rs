@@ -204,7 +204,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 34] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 35] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -236,6 +236,7 @@ impl Config {
             ("artifacts.files", self.artifacts.files, 1, 1_000_000),
             ("artifacts.artifact_mib", self.artifacts.artifact_mib, 1, 1 << 24),
             ("artifacts.repository_mib", self.artifacts.repository_mib, 0, 1 << 24),
+            ("artifacts.provenance_days", self.artifacts.provenance_days, 1, 36_500),
             ("caches.repository_mib", self.caches.repository_mib, 1, 1 << 24),
             ("caches.cache_mib", self.caches.cache_mib, 1, 1 << 24),
             (

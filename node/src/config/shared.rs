@@ -34,6 +34,7 @@ impl Config {
             settings::ARTIFACT_MIB.with(artifacts.artifact_mib),
             settings::ARTIFACT_FILES.with(artifacts.files),
             settings::ARTIFACTS_REPOSITORY_MIB.with(artifacts.repository_mib),
+            settings::PROVENANCE_DAYS.with(artifacts.provenance_days),
             settings::CACHES_REPOSITORY_MIB.with(caches.repository_mib),
             settings::DEAD_AFTER_MS.with(cluster.dead_after_ms),
             settings::MAX_VOTERS.with(cluster.max_voters as u64),

@@ -51,10 +51,12 @@ pub struct Artifacts {
     /// Maximum size of a repository's artifacts after compression, in MiB, 0 to 16777216; 0 means no limit.
     /// Beyond that, uploads fail until older artifacts expire.
     pub repository_mib: u64,
+    /// Days for which the signed statement about an artifact is kept, 1 to 36500; at least queue.retention_hours.
+    pub provenance_days: u64,
 }
 
 impl Default for Artifacts {
     fn default() -> Self {
-        Self { files: 100_000, artifact_mib: 10 * 1024, repository_mib: 0 }
+        Self { files: 100_000, artifact_mib: 10 * 1024, repository_mib: 0, provenance_days: 730 }
     }
 }

@@ -45,6 +45,7 @@ async fn reader_follows_a_run_across_a_dead_node_finds_its_failure_and_reruns_it
     tour.find_the_failure().await;
     tour.read_the_rest().await;
     tour.rerun().await;
+    tour.rebuild().await;
     tour.dispatch().await;
     tour.site.browser.click("button", "Sign out").await;
     tour.sees("h1", "Sign in").await;
@@ -198,6 +199,27 @@ impl Tour {
         self.sees(".heading", "reused from demo#1").await;
         self.sees(".line.warning", HOSTILE).await;
         self.check("log-reused").await;
+    }
+
+    async fn rebuild(&mut self) {
+        self.site.go(&format!("/runs/{}", self.run)).await;
+        self.site.browser.click("#artifacts a", "Rebuild").await;
+        self.site.browser.click("[name=any_node]", "").await;
+        self.check("rebuild").await;
+        self.site.browser.click(".dialog button", "Rebuild").await;
+        self.sees("#rebuilds", "reproduced").await;
+        self.check("run-rebuilt").await;
+        self.site.browser.click("#rebuilds a", "reproduced").await;
+        self.sees("h2", "1 the same").await;
+        self.check("compare").await;
+        let digest = self.site.browser.eval("one('td a[title]').title").await;
+        self.site.go("/find").await;
+        self.site.browser.type_into("[name=sha256]", &format!("{}  app\n", digest.as_str().unwrap())).await;
+        self.sees("td", "app-0").await;
+        self.check("find").await;
+        self.site.go("/trust").await;
+        self.sees("td", "signing").await;
+        self.check("trust").await;
     }
 
     /// Shows that the checks can fail.

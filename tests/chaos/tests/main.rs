@@ -25,6 +25,7 @@ mod partitions;
 mod pausing;
 mod planted;
 mod prometheus;
+mod provenance;
 mod reads;
 mod recovery;
 mod restart;

@@ -58,6 +58,7 @@ pub(crate) const fn any_text(description: &'static str, example: &'static str) -
 
 pub(crate) const RUN: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E";
 pub(crate) const JOB: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0";
+const EMPTY_FILE: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 pub(crate) const NODE: Values =
     Values::Text { pattern: "^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", example: "node-1" };
 
@@ -110,6 +111,8 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
         description: "Path of the file in its artifact. Each `/` may be written as it is or as `%2F`.",
         values: Values::Text { pattern: "^.+$", example: "target/report.txt" },
     },
+    text("SHA-256 of the file.", "^[0-9a-fA-F]{64}$", EMPTY_FILE).named("sha256"),
+    text("Name of the workflow or of its file.", "^.+$", "ci.yml").named("workflow"),
     Parameter { name: "node", description: "Name or ID of the node.", values: NODE },
     Parameter { name: "member", description: "Name or ID of the member.", values: NODE },
     Parameter {

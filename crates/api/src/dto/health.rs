@@ -24,7 +24,8 @@ pub struct HealthView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `quarantine`,
-    /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `trust`, `upgrade` or `backup`.
+    /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
+    /// `trust`, `upgrade` or `backup`.
     pub check: String,
     /// `critical`, `warning` or `notice`.
     pub severity: String,

@@ -7,6 +7,7 @@ mod attempts;
 mod audit;
 mod caches;
 mod cluster;
+mod comparisons;
 mod connections;
 mod dispatches;
 mod events;
@@ -21,6 +22,7 @@ mod people;
 mod policy;
 mod queue;
 mod reasons;
+mod rebuilds;
 mod repos;
 mod requirements;
 mod run_origin;
@@ -29,6 +31,7 @@ mod secret_keys;
 mod sessions;
 mod settings;
 mod shells;
+mod statements;
 mod storage;
 mod test_results;
 mod times;
@@ -45,6 +48,7 @@ pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
 pub use cluster::{
     ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
 };
+pub use comparisons::{ChangeView, ComparedFile, ComparisonView, FileVersion};
 pub use connections::{
     ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts, CredentialCheck,
     ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
@@ -65,12 +69,14 @@ pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };
 pub use queue::{QueueView, ScopeView, TurnView};
+pub use rebuilds::{RebuildResult, RebuildView};
 pub use repos::{
     DeliveryCancelled, DeliveryReceipt, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutRepoReply, PutSecret,
     PutSecretReply, PutStatuses, RepoRemoved, RepoView, STATUS_FORGES, SecretLimitsView, SecretNames,
     SecretRemoved, StatusesView,
 };
 pub use requirements::RequirementsView;
+pub(crate) use run_origin::dispatch_inputs;
 pub use run_origin::{PullRequestView, RunAttemptView};
 pub use runs::{
     ActionView, ApproveReply, CancelReply, CreatedRun, JobView, MAX_CPU_MILLIS, MAX_IMAGE_BYTES,
@@ -87,6 +93,7 @@ pub(crate) use shells::kept_until;
 pub use shells::{
     NewShell, ReleaseReply, ShellEventView, ShellInput, ShellInputReply, ShellInputResult, WindowSize,
 };
+pub use statements::{FileOriginView, ProvenanceKeyView, parse_sha256};
 pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
 pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
 pub use times::*;

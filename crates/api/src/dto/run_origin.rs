@@ -70,7 +70,7 @@ impl RunAttemptView {
     }
 }
 
-pub(super) fn dispatch_inputs(event: &Event) -> BTreeMap<String, String> {
+pub(crate) fn dispatch_inputs(event: &Event) -> BTreeMap<String, String> {
     if event.kind != EventKind::WorkflowDispatch {
         return BTreeMap::new();
     }

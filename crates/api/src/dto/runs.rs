@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attempts::AnnotationView;
 use super::names::{self, EVENTS, JOB_FORMS, JOB_ID, JOB_STATES, MAX_LABEL_BYTES, MAX_LABELS, NODE_ID, ULID};
+use super::rebuilds::RebuildView;
 use super::run_origin::{PullRequestView, RunAttemptView, dispatch_inputs};
 use super::test_results::TestCounts;
 use super::times::{EarlierJobs, SetupView, TimePart};
@@ -244,6 +245,13 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("pattern" = JOB_ID))]
     pub snapshot_of: Option<String>,
+    /// For a rebuild, the ID of the job that it repeats. Lists leave such runs out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("pattern" = JOB_ID))]
+    pub rebuild_of: Option<String>,
+    /// The rebuilds of its jobs, or the run itself if it is one; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rebuilds: Vec<RebuildView>,
     /// Who asked for the rerun, as `token:ID`.
     #[serde(default)]
     pub rerun_by: Option<String>,
@@ -332,6 +340,8 @@ impl RunView {
             delivery: run.delivery.map(|id| id.to_string()),
             rerun_of: run.rerun_of.map(|id| id.to_string()),
             snapshot_of: state.snapshot_origin(id).map(|job| job.to_string()),
+            rebuild_of: state.rebuild_origins.get(&id).map(|origin| origin.job.to_string()),
+            rebuilds: Vec::new(),
             rerun_by: run.rerun_by.as_ref().map(ToString::to_string),
             keep_seconds: state.debug_runs.get(&id).copied(),
             cancel_requested: run.cancel_requested,
@@ -367,7 +377,8 @@ impl RunView {
     pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let ids = (0..run.jobs).map(|index| JobId { run: id, index });
         let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
-        let mut view = Self { annotations, ..Self::with_jobs(state, id, run) };
+        let mut view =
+            Self { annotations, rebuilds: RebuildView::of_run(state, id), ..Self::with_jobs(state, id, run) };
         if run.outcome.is_some() || run.rerun_of.is_some() {
             view.run_attempts = RunAttemptView::of_family(state, id);
         }

@@ -31,6 +31,9 @@ pub struct NodeStorageView {
     pub artifacts: u64,
     /// Caches that only this node has.
     pub caches: u64,
+    /// Statements about artifacts that only this node has.
+    #[serde(default)]
+    pub statements: u64,
     /// Blobs and logs that still have to be copied to other nodes. The number falls to 0 while the node
     /// drains.
     pub to_copy: u64,
@@ -45,6 +48,9 @@ pub struct LostOutputView {
     pub artifacts: u64,
     /// Number of caches.
     pub caches: u64,
+    /// Number of statements about artifacts.
+    #[serde(default)]
+    pub statements: u64,
     /// The logs and artifacts, newest first. The API lists at most 1,000.
     pub items: Vec<LostItem>,
 }
@@ -73,6 +79,7 @@ impl LostOutputView {
             logs: lost.logs.len() as u64,
             artifacts: lost.artifacts.len() as u64,
             caches: lost.caches,
+            statements: lost.statements,
             items: all.into_iter().take(limit).map(item).collect(),
         }
     }

@@ -96,10 +96,10 @@ pub(crate) struct EarlierJobs<'a>(HashMap<&'a str, Vec<(JobId, &'a Job)>>);
 
 impl<'a> EarlierJobs<'a> {
     pub(crate) fn of(state: &'a ClusterState, id: RunId, run: &Run) -> Self {
-        let is_builder = |id| state.snapshot_origin(id).is_some();
+        let is_side_run = |id| state.side_run_origin(id).is_some();
         let earlier = state.runs_of(run.repo, Bound::Excluded(id)).take(SEARCHED_RUNS);
-        let earlier =
-            earlier.filter(|(other, record)| record.path == run.path && is_builder(*other) == is_builder(id));
+        let earlier = earlier
+            .filter(|(other, record)| record.path == run.path && is_side_run(*other) == is_side_run(id));
         let mut all = HashMap::<_, Vec<_>>::new();
         for (id, job) in earlier.take(4 * EARLIER_JOBS).flat_map(|(run, _)| state.jobs_of(run)) {
             if job.outcome() == Some(Outcome::Succeeded) && !state.reused.contains(&id) {

@@ -51,6 +51,28 @@ pub struct WorkflowPolicyReply {
 }
 
 impl WorkflowPolicyView {
+    /// Returns its repositories, mode, events, actions, pinning and permissions, for a table.
+    #[must_use]
+    pub fn into_row(self) -> Vec<String> {
+        let list = |all: Option<Vec<String>>| match all {
+            None => "any".to_owned(),
+            Some(all) if all.is_empty() => "none".to_owned(),
+            Some(all) => all.join(","),
+        };
+        let permissions =
+            self.permissions.map(|all| all.iter().map(|(name, level)| format!("{name}={level}")).collect());
+        let (mode, pinned) =
+            (if self.report_only { "reports" } else { "enforced" }, if self.pinned { "yes" } else { "no" });
+        vec![
+            self.repos,
+            mode.to_owned(),
+            list(self.events),
+            list(self.actions),
+            pinned.to_owned(),
+            list(permissions),
+        ]
+    }
+
     pub(crate) fn new(repos: String, policy: &WorkflowPolicy) -> Self {
         let level = |(name, may_write): (&String, &bool)| {
             (name.clone(), if *may_write { "write" } else { "read" }.to_owned())

@@ -21,7 +21,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 18] = [
+const CHECKS: [(&str, Check); 19] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -36,6 +36,7 @@ const CHECKS: [(&str, Check); 18] = [
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),
     ("statuses", work_checks::statuses),
+    ("statements", work_checks::statements),
     ("connections", work_checks::connections),
     ("trust", work_checks::trust),
     ("upgrade", node_checks::upgrade),

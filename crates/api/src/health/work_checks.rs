@@ -15,6 +15,7 @@ const DAY: u64 = 24 * 60 * MINUTE;
 const MAX_COPY_DELAY: u64 = 10 * MINUTE;
 const MAX_DELIVERY_AGE: u64 = 5 * MINUTE;
 const MAX_STATUS_AGE: u64 = 15 * MINUTE;
+const MAX_SIGNING_DELAY: u64 = 5 * MINUTE;
 /// A refused commit status is reported only for this long. Otherwise a repository without further pushes
 /// would keep the cluster unhealthy for ever.
 const MAX_REFUSAL_AGE: u64 = DAY;
@@ -95,6 +96,16 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
         Finding::new(Warning, problem, "check that the leader reaches the forge; its log has the error")
     });
     refusal.into_iter().chain(stuck).collect()
+}
+
+pub(super) fn statements(facts: &Facts) -> Vec<Finding> {
+    let mut late = facts.state.unsigned.iter().filter(|(_, at)| age(facts, **at) > MAX_SIGNING_DELAY);
+    let Some((first, _)) = late.next() else { return Vec::new() };
+    let problem = format!(
+        "the artifacts of {} are still not signed; the first is {first}",
+        count(1 + late.count(), "attempt")
+    );
+    vec![Finding::new(Warning, problem, "look for \"cannot sign\" in the log of the leader")]
 }
 
 pub(super) fn connections(facts: &Facts) -> Vec<Finding> {

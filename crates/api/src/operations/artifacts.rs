@@ -27,7 +27,7 @@ use crate::problem::{Code, Problem};
 use crate::response;
 use crate::response::set_header;
 
-const NAME: Parameter = any_text(
+pub(super) const NAME: Parameter = any_text(
     "Artifact name given to `actions/upload-artifact`. Omit it for files of `x-troupe.artifacts`.",
     "build",
 );
@@ -135,12 +135,11 @@ async fn open(call: &Context<'_>, artifact: &ListedArtifact) -> io::Result<Reade
     opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }
 
-/// Opens the artifact that the request's `name` parameter selects.
-async fn open_named(call: &Context<'_>) -> Result<(String, Reader), Problem> {
+/// Finds the artifact that the request's `name` parameter selects.
+fn find_named(call: &Context<'_>) -> Result<ListedArtifact, Problem> {
     let name = call.request.param::<String>("name")?.unwrap_or_default();
     let all = call.queries().artifacts(call.path_attempt()?);
-    let artifact = all.iter().find(|artifact| artifact.name == name).ok_or_else(|| no_artifact(&name))?;
-    Ok((name, open(call, artifact).await.map_err(Problem::unreadable_output)?))
+    all.into_iter().find(|artifact| artifact.name == name).ok_or_else(|| no_artifact(&name))
 }
 
 fn no_artifact(name: &str) -> Problem {
@@ -173,17 +172,27 @@ operation! {
 }
 
 async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<Raw, Problem> {
-    let (name, reader) = open_named(call).await?;
+    serve_zip(call, &find_named(call)?).await
+}
+
+pub(super) async fn serve_zip(call: &Context<'_>, artifact: &ListedArtifact) -> Result<Raw, Problem> {
+    let reader = open(call, artifact).await.map_err(Problem::unreadable_output)?;
     let mut response = attachment(reader.zip().await.map_err(Problem::unreadable_output)?, "application/zip");
+    set_header(&mut response, header::CONTENT_DISPOSITION, &disposition(&artifact.name, "zip"));
+    Ok(Raw(response))
+}
+
+/// Builds the `Content-Disposition` of a file that is named after an artifact.
+pub(super) fn disposition(name: &str, extension: &str) -> String {
     let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_");
     let file = Some(plain.trim_start_matches('.')).filter(|file| !file.is_empty()).unwrap_or("artifact");
-    let mut disposition = format!("attachment; filename=\"{file}.zip\"");
+    let mut disposition = format!("attachment; filename=\"{file}.{extension}\"");
     if !name.is_ascii() {
         // Browsers prefer this form (RFC 6266).
-        disposition += &format!("; filename*=UTF-8''{}.zip", utf8_percent_encode(&name, NON_ALPHANUMERIC));
+        disposition +=
+            &format!("; filename*=UTF-8''{}.{extension}", utf8_percent_encode(name, NON_ALPHANUMERIC));
     }
-    set_header(&mut response, header::CONTENT_DISPOSITION, &disposition);
-    Ok(Raw(response))
+    disposition
 }
 
 operation! {
@@ -219,12 +228,22 @@ operation! {
 }
 
 async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
-    let (path, (_, reader)) = (call.request.path_values.get("path"), open_named(call).await?);
+    serve_file(call, &find_named(call)?, call.request.path_values.get("path"), call.request.header("range"))
+        .await
+}
+
+pub(super) async fn serve_file(
+    call: &Context<'_>,
+    artifact: &ListedArtifact,
+    path: &str,
+    range: Option<&str>,
+) -> Result<Raw, Problem> {
+    let reader = open(call, artifact).await.map_err(Problem::unreadable_output)?;
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
     let file = file.ok_or_else(|| Problem::not_found("artifact", &path))?;
     let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
     let is_unchanged = call.request.header("if-range").is_none_or(|known| known == tag);
-    let part = call.request.header("range").filter(|_| is_unchanged).and_then(|text| parse_range(text, size));
+    let part = range.filter(|_| is_unchanged).and_then(|text| parse_range(text, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         let why = format!("the range is outside the file ({size} bytes)");
         let mut response = Problem::new(Code::RangeNotSatisfiable, why).into_response();

@@ -91,6 +91,7 @@ operation! {
 
 async fn rotate_key(call: &mut Call<'_, RotateIdentityKey>) -> Result<IdentityView, Problem> {
     let (RotateKey { delay_seconds, revoke }, issuer) = (call.body().await?, issuer(call.api)?);
+    call.api.check_can_seal()?;
     let key = call.api.issuer.new_key().await.map_err(|why| Problem::new(Code::Conflict, why))?;
     let delay_seconds = delay_seconds.unwrap_or(DEFAULT_DELAY_SECONDS);
     call.commit(domain::RotateIdentityKey { key, delay_seconds, revokes: revoke }.into()).await?;

@@ -20,12 +20,14 @@ pub mod identity;
 pub mod jobs;
 pub mod logs;
 pub mod members;
+pub mod newest_artifact;
 pub mod nodes;
 pub mod notifications;
 pub mod people;
 pub mod policy;
 pub mod probes;
 pub mod queue;
+pub mod rebuilds;
 mod registration;
 pub mod repos;
 pub mod run_list;
@@ -34,6 +36,7 @@ pub mod secrets;
 pub mod sessions;
 pub mod shells;
 pub mod sign_in;
+pub mod statements;
 pub mod storage;
 pub mod tokens;
 pub mod variables;
@@ -143,6 +146,13 @@ pub(crate) const ALL: &[&Declaration] = &[
     artifacts::ListArtifacts::DECLARATION,
     artifacts::ReadArtifactZip::DECLARATION,
     artifacts::ReadArtifact::DECLARATION,
+    newest_artifact::ReadNewestArtifact::DECLARATION,
+    statements::GetStatement::DECLARATION,
+    statements::FindFile::DECLARATION,
+    statements::ListProvenanceKeys::DECLARATION,
+    statements::RotateProvenanceKey::DECLARATION,
+    rebuilds::RebuildJob::DECLARATION,
+    rebuilds::CompareRuns::DECLARATION,
     events::WatchEvents::DECLARATION,
     notifications::ListNotificationRules::DECLARATION,
     notifications::PutNotificationRule::DECLARATION,

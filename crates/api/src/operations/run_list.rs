@@ -147,17 +147,13 @@ impl RunFilter {
             // A program that looks for the last build of a branch must not find somebody's experiment.
             && !(event.is_trial() && (self.event.is_some() || !self.branch.is_empty()))
             && (self.senders.is_empty() || self.has_sender(run))
-            && (self.workflow.is_empty() || self.has_workflow(run))
+            && (self.workflow.is_empty() || run.is_of_workflow(&self.workflow))
             && (self.words.is_empty() || self.has_words(run))
     }
 
     fn has_sender(&self, run: &Run) -> bool {
         let is_wanted = |name: &str| self.senders.contains(&name.to_lowercase());
         is_wanted(&run.event.sender) || run.rerun_by.as_deref().is_some_and(is_wanted)
-    }
-
-    fn has_workflow(&self, run: &Run) -> bool {
-        [&run.name, &run.path, file_name(&run.path)].iter().any(|name| name.to_lowercase() == self.workflow)
     }
 
     fn has_words(&self, run: &Run) -> bool {

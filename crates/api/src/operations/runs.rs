@@ -85,7 +85,7 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Proble
     created_run(call.propose(command).await?)
 }
 
-fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
+pub(super) fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
     match reply {
         Reply::Run { id, number, duplicate } => Ok(CreatedRun { id: id.to_string(), number, duplicate }),
         other => Err(Problem::unexpected_reply(other)),

@@ -4,6 +4,8 @@
 //! Queries that find or list repositories, deliveries, runs, jobs and attempts leave out what the caller may not
 //! see. Queries for details, such as a repository's variables, take an id or a record that one of those returned.
 
+mod comparisons;
+mod origins;
 mod records;
 mod teams;
 mod views;

@@ -214,7 +214,7 @@ impl Queries {
         self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
     }
 
-    /// Returns the runs of one repository or of all, newest first. Leaves out those that build snapshots.
+    /// Returns the runs of one repository or of all, newest first. Leaves out side runs.
     pub fn runs(&self, only: Option<RepoId>) -> impl Iterator<Item = (RunId, &Run)> {
         self.runs_until(only, Bound::Unbounded).filter_map(|(id, run)| Some((id, run?)))
     }
@@ -226,7 +226,7 @@ impl Queries {
         only: Option<RepoId>,
         end: Bound<RunId>,
     ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
-        let is_listed = |id| self.state.snapshot_origin(id).is_none();
+        let is_listed = |id| self.state.side_run_origin(id).is_none();
         let repos = match only {
             Some(repo) => vec![repo],
             None if self.can_see(Subject::AdHocJobs) => {
@@ -254,8 +254,8 @@ impl Queries {
         self.state.first_runs.get(&id).map_or(id, |first| first.id)
     }
 
-    pub fn builds_snapshot(&self, id: RunId) -> bool {
-        self.state.snapshot_origin(id).is_some()
+    pub fn is_side_run(&self, id: RunId) -> bool {
+        self.state.side_run_origin(id).is_some()
     }
 
     pub fn is_paused(&self, id: RunId) -> bool {

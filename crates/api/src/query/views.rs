@@ -12,6 +12,7 @@ use domain::{
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
 use storage::artifacts::catalog;
+use storage::artifacts::catalog::ListedArtifact;
 
 use super::Queries;
 use crate::dto::{
@@ -63,8 +64,8 @@ impl Queries {
     }
 
     pub(crate) fn node_storage_view(&self, storage: &ClusterStorage, node: NodeId) -> NodeStorageView {
-        let AtRisk { logs, artifacts, caches, to_copy } = storage.at_risk(&self.state, node);
-        NodeStorageView { logs, artifacts, caches, to_copy }
+        let AtRisk { logs, artifacts, caches, statements, to_copy } = storage.at_risk(&self.state, node);
+        NodeStorageView { logs, artifacts, caches, statements, to_copy }
     }
 
     pub(crate) fn lost_output_view(&self, max_items: usize) -> LostOutputView {
@@ -172,13 +173,16 @@ impl Queries {
         RunView::full(&self.state, id, run)
     }
 
-    pub(crate) fn run_artifact_views(&self, run: RunId) -> Vec<RunArtifactView> {
+    pub(super) fn run_artifacts(&self, run: RunId) -> impl Iterator<Item = ListedArtifact> {
         let state = &self.state;
         let unnamed = catalog::last_attempts(state, run)
             .flat_map(|attempt| self.artifacts(attempt))
             .filter(|artifact| artifact.name.is_empty());
-        let all = unnamed.chain(catalog::run_artifacts(state, run, []).into_values());
-        all.map(|artifact| RunArtifactView::from_state(state, artifact)).collect()
+        unnamed.chain(catalog::run_artifacts(state, run, []).into_values())
+    }
+
+    pub(crate) fn run_artifact_views(&self, run: RunId) -> Vec<RunArtifactView> {
+        self.run_artifacts(run).map(|artifact| RunArtifactView::from_state(&self.state, artifact)).collect()
     }
 
     /// Returns a function that builds job views. All views share one `WaitExplainer`, which saves repeated

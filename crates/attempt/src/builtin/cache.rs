@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, BuiltinAction, CacheEntry, ClusterState, RepoId};
+use domain::{Blob, BuiltinAction, CacheEntry, ClusterState, Material, MaterialKind, RepoId};
 use expansion::contexts;
 use serde::{Deserialize, Serialize};
 use storage::blobs::BlobWriter;
@@ -172,6 +172,7 @@ async fn restore_files(
     paths: Paths,
     is_exact: bool,
 ) -> Result<(), String> {
+    ctx.node.record(ctx.attempt, Material::hashed(MaterialKind::Cache, &entry.key, &entry.digest)).await?;
     let again = if is_exact { Again::Likely } else { Again::Unlikely };
     let (paths, owner) = (Arc::new(paths), ctx.owner().await.map_err(|e| e.to_string())?);
     let staging = ctx.directories.staging.join(ctx.order.to_string());

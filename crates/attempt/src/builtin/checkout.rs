@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use domain::{BuiltinAction, Merge, Repo, RepoId, Resource};
+use domain::{BuiltinAction, Material, MaterialKind, Merge, Repo, RepoId, Resource};
 use egress::Trust;
 use expansion::contexts::urls;
 use git::{
@@ -98,6 +98,12 @@ impl CheckoutRequest {
         })
     }
 
+    /// Returns the name under which the checkout is recorded, such as `self` or `acme/lib@v1`.
+    fn source_name(&self) -> String {
+        let repository = if self.repository.is_empty() { "self" } else { &self.repository };
+        if self.git_ref.is_empty() { repository.to_owned() } else { format!("{repository}@{}", self.git_ref) }
+    }
+
     /// Returns the credentials to leave for later steps. They are empty if `persist-credentials` is off.
     fn persisted_credentials(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
@@ -163,6 +169,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } =
         request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), owner).await?;
+    let (name, asked_ref) = (request.source_name(), request.git_ref.clone());
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
@@ -174,7 +181,9 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let (wanted_ref, wanted_commit) = match (git_ref.is_empty() || merge.is_some(), is_commit_id(&commit)) {
         (true, _) => (ctx.event.git_ref.clone(), ctx.event.commit.clone()),
         (false, true) => (String::new(), commit),
-        (false, false) => (git_ref, String::new()),
+        (false, false) => {
+            pinned_source(ctx, &name).map_or((git_ref, String::new()), |at| (at.git_ref, at.commit))
+        }
     };
     let (node, credential_scope) = (&ctx.node, repo.credential_scope(&ctx.event, &url.repository()));
     let sparse =
@@ -224,8 +233,13 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         }
         fork_guard::check_commit(&node.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
     }
+    record_source(ctx, name, &source.url, &git_ref, &commit).await?;
     // Like the published action, output the ref exactly as the step wrote it.
-    let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
+    let spelled = if merge.is_some() || source.git_ref.is_empty() || asked_ref.is_empty() {
+        &git_ref
+    } else {
+        &asked_ref
+    };
     let outputs = [("ref", spelled), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     // An image built by the job's Docker engine may contain the workspace but never the mirror's objects. So
@@ -256,6 +270,31 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     };
     write_checkout(ctx, staged, request.clean).await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
+}
+
+async fn record_source(
+    ctx: &StepContext,
+    name: String,
+    url: &CloneUrl,
+    git_ref: &str,
+    commit: &str,
+) -> Result<(), String> {
+    let resolved = format!("{}@{}", url.redacted(), if git_ref.is_empty() { commit } else { git_ref });
+    ctx.node
+        .record(
+            ctx.attempt,
+            Material { kind: MaterialKind::Source, name, digest: commit.to_owned(), resolved },
+        )
+        .await
+}
+
+/// Returns what the original attempt has checked out under this name, if this one is a rebuild.
+fn pinned_source(ctx: &StepContext, name: &str) -> Option<ResolvedRef> {
+    let Material { digest: commit, resolved, .. } =
+        ctx.node.pinned(ctx.attempt, MaterialKind::Source, name)?;
+    // A ref has no `*`, unless a secret was masked in it.
+    let git_ref = resolved.find("@refs/").map(|at| &resolved[at + 1..]).filter(|name| !name.contains('*'));
+    Some(ResolvedRef { git_ref: git_ref.unwrap_or_default().to_owned(), commit })
 }
 
 /// Writes the checkout. Unless `clean` is set, keeps the untracked files of an earlier checkout of the same
@@ -329,9 +368,10 @@ async fn check_out_other_repository(
     let url = url.map_err(|error| format!("repository: {error}"))?;
     let url = request.credentials.fetch_url(&url)?.unwrap_or(url);
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
+    let pinned = pinned_source(ctx, &request.source_name());
     let fetched = ctx.node.mirrors.fetch_other_repository(
         &repository,
-        &request.git_ref,
+        pinned.as_ref().map_or(&request.git_ref, |at| &at.commit),
         request.depth != 1 || request.tags,
     );
     let (mirror, ResolvedRef { git_ref, commit }) = fetched.await.map_err(|error| match error {
@@ -340,6 +380,8 @@ async fn check_out_other_repository(
         }
         error => error.to_string(),
     })?;
+    let git_ref = pinned.map_or(git_ref, |at| at.git_ref);
+    record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
     let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
     let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url, owner).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];

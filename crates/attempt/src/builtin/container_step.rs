@@ -77,16 +77,21 @@ pub(crate) async fn run(
     let defaults =
         access.zip(caches).map(|(access, caches)| access.variables(ctx.attempt, &caches)).unwrap_or_default();
     let is_pulled = matches!(image, Image::Name(_));
-    let image = match image {
+    let (container, image) = match image {
         Image::Name(name) => {
-            let name = image_name(&name).to_owned();
-            sidecars.ensure_image_as(&name, credentials.as_ref()).await.map_err(|e| e.to_string())?;
-            name
+            let source = ImageSource {
+                executor: &*node.executor,
+                name: image_name(&name),
+                credentials: credentials.as_ref(),
+            };
+            let container = format!("docker://{}", source.name);
+            let image = node.pull_image(ctx.attempt, &container, source).await.map_err(|e| e.to_string())?;
+            (container, image)
         }
         Image::Dockerfile { source, directory, file } => {
             // After a restart, reuse the image of the running container. The step may have changed the Dockerfile.
             let image_file = ctx.directories.staging.join(format!("image-{}", ctx.order));
-            match tokio::fs::read_to_string(&image_file).await {
+            let image = match tokio::fs::read_to_string(&image_file).await {
                 Ok(image) if already_exists => image,
                 _ => {
                     let image = build_image(ctx, sidecars, source.as_deref(), &directory, &file).await?;
@@ -94,7 +99,9 @@ pub(crate) async fn run(
                     written.map_err(|error| format!("cannot write {}: {error}", image_file.display()))?;
                     image
                 }
-            }
+            };
+            let action = source.map_or_else(|| ".".to_owned(), |source| source.reference());
+            (Path::new(&action).join(directory).join(file).display().to_string(), image)
         }
     };
     let devices = node.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
@@ -124,7 +131,10 @@ pub(crate) async fn run(
     };
     let source =
         ImageSource { executor: &*node.executor, name: &spec.image, credentials: credentials.as_ref() };
-    let start = || sidecars.start_sidecar(spec.clone(), true);
+    let start = || async {
+        node.record_image(ctx.attempt, &container, &spec.image).await?;
+        sidecars.start_sidecar(spec.clone(), true).await
+    };
     let started = if is_pulled { source.with_repull(start).await } else { start().await };
     let (id, mut output) = started.map_err(|e| e.to_string())?;
     while let Some(bytes) = output.next().await {

@@ -6,9 +6,10 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{BuiltinAction, Resource, RunId};
+use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId};
 use futures::TryStreamExt;
 use storage::artifacts::catalog::{self, ListedArtifact};
+use storage::artifacts::named::base_name;
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
 use storage::traced::blocking;
 use tar::{EntryType, Header};
@@ -19,7 +20,7 @@ use super::artifacts::{layout_for_paths, list_downloadable};
 use super::container_files::ContainerFiles;
 use super::context::{RawInputs, StepContext};
 use super::inputs::{ActionInputs, check_inputs, parse_bool};
-use super::upload::{LAST_APPENDING_VERSION, base_name};
+use super::upload::LAST_APPENDING_VERSION;
 use crate::steps::results::BuiltinOutput;
 
 /// The init creates this file in the container, as the job's user.
@@ -37,7 +38,7 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     let to = layout.destination(inputs.get("path")).map_err(|e| e.to_string())?;
     let all = match other_run(ctx, &inputs)? {
         Some(run) => catalog::run_artifacts(&ctx.node.replica.state(), run, std::iter::empty()),
-        None => list_downloadable(ctx),
+        None => rebuild_inputs(ctx).into_iter().chain(list_downloadable(ctx)).collect(),
     };
     let mut chosen = select_artifacts(&all, &inputs)?;
     for id in requested_ids(&inputs).filter(|id| chosen.iter().all(|one| one.id() != *id)) {
@@ -63,6 +64,12 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     ctx.output.write_line(&format!("{} artifacts, {files} files, {bytes} bytes", chosen.len())).await;
     let outputs = BTreeMap::from([("download-path".to_owned(), to.to_string_lossy().into_owned())]);
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
+}
+
+fn rebuild_inputs(ctx: &StepContext) -> Vec<(String, ListedArtifact)> {
+    let state = ctx.node.replica.state();
+    let inputs = state.rebuild_inputs(ctx.attempt.job.run).into_iter();
+    inputs.map(|(name, (by, entry))| (name.to_owned(), ListedArtifact::packed(by, name, entry))).collect()
 }
 
 /// Returns whether `input` is empty or equals the environment variable `variable`, ignoring case.
@@ -141,6 +148,11 @@ async fn download_artifact(
     layout: &Layout,
     container_files: Option<&ContainerFiles>,
 ) -> io::Result<()> {
+    let used = artifact.entry.map_or_else(
+        || Material::named(MaterialKind::Artifact, &artifact.name),
+        |entry| Material::artifact(&artifact.name, &entry),
+    );
+    ctx.node.material_log(ctx.attempt).add(used).await?;
     let reader = Reader::open(Arc::new(ctx.node.storage.clone()), artifact.contents.clone()).await?;
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();

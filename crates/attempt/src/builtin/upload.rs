@@ -51,7 +51,8 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
         }
     }
     named::check_name(&upload.name).map_err(|e| e.to_string())?;
-    let part = Upload { name: part_name(&upload.name, ctx.attempt.job.index, ctx.order), ..upload.clone() };
+    let part =
+        Upload { name: named::part_name(&upload.name, ctx.attempt.job.index, ctx.order), ..upload.clone() };
     if let Some(added) = [&upload, &part].into_iter().find(|one| one.indexed_entry().is_some()) {
         return report_upload(ctx, added, Vec::new()).await;
     }
@@ -88,21 +89,6 @@ async fn store(
         Some(contents) => upload.add_to_index(contents).await.map(Some),
         None => Ok(None),
     }
-}
-
-/// Returns a unique name for files appended to the artifact `name`. Stored artifacts never change, so each
-/// addition is stored as a separate artifact.
-fn part_name(name: &str, job: u16, order: u32) -> String {
-    format!("{name}~{job}.{order}")
-}
-
-/// Returns the artifact name without the suffix that `part_name` adds.
-pub(super) fn base_name(name: &str) -> &str {
-    let is_mark = |mark: &str| {
-        mark.split_once('.')
-            .is_some_and(|(job, order)| job.parse::<u16>().is_ok() && order.parse::<u32>().is_ok())
-    };
-    name.rsplit_once('~').filter(|(_, mark)| is_mark(mark)).map_or(name, |(whole, _)| whole)
 }
 
 /// Parses `retention-days`. An invalid value only causes a warning, because workflows written for release 0.1

@@ -19,6 +19,7 @@ use init::wire::{FORWARDS_FILE, Order, TOOLKIT};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
 use storage::logs::LogStore;
+use storage::materials::MaterialLog;
 use storage::snapshots::Tree;
 use tokio::net::unix::pipe;
 
@@ -299,9 +300,7 @@ pub(crate) fn list_prepared(root: &Path) -> io::Result<Vec<(AttemptId, Fence)>> 
 
 fn parse_fence_file(text: &str) -> Option<(AttemptId, Fence)> {
     let (attempt, fence) = text.split_once(' ')?;
-    let (job, number) = attempt.split_once('/')?;
-    let attempt = AttemptId { job: job.parse().ok()?, number: number.parse().ok()? };
-    Some((attempt, Fence(fence.parse().ok()?)))
+    Some((attempt.parse().ok()?, Fence(fence.parse().ok()?)))
 }
 
 /// Removes an attempt's files, except its log and any unreported result. Blocking.
@@ -326,6 +325,7 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
         VARIABLES,
         TOKEN,
         LogStore::REPLAY_LOG_FILE,
+        MaterialLog::FILE,
     ] {
         remove_file(&root.join(file))?;
     }

@@ -196,7 +196,7 @@ fn parse_extras(
             && !temporary.insert(name.clone())
         {
             let why = format!(
-                "{name}: this run cannot share a volume, because its trust level is too low; use a folder of the workspace"
+                "{name}: this run cannot share a volume, because its trust level is too low or it is a rebuild; use a folder of the workspace"
             );
             return Err(Error::NotAllowed { action: "mount a volume", why });
         }

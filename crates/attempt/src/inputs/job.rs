@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use containers::ContainerRole;
 use domain::{
-    Action, AttemptId, BuiltinAction, ClusterState, Event, JobId, JobSpec, Repo, RepoId, Resource, Variables,
+    Action, AttemptId, BuiltinAction, ClusterState, Event, JobId, JobSpec, Material, MaterialKind, Repo,
+    RepoId, Resource, Variables, VolumeScope,
 };
 use expansion::contexts::identity_claims;
 use expansion::contexts::{self, JobFacts, environment};
@@ -19,8 +20,8 @@ use workflow::expression::Value;
 use workflow::steps;
 
 use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
+use super::mentions::Mentions;
 use super::permissions::JobPermissions;
-use super::secret_mentions::SecretMentions;
 use super::size::JobSize;
 use super::tokens::Tokens;
 use super::workspace::{GITHUB_HOME, GITHUB_WORKSPACE, Workspace};
@@ -45,6 +46,10 @@ pub(crate) struct JobInputs {
     pub(crate) container_env: Variables,
     /// Whether the attempt builds a snapshot. `spec` then has only the set-up.
     pub(crate) is_builder: bool,
+    /// Whether the attempt repeats another one. It then uses nothing that earlier jobs have left.
+    pub(crate) is_rebuild: bool,
+    /// The variables, secrets and permissions that the job uses.
+    pub(crate) materials: Vec<Material>,
     /// How long the attempt is kept if it fails. None unless its run is for debugging.
     pub(crate) keep: Option<Duration>,
     /// Log lines that tell the user which secrets, volumes or Docker engine this run is denied.
@@ -98,6 +103,9 @@ impl JobInputs {
         let (own_attempt, origin) = (attempt, state.snapshot_origin(attempt.job.run));
         let (attempt, is_builder) =
             (AttemptId { job: origin.unwrap_or(attempt.job), ..attempt }, origin.is_some());
+        // So does a rebuild.
+        let rebuilt = state.rebuild_origins.get(&own_attempt.job.run).copied();
+        let (attempt, is_rebuild) = (rebuilt.unwrap_or(attempt), rebuilt.is_some());
         let keep =
             state.debug_runs.get(&own_attempt.job.run).map(|seconds| Duration::from_secs((*seconds).into()));
         let unknown = || format!("job {} is not in this node's state", attempt.job);
@@ -118,8 +126,11 @@ impl JobInputs {
         let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
         let [event_path, temp] =
             directories.shared_mounts().map(|mount| node.path_in_job(&mount.from, &mount.to));
-        let secrets_repo = repo.as_ref().filter(|_| spec.expressions && !is_builder).map(|(id, _)| *id);
-        let mut job_secrets = open_secrets(node, &state, secrets_repo, attempt.job, &run.event);
+        let gets_secrets =
+            spec.expressions && !is_builder && !state.is_rebuild_without_secrets(own_attempt.job.run);
+        let secrets_repo = repo.as_ref().filter(|_| gets_secrets).map(|(id, _)| *id);
+        let mut job_secrets = open_secrets(node, &state, secrets_repo, own_attempt.job, &run.event);
+        let has_forge_token = tokens.forge.is_some();
         if let Some(token) = tokens.forge {
             // A stored secret of this name takes precedence.
             job_secrets
@@ -165,7 +176,7 @@ impl JobInputs {
         };
         let has_secrets = !secrets.is_empty() || !job_secrets.excluded.is_empty();
         let mentions =
-            if has_secrets { SecretMentions::of_job(&state, attempt.job) } else { SecretMentions::default() };
+            if has_secrets { Mentions::of_job(&state, attempt.job, "SECRETS") } else { Mentions::default() };
         let mut inputs = Self {
             env: environment::job_environment(&spec, facts),
             image: String::new(),
@@ -174,6 +185,8 @@ impl JobInputs {
             workspace: workspace.clone(),
             container_env: Variables::new(),
             is_builder,
+            is_rebuild,
+            materials: super::variables::materials(&state, attempt.job, variables),
             keep,
             restriction_notices: job_secrets
                 .excluded
@@ -196,7 +209,9 @@ impl JobInputs {
         let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
         let mut container = sequencer.evaluate_container(&spec.container)?;
         let services = sequencer.evaluate_services()?;
-        let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
+        let volumes = repo.as_ref().map(|(id, repo)| {
+            (*id, if is_rebuild { VolumeScope::Job } else { repo.volume_scope(&run.event) })
+        });
         let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker && !is_builder);
         let has_engine = wants_engine && run.event.may_use(Resource::Engine);
         if has_engine {
@@ -215,8 +230,11 @@ impl JobInputs {
                 .restriction_notices
                 .push("this trial gets no secrets; `--with-secrets` asks for them".to_owned());
         }
-        let why =
-            if run.event.is_trial() { "this run is a trial" } else { "this run's trust level is too low" };
+        let why = match run.event.is_trial() {
+            _ if is_rebuild => "this run is a rebuild",
+            true => "this run is a trial",
+            false => "this run's trust level is too low",
+        };
         let temporary = |name| format!("volume {name} is empty and ends with the job: {why}");
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
@@ -234,7 +252,7 @@ impl JobInputs {
         };
         // Offer the services only to jobs that use expressions. Other jobs' logs are not masked and could
         // leak the token.
-        let caches = contexts::cache_access(&state, attempt.job).filter(|_| spec.expressions);
+        let caches = contexts::cache_access(&state, own_attempt.job).filter(|_| spec.expressions);
         if let Some((access, caches)) = tokens.toolkit.zip(caches) {
             inputs.has_toolkit = true;
             inputs.env.extend(access.variables(own_attempt, &caches));
@@ -242,11 +260,22 @@ impl JobInputs {
             // Register the token for masking, under a name that no repository secret can have.
             inputs.secrets.insert(RUNTIME_TOKEN.to_owned(), access.secret);
         }
+        inputs.record_credentials(&state, own_attempt.job, has_forge_token);
         inputs.env.retain(|name, _| !is_builder || !workflow::setup::names_run(name));
         inputs.containers.extras.is_traced = is_builder;
         inputs.env.extend(container.env.clone());
         inputs.container_env = container.env;
         Ok(inputs)
+    }
+
+    /// Notes what the job could deploy with. For a token of the forge, its permissions say that.
+    fn record_credentials(&mut self, state: &ClusterState, job: JobId, has_forge_token: bool) {
+        let secrets = self.used_secrets.iter().filter(|name| !has_forge_token || *name != contexts::TOKEN);
+        let writes = JobPermissions::of(state, job).into_writes(has_forge_token);
+        let names = secrets
+            .map(|name| format!("the secret {name}"))
+            .chain(writes.map(|name| format!("the permission {name}: write")));
+        self.materials.extend(names.map(|name| Material::named(MaterialKind::Credential, name)));
     }
 
     /// Lets the job ask for identity tokens if it may, and tells it which permissions it lacks.

@@ -3,10 +3,11 @@
 pub(crate) mod containers;
 mod folders;
 pub(crate) mod job;
+mod mentions;
 pub(crate) mod permissions;
 pub(crate) mod plan;
-mod secret_mentions;
 mod setup;
 pub(crate) mod size;
 pub(crate) mod tokens;
+pub(crate) mod variables;
 pub(crate) mod workspace;

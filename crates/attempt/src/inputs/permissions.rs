@@ -26,8 +26,17 @@ impl JobPermissions {
         let stated = stated(state.contexts.get(&job).map_or("", |text| text));
         let asks_for_identity = stated.as_ref().is_some_and(|all| all.contains_key(ID_TOKEN));
         let mut granted = for_event(stated, &run.event);
+        if state.is_rebuild_without_secrets(job.run) {
+            only_read(&mut granted);
+        }
         let violations = state.limit_permissions(&repo.name, &mut granted);
         Self { granted, violations, asks_for_identity }
+    }
+
+    /// Returns what the job may write. All but `id-token` need a token of the forge.
+    pub(crate) fn into_writes(self, has_forge_token: bool) -> impl Iterator<Item = String> {
+        let writes = self.granted.into_iter().filter(|(_, level)| level == "write").map(|(name, _)| name);
+        writes.filter(move |name| has_forge_token || name == ID_TOKEN)
     }
 
     /// The error says why the job gets no identity token.
@@ -61,9 +70,13 @@ fn for_event(stated: Option<Permissions>, event: &Event) -> Permissions {
             .collect()
     });
     if !event.may_use(Resource::WritingToken) {
-        permissions.values_mut().for_each(|level| "read".clone_into(level));
+        only_read(&mut permissions);
     }
     permissions
+}
+
+fn only_read(permissions: &mut Permissions) {
+    permissions.values_mut().for_each(|level| "read".clone_into(level));
 }
 
 #[cfg(test)]

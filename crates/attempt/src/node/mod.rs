@@ -2,6 +2,7 @@
 
 pub(crate) mod devices;
 pub(crate) mod images;
+pub(crate) mod materials;
 pub(crate) mod options;
 pub(crate) mod services;
 pub(crate) mod toolkit;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use containers::Mount;
 use domain::{AttemptId, Fence};
 use init::wire::{TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
-use job_services::{Access, IdentityError, IdentitySource, Job, Limits, Server};
+use job_services::{Access, IdentityError, IdentitySource, Job, Limits, ServedMaterials, Server};
 use storage::caches::CacheAccess;
 use storage::traced::blocking;
 
@@ -48,7 +48,8 @@ pub(crate) fn start(
     };
     let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
     let identity = identity_source(Arc::clone(node), attempt, fence);
-    let job = Job { storage, attempt, fence, caches, access, identity, limits, directory };
+    let materials = ServedMaterials::new(node.material_log(attempt));
+    let job = Job { storage, attempt, fence, caches, access, identity, limits, materials, directory };
     Server::start(job, &mounted_directory(&directories).join(TOOLKIT_SOCKET)).map(Some)
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ActionSource, DeferredAction};
+use domain::{ActionSource, AttemptId, DeferredAction};
 use expansion::delivery::ActionPins;
 use expansion::isolation::tasks::{ReadAction, Repository};
 use storage::traced::spawn_blocking;
@@ -54,14 +54,18 @@ impl Repository for WorkspaceFiles {
     }
 }
 
-pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionRequest) -> ActionLookup {
+pub(crate) async fn resolve_action(
+    provider: ActionProvider,
+    attempt: AttemptId,
+    wanted: ActionRequest,
+) -> ActionLookup {
     // Do not retry for a step that has a built-in action: the published action's server may never be
     // reachable.
     let timeout =
         if matches!(wanted.late, DeferredAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
     let until = Instant::now() + timeout;
     loop {
-        match try_resolve_action(&provider, wanted.clone()).await {
+        match try_resolve_action(&provider, attempt, wanted.clone()).await {
             Ok(found) => return found,
             Err(why) if Instant::now() >= until => return ActionLookup::Unusable(why),
             Err(why) => tracing::warn!(why, "a step waits for what its action needs"),
@@ -73,13 +77,16 @@ pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionReque
 /// Tries once to resolve the action. Every error is transient, so the caller may retry.
 async fn try_resolve_action(
     provider: &ActionProvider,
+    attempt: AttemptId,
     ActionRequest { late, inputs, .. }: ActionRequest,
 ) -> Result<ActionLookup, String> {
     let rules = Arc::new(provider.published.rules.with_cluster_settings(&provider.node.replica.state()));
+    let pinned = provider.node.replica.state().pinned_materials(attempt.job.run).cloned().unwrap_or_default();
     let files = Arc::new(WorkspaceFiles {
         workspace: provider.directories.workspace.clone(),
         path_in_job: provider.workspace.clone().into(),
-        pins: ActionPins::new(provider.node.mirrors.clone(), rules, provider.shared_repositories()),
+        pins: ActionPins::new(provider.node.mirrors.clone(), rules, provider.shared_repositories())
+            .with_pinned(pinned),
     });
     if let DeferredAction::InWorkspace { path, digest, .. } = &late {
         let (path, files) = (path.clone(), Arc::clone(&files));
@@ -102,6 +109,9 @@ async fn try_resolve_action(
     needed.add(&action);
     if let Err(why) = provider.check_policies(&needed) {
         return Ok(ActionLookup::Unusable(why));
+    }
+    for material in needed.materials() {
+        provider.node.record(attempt, material).await?;
     }
     provider.add(&action).await?;
     Ok(ActionLookup::Other(Box::new(action)))

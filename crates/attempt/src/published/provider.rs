@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use domain::{Action, ActionSource, Event, RepoName, Runtime, StepSpec};
+use domain::{Action, ActionSource, Event, Material, MaterialKind, RepoName, Runtime, StepSpec};
 use expansion::published;
 use git::{ActionRepository, CloneUrl};
 use storage::traced::blocking;
@@ -50,6 +50,15 @@ impl ActionNeeds {
         let mut needed = Self::default();
         needed.add_steps(steps);
         needed
+    }
+
+    pub(crate) fn materials(self) -> impl Iterator<Item = Material> {
+        self.sources.into_iter().map(|source| Material {
+            kind: MaterialKind::Action,
+            name: source.reference(),
+            resolved: format!("{}@{}", source.clone_url, source.git_ref),
+            digest: source.commit,
+        })
     }
 
     fn add_steps(&mut self, steps: &[StepSpec]) {

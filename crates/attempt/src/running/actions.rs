@@ -29,7 +29,8 @@ pub(super) async fn tool_cache_volume(
 ) -> Result<Option<Volume>, StartError> {
     let is_taken = running.inputs.containers.extras.volumes.iter().any(|volume| volume.path == TOOL_CACHE);
     let inputs = &running.inputs;
-    let may_use = inputs.event.may_use(Resource::ToolCopies) && !inputs.is_builder && !is_taken;
+    let may_use =
+        inputs.event.may_use(Resource::ToolCopies) && !inputs.is_builder && !inputs.is_rebuild && !is_taken;
     let repo = inputs
         .repo
         .as_ref()

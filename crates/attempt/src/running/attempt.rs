@@ -7,7 +7,6 @@ use common::duration;
 use containers::{Error, Lease, Mount};
 use domain::{Action, Artifact, Outcome, Runtime};
 use domain::{AttemptId, JobState, RecordJobSecrets, Release};
-use expansion::contexts::needs;
 use storage::logs;
 use storage::traced::spawn_blocking;
 use tokio::time::Instant;
@@ -19,7 +18,8 @@ use crate::disk::directories::{AttemptDirectory, ENGINE_SOCKET, PauseRecord};
 use crate::disk::stored;
 use crate::inputs::containers::DOCKER_SOCKET;
 use crate::inputs::job::JobInputs;
-use crate::inputs::{plan, tokens};
+use crate::inputs::{plan, tokens, variables};
+use crate::node::images::ImageSource;
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::prepared::warm::Template;
 use crate::steps::driver::StepDriver;
@@ -88,7 +88,7 @@ impl RunningAttempt {
             AttemptResult::new(Outcome::Lost, why)
         };
         let (state, own) = (node.replica.state(), directories.clone());
-        let now = needs::job_variables(&state, attempt.job);
+        let now = variables::of_job(&state, attempt.job);
         let stored = spawn_blocking(move || {
             own.create_root()?;
             stored::read_or_write(&own.root, stored::VARIABLES, now)
@@ -236,6 +236,29 @@ impl RunningAttempt {
                 }
             }
         }
+    }
+
+    /// Pulls the image for one of the attempt's containers. Returns its name, which a rebuild may have replaced.
+    pub(super) async fn pull(
+        &self,
+        image: ImageSource<'_>,
+        container: &str,
+        deadline: Instant,
+        activity: &str,
+    ) -> Result<String, StartError> {
+        let pulled = self.retry_executor(|| self.node.pull_image(self.task.attempt, container, image));
+        self.with_deadline(deadline, activity, pulled).await
+    }
+
+    pub(super) async fn record_image(
+        &self,
+        image: ImageSource<'_>,
+        container: &str,
+    ) -> Result<(), StartError> {
+        self.retry_executor(|| {
+            image.with_repull(|| self.node.record_image(self.task.attempt, container, image.name))
+        })
+        .await
     }
 
     /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed.

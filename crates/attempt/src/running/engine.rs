@@ -35,10 +35,11 @@ pub(super) async fn start(
         .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
     let image = &node.options.engine_image;
     let source = ImageSource { executor: &*node.executor, name: image, credentials: None };
-    let pulled = running.retry_executor(|| source.pull());
-    running
-        .with_deadline(deadline, &format!("pulling image {image} of the job's Docker engine"), pulled)
+    let image = running
+        .pull(source, "engine", deadline, &format!("pulling image {image} of the job's Docker engine"))
         .await?;
+    let source = ImageSource { name: &image, ..source };
+    running.record_image(source, "engine").await?;
     let workspace = running.inputs.workspace.all_mounts(&running.directories);
     let socket = Mount::writable(running.directories.engine.clone(), SOCKET_DIRECTORY);
     let parent = Mount::writable(running.directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT);
@@ -90,7 +91,7 @@ pub(super) async fn start(
 
 fn workflow_job(running: &RunningAttempt) -> Option<WorkflowJob> {
     let (state, job) = (running.node.replica.state(), running.task.attempt.job);
-    let run = state.runs.get(&job.run)?;
+    let run = state.runs.get(&job.run).filter(|_| !running.inputs.is_rebuild)?;
     Some((run.repo?, Arc::clone(&run.path), Arc::clone(&state.jobs.get(&job)?.key), run.event.trust()))
 }
 

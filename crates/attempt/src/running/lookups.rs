@@ -51,12 +51,14 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
             lookups.0.spawn(task.in_current_span());
         }
         Lookup::Action(wanted) => {
+            let attempt = running.task.attempt;
             let (step, provider) = (
                 wanted.step.clone(),
                 ActionProvider::new(&running.node, &running.inputs, &running.directories),
             );
             let task = async move {
-                let found = AssertUnwindSafe(lookup::resolve_action(provider, wanted)).catch_unwind().await;
+                let found =
+                    AssertUnwindSafe(lookup::resolve_action(provider, attempt, wanted)).catch_unwind().await;
                 ReplayEntry::Action(
                     step,
                     found.unwrap_or_else(|_| ActionLookup::Unusable(PANICKED.to_owned())),

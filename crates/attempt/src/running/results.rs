@@ -8,7 +8,7 @@ use storage::artifacts::{JobFileSystem, Selection};
 use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
-use super::{annotate, test_results};
+use super::{annotate, materials, test_results};
 use crate::builtin::artifacts::{self, Upload, UploadError};
 use crate::steps::log_pump::LogSummary;
 use crate::work::AttemptResult;
@@ -46,6 +46,10 @@ pub(super) async fn store(
     let warnings = Vec::from_iter(warnings.iter().map(|warning| running.log.masked(warning)));
     let driver = running.log.driver().filter(|_| has_details);
     let mut details = driver.map(|driver| running.stopwatch.finish(&running.inputs, driver));
+    if let Some(details) = &mut details {
+        (details.materials, details.rebuild) =
+            (materials::collect(&running).await, materials::rebuild_id(&running));
+    }
     let RunningAttempt { log, node, task, inputs, .. } = running;
     let LogSummary { steps, log_bytes, mut annotations } = log.close(outcome).await;
     for warning in warnings {

@@ -41,9 +41,11 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
         let doing = format!("pulling image {image} of service {}", service.name);
         let source =
             ImageSource { executor: &*node.executor, name: image, credentials: credentials.as_ref() };
-        let pulled = running.retry_executor(|| source.pull());
-        running.with_deadline(deadline, &doing, pulled).await?;
-        let spec = container_spec(running, &service).map_err(failed)?;
+        let container = format!("service {}", service.name);
+        let image = running.pull(source, &container, deadline, &doing).await?;
+        let source = ImageSource { name: &image, ..source };
+        running.record_image(source, &container).await?;
+        let spec = SidecarSpec { image: image.clone(), ..container_spec(running, &service).map_err(failed)? };
         let start = || sidecars.start_sidecar(spec.clone(), false);
         let (id, _) = running.retry_executor(|| source.with_repull(start)).await?;
         running.log.write_message(0, &format!("service {}: started {image}", service.name)).await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, ClusterState, EventKind, JobId, Outcome, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
+    CacheEntry, ClusterState, EventKind, JobId, Material, MaterialKind, Outcome, RepoId, Reuse, RunId,
+    SetupReport, SnapshotKey,
 };
 use expansion::{clock, contexts};
 use git::{Listing, Source};
@@ -40,7 +41,7 @@ struct Hit {
 pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String>, StartError> {
     let reuses = running.inputs.repo.as_ref().is_some_and(|(_, repo)| *repo.reuses_setup);
     let was_decided = running.log.driver().is_some_and(|driver| driver.setup.is_some());
-    if !(reuses || was_decided) || running.inputs.is_builder {
+    if !(reuses || was_decided) || running.inputs.is_builder || running.inputs.is_rebuild {
         return Ok(None);
     }
     let (state, job) = (running.node.replica.state(), running.task.attempt.job);
@@ -210,7 +211,13 @@ impl Lookup<'_> {
             cache::record_use(node, repo, entry),
             cache::record_use(node, repo, files)
         );
-        Ok(Hit { builder: key.builder, manifest, image: image.map_err(unusable)? })
+        let image = image.map_err(unusable)?;
+        node.record(
+            self.running.task.attempt,
+            Material::hashed(MaterialKind::Snapshot, "set-up", &files.digest),
+        )
+        .await?;
+        Ok(Hit { builder: key.builder, manifest, image })
     }
 
     fn check_steps(&self, manifest: &Manifest, checkout: &[(String, String)]) -> Result<(), String> {

@@ -11,9 +11,10 @@ use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
 use super::attempt::{RunningAttempt, StartError, cancelled, container_lease, killed};
-use super::{actions, engine, pausing, services, snapshot_lookup};
+use super::{actions, engine, materials, pausing, services, snapshot_lookup};
 use crate::inputs::plan;
 use crate::node::images::ImageSource;
+use crate::node::materials::JOB_CONTAINER;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 use crate::node::toolkit;
 use crate::published::provider::{ActionNeeds, ActionProvider};
@@ -50,9 +51,9 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     let _pinned = node.pinned_images.pin(&image);
     let source = ImageSource { executor: &*node.executor, name: &image, credentials: credentials.as_ref() };
     let mut deadline = Instant::now() + running.time_limit();
-    running
-        .with_deadline(deadline, &format!("pulling image {image}"), running.retry_executor(|| source.pull()))
-        .await?;
+    let image = running.pull(source, JOB_CONTAINER, deadline, &format!("pulling image {image}")).await?;
+    let (source, _pinned) = (ImageSource { name: &image, ..source }, node.pinned_images.pin(&image));
+    running.inputs.image.clone_from(&image);
     faults::at(Point::Pulled).await;
     running.stopwatch.lap(Phase::Image);
     let snapshot = Box::pin(snapshot_lookup::decide(running)).await?;
@@ -66,6 +67,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     running.stopwatch.lap(Phase::Preparation);
     let tools = actions::tool_cache_volume(running, source, snapshot.is_some()).await?;
     running.inputs.containers.extras.volumes.extend(tools);
+    materials::record_volumes(running).await.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
     let (published, lines) =
         running.with_deadline(deadline, "fetching actions", actions::fetch(running, source)).await?;
     running.stopwatch.lap(if published.is_empty() { Phase::Preparation } else { Phase::Actions });
@@ -94,6 +96,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     services::start(running, deadline).await?;
     let engine = engine::start(running, deadline).await?;
     running.stopwatch.lap(Phase::Services);
+    running.record_image(source, JOB_CONTAINER).await?;
     let spec =
         ContainerSpec { image: snapshot.unwrap_or_else(|| image.clone()), ..container_spec(running, engine) };
     if let Some(id) = Box::pin(claim_warm(running, &spec)).await? {
@@ -134,6 +137,7 @@ async fn claim_warm(
         || options.hostname.is_some()
         || !options.aliases.is_empty()
         || running.inputs.is_builder
+        || running.inputs.is_rebuild
         || running.node.replica.state().release < Release::THIRD
         || !spec.lease.holds()
     {

@@ -56,7 +56,7 @@ impl Stopwatch {
         AttemptDetails {
             phases: std::mem::take(&mut self.phases),
             setup: setup_report(inputs, driver, fetching),
-            tests: None,
+            ..AttemptDetails::default()
         }
     }
 }

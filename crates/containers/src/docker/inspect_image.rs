@@ -9,9 +9,26 @@ use super::super::Error;
 use super::classify_error::{error_text, request_error, start_error, status};
 use super::engine::Engine;
 use super::labels::{ATTEMPT, NODE};
+use super::registries::split;
 use super::responses::parse_leniently;
+use crate::sidecar::ImageIdentity;
 
 impl Engine {
+    pub(super) async fn identify_image(&self, image: &str) -> Result<ImageIdentity, Error> {
+        let found = self.images.find(image).await?.ok_or_else(|| Error::ImageGone(image.to_owned()))?;
+        // Each repository may have its own digest for the image. A mirror has another host, and may add a prefix.
+        let path = |name: &str| split(name).1.split([':', '@']).next().unwrap_or_default().to_owned();
+        let pulled = found
+            .repo_digests
+            .iter()
+            .flatten()
+            .map(String::as_str)
+            .filter(|name| path(name).ends_with(&path(image)));
+        let manifest =
+            [image].into_iter().chain(pulled).find_map(|name| Some(name.split_once('@')?.1.to_owned()));
+        Ok(ImageIdentity { id: found.id.unwrap_or_default(), manifest })
+    }
+
     /// Returns whether an image contains `path`. Checks run one at a time under a fixed container name, so
     /// each check removes any container left by an interrupted one.
     pub(super) async fn image_has(&self, image: &str, path: &str) -> Result<bool, Error> {

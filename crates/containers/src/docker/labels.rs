@@ -27,7 +27,7 @@ pub(super) fn claimed_name(attempt: AttemptId, fence: Fence) -> String {
 pub(super) fn claimant(container: &ContainerSummary) -> Option<(AttemptId, Fence)> {
     container.names.iter().flatten().find_map(|name| {
         let (attempt, fence) = name.trim_start_matches('/').strip_prefix("troupe-")?.split_once("-fence-")?;
-        Some((parse_attempt(&attempt.replace('-', "/"))?, Fence(fence.parse().ok()?)))
+        Some((attempt.replace('-', "/").parse().ok()?, Fence(fence.parse().ok()?)))
     })
 }
 
@@ -53,7 +53,7 @@ pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedConta
     let labels = container.labels.as_ref()?;
     let (attempt, fence) = match labels.get(ATTEMPT)?.as_str() {
         "" if labels.contains_key(WARM) => claimant(&container)?,
-        attempt => (parse_attempt(attempt)?, Fence(labels.get(FENCE)?.parse().ok()?)),
+        attempt => (attempt.parse().ok()?, Fence(labels.get(FENCE)?.parse().ok()?)),
     };
     let part = labels.get(PART).map_or(Ok(ContainerRole::Job), |part| part.parse()).ok()?;
     let state = match container.state? {
@@ -64,9 +64,4 @@ pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedConta
     };
     let slot = labels.get(SLOT).and_then(|slot| slot.parse().ok());
     Some(ListedContainer { id: ContainerId(container.id?), attempt, fence, part, slot, state })
-}
-
-fn parse_attempt(text: &str) -> Option<AttemptId> {
-    let (job, number) = text.split_once('/')?;
-    Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }

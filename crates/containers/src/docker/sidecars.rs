@@ -28,6 +28,7 @@ use super::lifecycle::container_name;
 use super::networks::slot_network;
 use super::responses::parse_leniently;
 use super::{DockerExecutor, body, job_engine};
+use crate::sidecar::ImageIdentity;
 
 /// The volume label that holds the owning repository's id.
 const REPO: &str = "troupe.repo";
@@ -343,11 +344,8 @@ impl SidecarExecutor for DockerExecutor {
         async move { self.engine()?.build(directory, dockerfile, resources, lines).await }.boxed()
     }
 
-    fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>> {
-        async move {
-            self.engine()?.images.local_id(image).await?.ok_or_else(|| Error::ImageGone(image.to_owned()))
-        }
-        .boxed()
+    fn identify_image<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<ImageIdentity, Error>> {
+        async move { self.engine()?.identify_image(image).await }.boxed()
     }
 
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>> {

@@ -72,12 +72,14 @@ impl ClusterState {
         self.copies.get(digest).map_or(&[], |copies| &copies.places)
     }
 
-    /// Returns a blob for every reference from a log, artifact, cache or audit archive, so blobs can repeat. Cost: O(state).
+    /// Returns a blob for every reference from a log, artifact, cache, audit archive or segment of statements, so blobs
+    /// can repeat. Cost: O(state).
     pub fn used_blobs(&self) -> impl Iterator<Item = Blob> {
         let logs = self.logs.iter().map(|(_, log)| log.blob);
         let packs = self.artifacts.iter().flat_map(|(_, entry)| entry.pack.blobs());
         let audit = self.audit_archives.iter().map(|(_, archive)| archive.blob);
-        logs.chain(packs).chain(audit).chain(self.legacy_blobs().map(|(blob, _)| blob))
+        let statements = self.statement_segments.iter().map(|(_, segment)| segment.blob);
+        logs.chain(packs).chain(audit).chain(statements).chain(self.legacy_blobs().map(|(blob, _)| blob))
     }
 
     /// Returns the blobs of attempt files and caches, each with the node that created it. Release 0.1 had

@@ -14,6 +14,7 @@ pub struct LostOutput {
     /// The attempt and name of each artifact. Files listed in `x-troupe.artifacts` have an empty name.
     pub artifacts: BTreeSet<(AttemptId, String)>,
     pub caches: u64,
+    pub statements: u64,
 }
 
 impl ClusterState {
@@ -45,6 +46,8 @@ impl ClusterState {
             }
         }
         lost.caches = self.caches.iter().filter(|(_, cache)| !has_blob(cache.blob())).count() as u64;
+        let segments = self.statement_segments.iter().filter(|(_, segment)| !has_blob(segment.blob));
+        lost.statements = segments.map(|(_, segment)| segment.statements).sum();
         lost
     }
 
@@ -77,6 +80,9 @@ impl ApplyCommand for ForgetLostOutput {
             context.remove_cache(id);
         }
         let state = &mut *context.state;
+        for (id, _) in before.statement_segments.iter().filter(|(_, segment)| before.is_gone(segment.blob)) {
+            state.remove_segment(*id);
+        }
         for ((id, name), last) in before.artifacts.iter() {
             if last.pack.blobs().into_iter().any(|blob| before.is_gone(blob)) {
                 // Also remove the older uploads that this artifact overwrote, or they would reappear. Unnamed

@@ -111,7 +111,7 @@ impl ApplyContext<'_> {
     pub(super) fn queue_job_status(&mut self, id: JobId) {
         let repo = self.state.repo_for_status(id.run);
         if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some())
-            && self.state.snapshot_origin(id.run).is_none()
+            && self.state.side_run_origin(id.run).is_none()
         {
             self.state.job_outbox.insert(id, self.fence);
             if self.effects.last() != Some(&Effect::WakeOutbox) {

@@ -98,7 +98,11 @@ impl ClusterState {
     }
 }
 
-fn copy_job_entry<V: Clone + std::hash::Hash>(table: &mut Table<JobId, V>, from: JobId, to: JobId) {
+pub(super) fn copy_job_entry<V: Clone + std::hash::Hash>(
+    table: &mut Table<JobId, V>,
+    from: JobId,
+    to: JobId,
+) {
     if let Some(value) = table.get(&from).cloned() {
         table.insert(to, value);
     }

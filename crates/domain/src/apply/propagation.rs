@@ -162,12 +162,11 @@ impl ApplyContext<'_> {
         self.state.paused_runs.remove(&id);
         self.state.unapproved.remove(&id);
         self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
-        if self.state.snapshot_origin(id).is_some() {
-            return;
+        if self.state.side_run_origin(id).is_none() {
+            self.notify(id, &run, outcome);
+            self.queue_run_status(id, Some(outcome));
+            self.trigger_workflow_runs(id, Some(outcome));
         }
-        self.notify(id, &run, outcome);
-        self.queue_run_status(id, Some(outcome));
-        self.trigger_workflow_runs(id, Some(outcome));
         if let Some(of) = &run.concurrency {
             self.leave_group(GroupMember { run: id, job: None }, of);
         }

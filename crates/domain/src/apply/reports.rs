@@ -154,6 +154,7 @@ impl ApplyContext<'_> {
                     attempt.annotations = shared_list(annotations);
                     attempt.details = details.clone();
                 });
+                self.state.queue_statements(report.attempt);
                 if *outcome == Outcome::Lost {
                     self.lose_attempt(id, reason);
                 } else if self.requeue_preempted(id, *outcome) || self.schedule_retry(id, *outcome, reason) {
@@ -166,6 +167,7 @@ impl ApplyContext<'_> {
                     self.move_job(id, JobState::Finished(*outcome));
                     self.settle(id.run);
                     self.queue_snapshot_builder(report.attempt);
+                    self.queue_rebuild(report.attempt);
                 }
             }
         }

@@ -97,6 +97,13 @@ impl ClusterState {
             let state = "the build of a snapshot (rerun its job with --fresh)";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
+        if self.rebuild_origins.contains(&id) {
+            return Err(wrong_state(
+                format!("run {id}"),
+                "a rebuild (use `troupe rebuild` again)",
+                "running it again",
+            ));
+        }
         if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             let state = "of a repository that was removed, or replaced by another source";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));

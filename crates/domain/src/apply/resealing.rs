@@ -85,6 +85,9 @@ impl ApplyCommand for ResealShared {
         for (position, _) in before.identity_keys.iter().filter(|(_, one)| one.key.private == *old) {
             state.identity_keys.update(position, |one| one.key.private = new.clone());
         }
+        for (position, _) in before.provenance_keys.iter().filter(|(_, key)| key.private == *old) {
+            state.provenance_keys.update(position, |key| key.private = new.clone());
+        }
         for (key, _) in before.prefix_secrets.iter().filter(|(_, secret)| secret.value == *old) {
             state.prefix_secrets.update(key, |secret| secret.value = new.clone());
         }

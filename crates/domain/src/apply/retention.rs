@@ -32,6 +32,7 @@ impl ApplyContext<'_> {
     fn forget_attempt(&mut self, id: AttemptId) {
         let Some(attempt) = self.state.attempts.remove(&id) else { return };
         self.state.forget_log(id);
+        self.state.unsigned.remove(&id);
         self.forget_shells(id);
         for file in attempt.artifacts.iter() {
             self.state.release_blob(file.blob());
@@ -61,6 +62,9 @@ impl ApplyContext<'_> {
         }
         self.state.first_runs.remove(&id);
         self.state.snapshot_builders.remove(&id);
+        if let Some(origin) = self.state.rebuild_origins.remove(&id) {
+            self.state.rebuilds.remove(&(origin, id));
+        }
         self.state.fresh_runs.remove(&id);
         self.state.debug_runs.remove(&id);
         self.state.outbox.remove(&id);

@@ -175,6 +175,7 @@ impl ClusterState {
         let state = match job.state {
             JobState::Running if job.attempts != attempt.number => "in another attempt".to_owned(),
             JobState::Running if self.snapshot_origin(id.run).is_some() => "building a snapshot".to_owned(),
+            JobState::Running if self.rebuild_origins.contains(&id.run) => "a rebuild".to_owned(),
             JobState::Running if self.paused_runs.contains(&id.run) => "paused".to_owned(),
             JobState::Running if self.shells_of(attempt).count() >= MAX_SHELLS => {
                 format!("at its limit of {MAX_SHELLS} shells")

@@ -1,13 +1,13 @@
 //! Snapshots of set-ups: the runs that build them, and how many are kept (docs/adr/0040).
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use super::ApplyContext;
+use super::side_runs::{side_job, side_run};
 use crate::limits::{MAX_SNAPSHOTS_PER_JOB, SNAPSHOT_MILLIS};
 use crate::{
-    AttemptId, CacheEntry, ClusterState, Condition, Job, JobChange, JobDefinition, JobId, JobState, Outcome,
-    RepoId, Requirements, Retry, Reuse, Run, RunChange, RunId, RunKind, SnapshotKey,
+    AttemptId, CacheEntry, ClusterState, JobDefinition, JobId, Outcome, RepoId, Requirements, Reuse, Run,
+    RunId, SnapshotKey,
 };
 
 const LOWEST_PRIORITY: i8 = -100;
@@ -37,38 +37,28 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Creates the run that builds a snapshot, if the attempt has succeeded and asked for one. Such a run takes no
-    /// number, and causes no status, notification or further run.
+    /// Creates the side run that builds a snapshot, if the attempt has succeeded and asked for one.
     pub(super) fn queue_snapshot_builder(&mut self, attempt: AttemptId) {
         let (state, origin) = (&*self.state, attempt.job);
         let succeeded = state.attempts.get(&attempt).filter(|one| one.outcome == Some(Outcome::Succeeded));
         let reuse = succeeded.and_then(|one| Some(&one.details.as_ref()?.setup.as_ref()?.reuse));
         let Some(&Reuse::Miss { builder: Some(id), .. }) = reuse else { return };
-        let (Some(run), Some(job), Some(spec)) =
-            (state.runs.get(&origin.run), state.jobs.get(&origin), state.specs.get(&origin).cloned())
-        else {
+        let (Some(run), Some(job)) = (state.runs.get(&origin.run), state.jobs.get(&origin)) else {
             return;
         };
         if state.runs.contains(&id)
             || state.was_entered(attempt)
-            || state.snapshot_origin(origin.run).is_some()
+            || state.side_run_origin(origin.run).is_some()
             || state.latest_snapshot_builder(origin).is_some_and(|(_, run)| run.outcome.is_none())
             || !state.is_far_from_open_limits(run.repo)
         {
             return;
         }
-        let (run, job) = (builder_run(run, job, state), builder_job(job));
-        let own = JobId { run: id, index: 0 };
+        let run = side_run(run, format!("Snapshot of the set-up of {}", job.name));
+        let requirements = Requirements { preemptible: true, ..job.requirements().clone() }.stored();
+        let job = JobDefinition { priority: LOWEST_PRIORITY, requirements, ..side_job(job) };
         self.state.snapshot_builders.insert(id, origin);
-        self.state.add_open_jobs(run.repo, 1);
-        self.state.put_run(id, run);
-        self.run_changed(id, RunChange::Created);
-        self.state.specs.insert(own, spec);
-        if let Some(contexts) = self.state.contexts.get(&origin).cloned() {
-            self.state.contexts.insert(own, contexts);
-        }
-        self.add_job(own, job, JobChange::State);
-        self.settle(id);
+        self.create_side_run(id, origin, run, job);
     }
 
     /// Removes a repository's expired snapshots, and all but the newest few of the job that `added` belongs to.
@@ -87,37 +77,4 @@ impl ApplyContext<'_> {
             self.remove_cache(&id);
         }
     }
-}
-
-fn builder_run(origin: &Run, job: &Job, state: &ClusterState) -> Run {
-    let kind = RunKind {
-        delivery: None,
-        rerun_of: None,
-        rerun_by: None,
-        title: format!("Snapshot of the set-up of {}", job.name).into(),
-        jobs: 1,
-        declared: 1,
-        concurrency: None,
-        ..RunKind::clone(origin)
-    };
-    Run { number: origin.number, open_jobs: 1, created_at: state.now, ..Run::new(kind) }
-}
-
-fn builder_job(origin: &Job) -> Job {
-    let requirements = Requirements { preemptible: true, ..origin.requirements().clone() };
-    let kind = JobDefinition {
-        group: None,
-        may_fail: false,
-        concurrency: None,
-        priority: LOWEST_PRIORITY,
-        condition: Condition::Success,
-        lasting: false,
-        retry: Retry::only_on_loss(2),
-        spread: false,
-        environment: None,
-        needs: Arc::default(),
-        requirements: Some(Arc::new(requirements)).into(),
-        ..JobDefinition::clone(origin)
-    };
-    Job { state: JobState::Waiting(0), ..Job::new(kind) }
 }

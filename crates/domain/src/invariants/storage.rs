@@ -80,3 +80,22 @@ pub(super) fn sealed_logs_never_shrink(before: &ClusterState, after: &ClusterSta
     }
     Ok(())
 }
+
+/// O-5: only attempts that have ended wait for statements. Each rebuild is a known run, listed under its origin, and
+/// its files are compared only after it has succeeded.
+pub(super) fn provenance_follows_ended_attempts(state: &ClusterState) -> Check {
+    let is_open = |id| state.attempts.get(id).is_none_or(|attempt| attempt.outcome.is_none());
+    if let Some((id, _)) = state.unsigned.iter().find(|(id, _)| is_open(*id)) {
+        return violation("O-5", format!("{id} waits for statements, but has not ended"));
+    }
+    if state.rebuilds.len() != state.rebuild_origins.len() {
+        return violation("O-5", "the two tables of rebuilds differ");
+    }
+    for ((origin, id), rebuild) in state.rebuilds.iter() {
+        let run = state.runs.get(id).filter(|_| state.rebuild_origins.get(id) == Some(origin));
+        if run.is_none_or(|run| rebuild.files.is_some() && run.outcome != Some(crate::Outcome::Succeeded)) {
+            return violation("O-5", format!("the rebuild {id} of {origin} is {rebuild:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,8 +1,8 @@
-//! Where an attempt's time went, whether it reused its set-up, and how its tests ended.
+//! Where an attempt's time went, whether it reused its set-up, how its tests ended, and what it used.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RunId, TestSummary};
+use crate::{Materials, RunId, TestSummary};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AttemptDetails {
@@ -12,6 +12,9 @@ pub struct AttemptDetails {
     pub setup: Option<SetupReport>,
     /// None if the attempt left no test report, and its log names no failed test.
     pub tests: Option<TestSummary>,
+    pub materials: Materials,
+    /// The id for a rebuild, if the job has `x-troupe.reproduce`.
+    pub rebuild: Option<RunId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -59,6 +59,16 @@ split_record! {
     shared is_like_github: SinceFormat<3, bool>,
 }
 
+impl RunKind {
+    /// Returns whether `name` is the name of the run's workflow, its path, or the name of its file. Ignores case.
+    #[must_use]
+    pub fn is_of_workflow(&self, name: &str) -> bool {
+        [&self.name, &self.path, self.path.rsplit('/').next().unwrap_or_default()]
+            .iter()
+            .any(|own| own.to_lowercase() == name.to_lowercase())
+    }
+}
+
 /// The original run of a rerun. The rerun's jobs see the original's id and number, because earlier jobs may
 /// have used them in artifact, cache or image names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

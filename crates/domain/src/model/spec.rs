@@ -90,6 +90,8 @@ pub struct JobSpec {
     pub setup_steps: SinceFormat<3, Option<u16>>,
     /// The globs of `x-troupe.test-reports`. None searches the workspace for reports.
     pub test_reports: SinceFormat<3, Option<Vec<String>>>,
+    /// Whether another node rebuilds the job once it has succeeded (`x-troupe.reproduce`).
+    pub reproduce: SinceFormat<3, bool>,
 }
 
 /// A container as a workflow file describes it. All fields may contain expressions.

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use domain::ActionSource;
+use domain::{ActionSource, MaterialKind, Materials};
 use egress::Refused;
 use git::{CloneUrl, Error, Mirrors};
 use tokio::runtime::Handle;
@@ -19,6 +19,8 @@ pub struct ActionPins {
     rules: Arc<ActionRules>,
     /// Private repositories whose actions the runs may use.
     shared: Vec<CloneUrl>,
+    /// For a rebuild, what the original attempt used.
+    pinned: Materials,
     /// Resolved commits, keyed by `REPOSITORY@REF`, so that all runs of a delivery use the same commits.
     cache: Mutex<HashMap<String, PinResult>>,
     /// The first temporary lookup error. If it is set, the runs must be created again later.
@@ -30,7 +32,20 @@ impl ActionPins {
     /// Must be called inside a Tokio runtime.
     pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, shared: Vec<CloneUrl>) -> Self {
         let (cache, transient_error) = (Mutex::default(), Mutex::default());
-        Self { mirrors, rules, shared, cache, transient_error, runtime: Handle::current() }
+        Self {
+            mirrors,
+            rules,
+            shared,
+            pinned: Materials::default(),
+            cache,
+            transient_error,
+            runtime: Handle::current(),
+        }
+    }
+
+    #[must_use]
+    pub fn with_pinned(self, pinned: Materials) -> Self {
+        Self { pinned, ..self }
     }
 
     pub fn pin(&self, at: &Remote) -> PinResult {
@@ -61,7 +76,9 @@ impl ActionPins {
             Ok(repository) => repository,
             Err(why) => return PinResult::Refused(why),
         };
-        match self.runtime.block_on(self.mirrors.resolve_action(&repository, &at.git_ref)) {
+        let pinned = self.pinned.find(MaterialKind::Action, &format!("{}@{}", at.repository, at.git_ref));
+        let wanted = pinned.map_or(&at.git_ref, |action| &action.digest);
+        match self.runtime.block_on(self.mirrors.resolve_action(&repository, wanted)) {
             Ok(commit) => PinResult::At(ActionSource {
                 repository: at.repository.clone(),
                 git_ref: at.git_ref.clone(),

@@ -3,10 +3,11 @@
 
 mod content;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
-use domain::{ArtifactEntry, DeleteArtifact, PutArtifact, Refusal};
+use domain::{ArtifactEntry, AttemptId, ClusterState, DeleteArtifact, Material, PutArtifact, Refusal};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_DISPOSITION;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -79,8 +80,13 @@ pub(crate) async fn call(
     Ok(response::json(&answer))
 }
 
+fn downloadable<'a>(state: &'a ClusterState, job: &Job) -> BTreeMap<&'a str, (AttemptId, &'a ArtifactEntry)> {
+    let run = job.attempt.job.run;
+    state.rebuild_inputs(run).into_iter().chain(state.artifacts_of_run(run)).collect()
+}
+
 fn find(job: &Job, name: &str) -> Result<ArtifactEntry, Error> {
-    let found = job.state().artifacts_of_run(job.attempt.job.run).get(name).map(|(_, entry)| **entry);
+    let found = downloadable(&job.state(), job).get(name).map(|(_, entry)| **entry);
     found.ok_or_else(|| Error::NotFound(format!("the artifact {name:?} in this run")))
 }
 
@@ -94,7 +100,7 @@ async fn create(
     CreateRequest { name, expires_at, mime_type }: CreateRequest,
 ) -> Result<Value, Error> {
     check_name(&name)?;
-    if find(job, &name).is_ok() {
+    if job.state().artifacts_of_run(job.attempt.job.run).contains_key(name.as_str()) {
         return Err(Error::Exists(format!("the artifact {name:?} of this run")));
     }
     let retention_days = expires_at.as_deref().map(days_until).transpose()?;
@@ -163,7 +169,7 @@ async fn finalize(
 /// would fail.
 fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Value {
     let (state, mut artifacts) = (job.state(), Vec::new());
-    for (name, (attempt, entry)) in state.artifacts_of_run(job.attempt.job.run) {
+    for (name, (attempt, entry)) in downloadable(&state, job) {
         if name_filter.as_ref().is_none_or(|wanted| wanted == name)
             && id_filter.is_none_or(|id| id.0 == entry.id)
         {
@@ -197,12 +203,12 @@ async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, E
 }
 
 pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
-    let found =
-        job.state().artifacts_of_run(job.attempt.job.run).into_iter().find_map(|(name, (_, entry))| {
-            (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), entry.pack))
-        });
-    let (name, pack) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
-    let mut zip = stream_zip(Arc::new(job.storage.clone()), pack);
+    let found = downloadable(&job.state(), job)
+        .into_iter()
+        .find_map(|(name, (_, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), *entry)));
+    let (name, entry) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
+    job.materials.add(Material::artifact(&name, &entry)).await?;
+    let mut zip = stream_zip(Arc::new(job.storage.clone()), entry.pack);
     // Read the first chunk before responding, so that an unreadable artifact gives an error status.
     let first = zip.try_next().await?;
     let response = response::stream(ZIP, stream::iter(first.map(Ok)).chain(zip).boxed());

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{Blob, CacheEntry};
+use domain::{Blob, CacheEntry, Material, MaterialKind};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use storage::blobs::{ByteStream, Source};
 use storage::traced::blocking;
@@ -129,6 +129,7 @@ impl BuildCache {
             Content::Draft(file) => return Ok(files::stream(Arc::clone(file), range)),
             Content::Stored(blob) => *blob,
         };
+        self.job.materials.add(Material::hashed(MaterialKind::Cache, "build cache", &blob.digest)).await?;
         let (cache, segment) = (Arc::clone(self), hit.segment);
         let give_up = move |error: &io::Error| {
             tracing::warn!(%error, "cannot read a segment of the build cache");

@@ -115,6 +115,9 @@ impl Client {
             access: self.access.clone(),
             identity: Box::new(|_| Box::pin(async { Err(job_services::IdentityError::Refused("a test")) })),
             limits: LIMITS,
+            materials: job_services::ServedMaterials::new(storage::materials::MaterialLog::new(
+                &self.directory,
+            )),
             directory: self.directory.clone(),
         };
         change(&mut job);

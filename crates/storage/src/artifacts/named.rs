@@ -89,6 +89,23 @@ fn common_root(heads: &[&[String]], files: &[MatchedFile]) -> PathBuf {
     top
 }
 
+/// Returns a unique name for files appended to the artifact `name`. Stored artifacts never change, so each
+/// addition is stored as a separate artifact.
+#[must_use]
+pub fn part_name(name: &str, job: u16, order: u32) -> String {
+    format!("{name}~{job}.{order}")
+}
+
+/// Returns the artifact name without the suffix that `part_name` adds.
+#[must_use]
+pub fn base_name(name: &str) -> &str {
+    let is_mark = |mark: &str| {
+        mark.split_once('.')
+            .is_some_and(|(job, order)| job.parse::<u16>().is_ok() && order.parse::<u32>().is_ok())
+    };
+    name.rsplit_once('~').filter(|(_, mark)| is_mark(mark)).map_or(name, |(whole, _)| whole)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::Layout;

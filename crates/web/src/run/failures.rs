@@ -54,7 +54,7 @@ impl RunPage<'_> {
                     div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
-                        @if self.run.outcome.is_some() && self.view.snapshot_of.is_none() { (self.job_button(id, "rerun", "Rerun job")) }
+                        @if self.run.outcome.is_some() && !self.queries.is_side_run(self.id) { (self.job_button(id, "rerun", "Rerun job")) }
                     }
                 }
                 @if excerpt.tests.are_earlier { (excerpt.lines) (self.failed_tests(&excerpt)) }

@@ -3,13 +3,14 @@
 mod failures;
 mod jobs;
 mod origin;
+mod rebuilds;
 mod results;
 mod shells;
 mod source;
 mod times;
 
 use api::Problem;
-use api::dto::RunView;
+use api::dto::{RebuildResult, RunView};
 use api::query::Queries;
 use domain::{Job, JobId, Right, Run, RunId, RunKey, Subject};
 use maud::{Markup, html};
@@ -54,6 +55,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         (page.heading()) (page.facts())
         div #notices { (page.notices()) }
         div #failures { (failures) }
+        div #rebuilds { (page.rebuilds()) }
         div #inputs { (page.inputs()) }
         div #attempts { (page.attempts()) }
         @if run.jobs > 1 { div #graph.card { (page.graph()) } }
@@ -68,7 +70,8 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let title =
         format!("{} · {} {}", run_status(queries, id, run).label(), run_label(queries, run), run.name);
     Ok(Page {
-        is_live: run.outcome.is_none(),
+        is_live: run.outcome.is_none()
+            || page.view.rebuilds.iter().any(|one| one.result == RebuildResult::Pending),
         assets: crate::html::assets::LOG_STYLE,
         ..Page::new(Section::Runs, title, body)
     })
@@ -134,6 +137,7 @@ impl RunPage<'_> {
                 (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
                 (fact("Trigger", fragments::cause(queries, run)))
                 @if let Some(job) = &self.view.snapshot_of { (fact("Builds a snapshot for", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
+                @if let Some(job) = &self.view.rebuild_of { (fact("Rebuild of", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
                 @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(queries, of))) }
                 (self.ref_facts())
                 @if let Some(trial) = &*run.event.trial { (fact("Changes on top of", html! { code { (short_commit(&trial.base)) } })) }

@@ -116,10 +116,15 @@ impl RunPage<'_> {
                     td { a href=(href) { (if one.name.is_empty() { "Kept files" } else { &one.name }) } }
                     td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
+                    td { (self.provenance(one)) }
                 }
             }
         };
-        Ok(optional_table_card("Artifacts", &["Download", "Job", "Files", "Size", "Expires"], rows))
+        Ok(optional_table_card(
+            "Artifacts",
+            &["Download", "Job", "Files", "Size", "Expires", "Provenance"],
+            rows,
+        ))
     }
 
     pub(super) fn tests(&self) -> Markup {

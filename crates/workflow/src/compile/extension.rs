@@ -24,7 +24,7 @@ const CPU_MILLIS: std::ops::RangeInclusive<u32> = 100..=256_000;
 const MEMORY_MIB: std::ops::RangeInclusive<u32> = 16..=4 * 1024 * 1024;
 /// Allowed range of `resources.disk`: up to 1 PiB.
 const DISK_MIB: std::ops::RangeInclusive<u32> = 1..=1 << 30;
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
     "artifacts",
     "priority",
     "resources",
@@ -36,6 +36,7 @@ const KEYS: [&str; 11] = [
     "preemptible",
     "setup",
     "test-reports",
+    "reproduce",
 ];
 
 /// A job's parsed `x-troupe` settings. Jobs without that key get the `Default` value.
@@ -55,6 +56,7 @@ pub(crate) struct Extension {
     /// `false`, or the id or name of the last step of the set-up.
     pub setup: Option<(Position, String)>,
     pub test_reports: Option<Vec<String>>,
+    pub reproduce: bool,
 }
 
 impl Default for Extension {
@@ -70,6 +72,7 @@ impl Default for Extension {
             placement: Placement::default(),
             setup: None,
             test_reports: None,
+            reproduce: false,
         }
     }
 }
@@ -98,6 +101,10 @@ pub(crate) fn parse_extension(node: &Node, diags: &mut Diagnostics) -> Extension
     if let Some(node) = fields.take("preemptible") {
         read.requirements.preemptible = boolean(node, "x-troupe.preemptible", diags).unwrap_or_default();
     }
+    read.reproduce = fields
+        .take("reproduce")
+        .and_then(|node| boolean(node, "x-troupe.reproduce", diags))
+        .unwrap_or_default();
     read.setup = fields.take("setup").and_then(|node| Some((node.at, text(node, "x-troupe.setup", diags)?)));
     read.placement = Placement::read(&mut fields, diags);
     fields.refuse_remaining(&KEYS, diags);

@@ -120,6 +120,7 @@ pub(crate) fn compile_job(
         artifacts: extension.artifacts,
         setup_steps: None.into(),
         test_reports: extension.test_reports.into(),
+        reproduce: extension.reproduce.into(),
     };
     *spec.setup_steps =
         extension.setup.and_then(|last| super::extension::count_setup_steps(&last, &spec.steps, diags));

@@ -40,6 +40,13 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
             run.annotations.iter().map(|one| annotation_row(&run, one)),
         )?;
     }
+    if !run.rebuilds.is_empty() {
+        output::print("")?;
+        table::print(
+            &["rebuild", "job", "result"],
+            run.rebuilds.iter().map(|one| vec![one.id.clone(), one.job.clone(), one.describe()]),
+        )?;
+    }
     print_times(&run, steps)?;
     if !all.is_empty() {
         output::print("")?;
@@ -132,6 +139,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("delivery", run.delivery.clone().unwrap_or_default()),
         ("rerun of", format_rerun(run)),
         ("attempts", lines(run.run_attempts.iter().map(|one| format_run_attempt(run, one)))),
+        ("rebuild of", run.rebuild_of.clone().unwrap_or_default()),
         ("set-up of", run.snapshot_of.clone().unwrap_or_default()),
         ("outcome", format_outcome(run)),
         ("debug", format_debug(run)),

@@ -3,7 +3,7 @@
 
 mod deaths;
 mod files;
-mod package;
+pub mod package;
 mod pushes;
 mod table;
 mod world;

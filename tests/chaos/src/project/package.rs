@@ -10,7 +10,7 @@ const PACKAGE: &str = "lz4";
 
 /// Unpacks the source with Debian's patches and returns its folder in `dir`. Needs a Debian system whose
 /// package source can be reached.
-pub(super) fn source(dir: &Path) -> PathBuf {
+pub fn source(dir: &Path) -> PathBuf {
     // The first package source of this machine also has the sources.
     let line = "deb-src $(SITE) $(RELEASE) $(COMPONENT)";
     let known = said(dir, "apt-get", &["indextargets", "--format", line, "Created-By: Packages"]);
@@ -30,7 +30,7 @@ pub(super) fn source(dir: &Path) -> PathBuf {
 }
 
 /// Runs a program, which must succeed, and returns its output.
-pub(super) fn said(dir: &Path, program: &str, args: &[&str]) -> String {
+pub fn said(dir: &Path, program: &str, args: &[&str]) -> String {
     let output = Command::new(program).args(args).current_dir(dir).output().unwrap();
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{program} {args:?}: {complaint}");

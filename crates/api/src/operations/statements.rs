@@ -1,0 +1,181 @@
+//! Serves the statements about artifacts and their keys, and finds them by the digest of a file.
+
+use std::cmp::Reverse;
+use std::io;
+use std::time::Duration;
+
+use domain::{AttemptId, Subject};
+use expansion::clock::now;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use provenance::IndexEntry;
+use provenance::index::Index;
+use warp::http::{StatusCode, header};
+
+use super::artifacts::{NAME, disposition};
+use crate::call::Call;
+use crate::context::Context;
+use crate::declaration::parameters::{LIMIT, cursor};
+use crate::declaration::{Media, Raw, any_object, operation};
+use crate::dto::{FileOriginView, ProvenanceKeyView, parse_sha256};
+use crate::page::{Page, PageRequest};
+use crate::problem::{Code, Problem};
+use crate::query::Queries;
+use crate::request::Request;
+use crate::response::{self, set_header};
+use crate::services::Api;
+
+/// How long a request waits for the statements of jobs that have just ended.
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Waits until these attempts are signed, so that whoever has seen a job end finds its statements. Returns false if
+/// the time runs out.
+async fn wait_for_signing(api: &Api, is_awaited: impl Fn(AttemptId) -> bool) -> bool {
+    let (mut applied, pending) =
+        (api.store.applied(), || Vec::from_iter(api.queries(None).unsigned().filter(|id| is_awaited(*id))));
+    let awaited = pending();
+    let signed = async {
+        while pending().iter().any(|id| awaited.binary_search(id).is_ok()) && applied.changed().await.is_ok()
+        {
+        }
+    };
+    tokio::time::timeout(SIGNING_TIMEOUT, signed).await.is_ok()
+}
+
+/// Searches again if the leader has merged segments meanwhile, because their blobs may be gone.
+async fn search<'a, T>(
+    call: &'a Context<'_>,
+    find: impl Fn(Index<'a>, Queries) -> BoxFuture<'a, io::Result<T>>,
+) -> Result<T, Problem> {
+    loop {
+        let segments = call.queries().statement_segments();
+        let found =
+            find(Index { source: &call.api.storage, segments: segments.clone() }, call.queries()).await;
+        if found.is_ok() || call.queries().statement_segments().starts_with(&segments) {
+            return found.map_err(|error| {
+                Problem::new(Code::OutputUnavailable, format!("cannot read all statements: {error}"))
+            });
+        }
+    }
+}
+
+operation! {
+    /// List the keys that verify statements about artifacts
+    ListProvenanceKeys: GET "/v1/provenance/keys",
+    access: Anyone,
+    tag: "cluster",
+    answer: Page<ProvenanceKeyView> { 200 => "All keys, newest first. The first artifact creates one." },
+    handler: list_keys,
+}
+
+async fn list_keys(api: &Api, _: &mut Request) -> Result<Page<ProvenanceKeyView>, Problem> {
+    if api.queries(None).provenance_keys().is_empty() {
+        wait_for_signing(api, |_| true).await;
+    }
+    Ok(Page::complete(api.queries(None).provenance_keys()))
+}
+
+operation! {
+    /// Rotate the key that signs statements about artifacts
+    ///
+    /// The new key signs at once. Earlier statements keep their signatures.
+    RotateProvenanceKey: POST "/v1/provenance/keys",
+    access: Admin,
+    tag: "cluster",
+    answer: ProvenanceKeyView { 200 => "The key was committed by a quorum." },
+    errors: [Conflict],
+    handler: rotate_key,
+}
+
+async fn rotate_key(call: &Call<'_, RotateProvenanceKey>) -> Result<ProvenanceKeyView, Problem> {
+    call.api.check_can_seal()?;
+    let key = provenance::signer::new_key(&call.api.vault, now())
+        .map_err(|error| Problem::new(Code::Conflict, error.to_string()))?;
+    let view = ProvenanceKeyView::from(&key);
+    call.commit(domain::RotateProvenanceKey(key).into()).await.map(|()| view)
+}
+
+operation! {
+    /// Find the artifacts that have a file
+    FindFile: GET "/v1/provenance/files/{sha256}" { sha256: String },
+    access: Read,
+    limited_tokens: true,
+    tag: "jobs",
+    query: { limit: usize = LIMIT, cursor: String = cursor("^.*:.*$", "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0/1:dist") },
+    answer: Page<FileOriginView> { 200 => "Newest first, including those whose runs are past retention." },
+    errors: [OutputUnavailable],
+    handler: find_file,
+}
+
+async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Problem> {
+    let digest = parse_sha256(call.request.path_values.get("sha256"));
+    let digest = digest.ok_or_else(|| Problem::invalid("sha256", "expected 64 hexadecimal digits"))?;
+    let PageRequest::<String> { limit, cursor } = PageRequest::from_request(call.request)?;
+    let after = cursor.as_deref().map(parse_cursor).transpose()?;
+    let find = || {
+        search(call, |index, queries| {
+            let is_wanted = move |one: &IndexEntry| {
+                queries.can_see(Subject::owner(one.repo)) && Some(one.position()) > after
+            };
+            async move { index.find_file(digest, limit + 1, is_wanted).await }.boxed()
+        })
+    };
+    let (unsigned, mut found) = (Vec::from_iter(call.queries().unsigned()), find().await?);
+    if found.is_empty() && !unsigned.is_empty() {
+        wait_for_signing(call.api, |id| unsigned.binary_search(&id).is_ok()).await;
+        found = find().await?;
+    }
+    let views = found.into_iter().map(|(entry, summary)| FileOriginView::new(entry, summary));
+    Ok(Page::take(limit, views.map(|view| (format!("{}:{}", view.attempt, view.artifact), view))))
+}
+
+fn parse_cursor(text: &str) -> Result<(Reverse<AttemptId>, &str), Problem> {
+    let position =
+        text.split_once(':').and_then(|(attempt, name)| Some((Reverse(attempt.parse().ok()?), name)));
+    position.ok_or_else(|| Problem::invalid("cursor", "expected the value of `next` in the previous page"))
+}
+
+operation! {
+    /// Get the signed statement about an artifact
+    ///
+    /// It is there once the job has ended, and stays when the run is removed.
+    GetStatement: GET "/v1/attempts/{job}/{number}/provenance" { job: String, number: u16 },
+    access: Read,
+    limited_tokens: true,
+    public: true,
+    tag: "jobs",
+    query: { name: String = NAME },
+    answer: Raw as [Media::Json(any_object)] { 200 => "A DSSE envelope with an in-toto statement of SLSA provenance." },
+    errors: [NotFound, Unavailable, OutputUnavailable],
+    handler: get_statement,
+}
+
+async fn get_statement(call: &Call<'_, GetStatement>) -> Result<Raw, Problem> {
+    let attempt = AttemptId { job: call.path_job()?, number: call.request.path_param("number")? };
+    statement(call, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
+}
+
+pub(super) async fn statement(call: &Context<'_>, asked: AttemptId, name: &str) -> Result<Raw, Problem> {
+    let has_ended = |queries: &Queries| queries.attempt(asked).is_some_and(|one| one.outcome.is_some());
+    let queries = call.api.queries_catching_up(call.caller, has_ended).await?;
+    let attempt = queries.original_attempt(asked);
+    if has_ended(&queries) && !wait_for_signing(call.api, |id| id == attempt).await {
+        return Err(Problem::new(
+            Code::Unavailable,
+            "the statement is not signed yet; try again, or see `troupe health`",
+        ));
+    }
+    let found = search(call, |index, queries| {
+        async move { index.find_statement(attempt, name, |one| queries.can_see(Subject::owner(one.repo))).await }.boxed()
+    });
+    let envelope = found.await?.ok_or_else(|| {
+        let why = queries.why_unsigned(asked).unwrap_or("check the artifact's name");
+        Problem::new(
+            Code::NotFound,
+            format!("found no statement about the artifact {name:?} of {asked}: {why}"),
+        )
+    })?;
+    let mut response = response::json(StatusCode::OK, &envelope)?;
+    set_header(&mut response, header::CONTENT_DISPOSITION, &disposition(name, "intoto.jsonl"));
+    Ok(Raw(response))
+}

@@ -1,0 +1,37 @@
+//! Records the variables that a job uses, and gives a rebuild the recorded values.
+
+use std::collections::BTreeMap;
+
+use domain::{ClusterState, JobId, Material, MaterialKind, Variables};
+use expansion::contexts::needs;
+use sha2::{Digest, Sha256};
+
+use super::mentions::Mentions;
+
+/// Of a longer value only the digest is recorded.
+const MAX_VALUE_BYTES: usize = 1024;
+
+fn material(name: &str, value: &str) -> Material {
+    let resolved = if value.len() <= MAX_VALUE_BYTES { value.to_owned() } else { String::new() };
+    Material { resolved, ..Material::hashed(MaterialKind::Variable, name, &Sha256::digest(value).into()) }
+}
+
+pub(super) fn materials(state: &ClusterState, job: JobId, all: &Variables) -> Vec<Material> {
+    let mentions = if all.is_empty() { Mentions::default() } else { Mentions::of_job(state, job, "VARS") };
+    all.iter()
+        .filter(|(name, _)| mentions.may_read(name))
+        .map(|(name, value)| material(name, value))
+        .collect()
+}
+
+/// Returns the `vars` context. A rebuild gets today's value only where none was recorded.
+pub(crate) fn of_job(state: &ClusterState, job: JobId) -> Variables {
+    let current = needs::job_variables(state, job);
+    let Some(pinned) = state.pinned_materials(job.run) else { return current };
+    let mut all = BTreeMap::from_iter(current);
+    all.retain(|name, _| pinned.is_incomplete || pinned.find(MaterialKind::Variable, name).is_some());
+    let recorded =
+        pinned.of_kind(MaterialKind::Variable).filter(|one| material(&one.name, &one.resolved) == **one);
+    all.extend(recorded.map(|one| (one.name.clone(), one.resolved.clone())));
+    all.into_iter().collect()
+}

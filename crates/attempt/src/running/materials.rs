@@ -1,0 +1,52 @@
+//! Collects what an attempt has used, for its report.
+
+use domain::{Material, MaterialKind, Materials, RunId, TrustLevel};
+use expansion::clock;
+
+use super::attempt::RunningAttempt;
+use crate::node::materials::JOB_CONTAINER;
+use crate::published::provider::ActionNeeds;
+
+pub(super) async fn collect(running: &RunningAttempt) -> Materials {
+    let RunningAttempt { node, inputs, task, log, .. } = running;
+    let read = node.material_log(task.attempt).read().await;
+    let is_unread = read
+        .as_ref()
+        .inspect_err(|error| tracing::warn!(%error, "cannot read what an attempt has used"))
+        .is_err();
+    let mut all = read.unwrap_or_default();
+    // Expressions may have put secrets into these. The names of artifacts and actions are visible anyway.
+    for one in all.iter_mut().filter(|one| !matches!(one.kind, MaterialKind::Artifact | MaterialKind::Action))
+    {
+        (one.name, one.resolved) = (log.masked(&one.name), log.masked(&one.resolved));
+    }
+    all.extend(ActionNeeds::from_steps(&inputs.spec.steps).materials());
+    all.extend(inputs.materials.iter().cloned());
+    let mut materials = Materials::new(all);
+    // A node of an earlier release has started the container, and has recorded nothing.
+    let is_unrecorded = task.adopted
+        && node.executor.sidecars().is_some()
+        && materials.find(MaterialKind::Image, JOB_CONTAINER).is_none();
+    materials.is_incomplete |= is_unread || is_unrecorded;
+    materials
+}
+
+/// Records the volumes in which earlier jobs may have left files.
+pub(super) async fn record_volumes(running: &RunningAttempt) -> Result<(), String> {
+    let containers = &running.inputs.containers;
+    let of_services = containers.services.iter().flat_map(|service| &service.extras.volumes);
+    for volume in containers.extras.volumes.iter().chain(of_services).filter(|volume| volume.name.is_some()) {
+        running
+            .node
+            .record(running.task.attempt, Material::named(MaterialKind::Volume, &volume.path))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the id for a rebuild, if the job asks for one. Nobody relies on the artifacts of forks and trials.
+pub(super) fn rebuild_id(RunningAttempt { inputs, .. }: &RunningAttempt) -> Option<RunId> {
+    let is_trusted = inputs.event.trust() > TrustLevel::Fork && !inputs.event.is_trial();
+    let is_wanted = *inputs.spec.reproduce && is_trusted && !inputs.is_builder && !inputs.is_rebuild;
+    is_wanted.then(|| RunId::from_parts(clock::now(), rand::random()))
+}

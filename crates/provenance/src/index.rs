@@ -1,0 +1,162 @@
+//! Finds statements in the segments, by the digest of a file or by their artifact.
+
+use std::cmp::Reverse;
+use std::io;
+
+use domain::{AttemptId, Blob, Digest};
+use futures::{StreamExt, TryStreamExt, stream};
+use storage::blobs::Source;
+use storage::traced::blocking;
+
+use crate::envelope::Envelope;
+use crate::segment::{self, HEADER_BYTES, IndexEntry, Summary};
+
+const MAX_CONCURRENT_READS: usize = 16;
+
+pub struct Index<'a> {
+    pub source: &'a dyn Source,
+    pub segments: Vec<Blob>,
+}
+
+impl IndexEntry {
+    /// Sorts the newest attempt first.
+    #[must_use]
+    pub fn position(&self) -> (Reverse<AttemptId>, &str) {
+        (Reverse(self.attempt), &self.artifact)
+    }
+}
+
+impl Index<'_> {
+    /// Returns the first `limit` wanted artifacts that have a file with this digest, in the order of
+    /// [`IndexEntry::position`].
+    pub async fn find_file(
+        &self,
+        digest: Digest,
+        limit: usize,
+        is_wanted: impl Fn(&IndexEntry) -> bool,
+    ) -> io::Result<Vec<(IndexEntry, Summary)>> {
+        let found = self.search(digest, limit, |entry| !entry.path.is_empty() && is_wanted(entry)).await?;
+        let with_summary =
+            |(blob, entry)| async move { self.summary(blob, &entry).await.map(|summary| (entry, summary)) };
+        stream::iter(found).map(with_summary).buffered(MAX_CONCURRENT_READS).try_collect().await
+    }
+
+    pub async fn find_statement(
+        &self,
+        attempt: AttemptId,
+        artifact: &str,
+        is_wanted: impl Fn(&IndexEntry) -> bool,
+    ) -> io::Result<Option<Envelope>> {
+        let found = self.search(segment::artifact_key(attempt, artifact), 1, |entry| {
+            entry.path.is_empty() && is_wanted(entry)
+        });
+        let Some((blob, entry)) = found.await?.pop() else { return Ok(None) };
+        let [_, range] = entry.ranges();
+        let (summary, stored) =
+            (self.summary(blob, &entry).await?, self.source.read_to_vec(blob, range).await?);
+        blocking(move || Ok(Some(Envelope::new(&zstd::decode_all(&stored[..])?, &summary.signature)))).await
+    }
+
+    async fn search(
+        &self,
+        key: Digest,
+        limit: usize,
+        is_wanted: impl Fn(&IndexEntry) -> bool,
+    ) -> io::Result<Vec<(Blob, IndexEntry)>> {
+        let each = stream::iter(self.segments.clone()).map(|blob| self.entries(blob, key));
+        let (mut each, mut found) = (each.buffered(MAX_CONCURRENT_READS), Vec::new());
+        while let Some((blob, entries)) = each.try_next().await? {
+            found.extend(entries.into_iter().filter(&is_wanted).map(|entry| (blob, entry)));
+            found.sort_by(|(_, a), (_, b)| {
+                (a.position(), !a.is_reproduced).cmp(&(b.position(), !b.is_reproduced))
+            });
+            found.dedup_by(|(_, a), (_, b)| a.position() == b.position());
+            found.truncate(limit);
+        }
+        Ok(found)
+    }
+
+    async fn entries(&self, blob: Blob, key: Digest) -> io::Result<(Blob, Vec<IndexEntry>)> {
+        let range =
+            segment::bucket_range(&self.source.read_to_vec(blob, 0..HEADER_BYTES as u64).await?, key[0])?;
+        let stored = self.source.read_to_vec(blob, range.start as u64..range.end as u64).await?;
+        blocking(move || {
+            Ok((blob, segment::decode_bucket(&stored)?.into_iter().filter(|one| one.key == key).collect()))
+        })
+        .await
+    }
+
+    async fn summary(&self, blob: Blob, entry: &IndexEntry) -> io::Result<Summary> {
+        let [range, _] = entry.ranges();
+        Ok(codec::decode(&self.source.read_to_vec(blob, range).await?, codec::MAX_BYTES)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::{JobId, RunId};
+    use sha2::{Digest as _, Sha256};
+    use storage::blobs::Blobs;
+
+    use super::*;
+    use crate::segment::SegmentWriter;
+
+    fn attempt(run: u64) -> AttemptId {
+        AttemptId { job: JobId { run: RunId(run.into()), index: 0 }, number: 1 }
+    }
+
+    fn digest(text: &str) -> Digest {
+        Sha256::digest(text).into()
+    }
+
+    /// Each artifact has a file of its own, two that all have, and one whose digest is the key of run 99.
+    fn segment(runs: std::ops::Range<u64>, is_reproduced: bool) -> Vec<u8> {
+        let mut writer = SegmentWriter::default();
+        for run in runs {
+            let digests = [
+                digest(&run.to_string()),
+                digest("all"),
+                digest("all"),
+                segment::artifact_key(attempt(99), "dist"),
+            ];
+            let files = digests.into_iter().zip(["a", "b", "c", "d"].map(str::to_owned)).collect();
+            let entry = IndexEntry::of_artifact(attempt(run), "dist", None, is_reproduced);
+            let summary = Summary { run_number: run, ..Summary::default() };
+            writer.add(entry, files, &summary, format!("{run} {is_reproduced}").as_bytes()).unwrap();
+        }
+        writer.finish().unwrap()
+    }
+
+    #[tokio::test]
+    async fn merged_segments_answer_like_their_parts() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (blobs, parts) = (
+            Blobs::new(dir.path().to_owned()),
+            vec![segment(0..30, false), segment(38..39, true), segment(30..40, false)],
+        );
+        for segments in [vec![segment::merge(&parts)?], parts] {
+            let index = Index {
+                source: &blobs,
+                segments: segments.iter().map(|one| blobs.put(&one[..]).unwrap()).collect(),
+            };
+            for run in 0..40 {
+                let found = index.find_file(digest(&run.to_string()), 5, |_| true).await?;
+                assert!(
+                    matches!(&found[..], [(entry, summary)] if summary.run_number == run && entry.is_reproduced == (run == 38))
+                );
+                let expected = Some(Envelope::new(format!("{run} {}", run == 38).as_bytes(), &[]));
+                assert_eq!(
+                    format!("{:?}", index.find_statement(attempt(run), "dist", |_| true).await?),
+                    format!("{expected:?}")
+                );
+            }
+            let found = index.find_file(digest("all"), 3, |entry| entry.attempt != attempt(37)).await?;
+            let found =
+                Vec::from_iter(found.iter().map(|(entry, summary)| (summary.run_number, &*entry.path)));
+            assert_eq!(found, [(39, "b"), (38, "b"), (36, "b")]);
+            assert!(index.find_file(digest("none"), 3, |_| true).await?.is_empty());
+            assert!(index.find_statement(attempt(99), "dist", |_| true).await?.is_none());
+        }
+        Ok(())
+    }
+}

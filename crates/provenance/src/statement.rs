@@ -1,0 +1,160 @@
+//! An in-toto statement with SLSA's provenance, version 1. Programs depend on its fields
+//! (docs/reference/provenance.md).
+
+use std::collections::BTreeMap;
+
+use domain::{Outcome, TrustLevel};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub const STATEMENT_TYPE: &str = "https://in-toto.io/Statement/v1";
+pub const PREDICATE_TYPE: &str = "https://slsa.dev/provenance/v1";
+pub const BUILD_TYPE: &str = "urn:troupe:build-type:job:v1";
+pub const REPRODUCED: &str = "reproduced on two nodes";
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Statement {
+    #[serde(rename = "_type")]
+    pub kind: String,
+    pub subject: Vec<Subject>,
+    pub predicate_type: String,
+    pub predicate: Predicate,
+}
+
+/// A file of the artifact.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Subject {
+    pub name: String,
+    pub digest: FileDigest,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FileDigest {
+    pub sha256: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Predicate {
+    pub build_definition: BuildDefinition,
+    pub run_details: RunDetails,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BuildDefinition {
+    pub build_type: String,
+    pub external_parameters: ExternalParameters,
+    pub internal_parameters: InternalParameters,
+    pub resolved_dependencies: Vec<Dependency>,
+}
+
+/// What was asked for. An ad hoc job has only `job`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExternalParameters {
+    pub repository: String,
+    #[serde(rename = "ref")]
+    pub git_ref: String,
+    pub commit: String,
+    pub workflow: String,
+    pub job: String,
+    pub event: String,
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub inputs: Value,
+    /// The SHA-256 of each value, by name.
+    pub variables: BTreeMap<String, String>,
+}
+
+/// What the cluster has decided or observed.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InternalParameters {
+    pub artifact: String,
+    pub repository_id: Option<String>,
+    pub delivery: Option<Delivery>,
+    pub run_number: u64,
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub matrix: Value,
+    pub environment: Option<String>,
+    pub node: String,
+    pub outcome: String,
+    pub trust: String,
+    pub trial: bool,
+    pub shell_opened: bool,
+    pub dependencies_omitted: bool,
+    pub rebuild_of: Option<String>,
+    pub reproduction: Option<Reproduction>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Delivery {
+    pub id: String,
+    /// None for a rerun whose delivery is past retention.
+    pub log_index: Option<u64>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Reproduction {
+    /// Always [`REPRODUCED`].
+    pub result: String,
+    pub nodes: [String; 2],
+    /// The attempt that has built the same files again.
+    pub rebuild: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Dependency {
+    pub name: String,
+    pub uri: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub digest: BTreeMap<String, String>,
+    pub annotations: Annotations,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Annotations {
+    pub kind: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct RunDetails {
+    pub builder: Builder,
+    pub metadata: Metadata,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Builder {
+    pub id: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Metadata {
+    /// The attempt.
+    pub invocation_id: String,
+    pub started_on: String,
+    pub finished_on: String,
+}
+
+impl BuildDefinition {
+    /// Says why the files may not be what the repository's workflow makes of the commit.
+    #[must_use]
+    pub fn doubt(&self) -> Option<&'static str> {
+        let facts = &self.internal_parameters;
+        let doubts = [
+            (facts.repository_id.is_none(), "an ad hoc job built it"),
+            (facts.trial, "a trial built it from uncommitted changes"),
+            (facts.trust == TrustLevel::Fork.as_str(), "it was built for a fork or for Dependabot"),
+            (
+                facts.trust == TrustLevel::OutsideEvent.as_str(),
+                "it was built for an event that outsiders can cause",
+            ),
+            (facts.shell_opened, "somebody had a shell in its job"),
+            (facts.outcome != Outcome::Succeeded.as_str(), "its job did not succeed"),
+        ];
+        doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt))
+    }
+}

@@ -1,0 +1,227 @@
+//! `troupe verify`: checks a file or a folder against a signed statement. Needs no cluster.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use common::text::count;
+use provenance::envelope::Envelope;
+use provenance::statement::{BuildDefinition, Predicate, Statement};
+use secrets::EcdsaPublicKey;
+use serde_json::json;
+
+use super::{Failure, input, output, table};
+use api::Problem;
+
+const EXTENSION: &str = "intoto.jsonl";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// File of an artifact, or a folder with a whole artifact.
+    #[arg(value_name = "FILE")]
+    path: PathBuf,
+    /// Public keys to trust, from `troupe provenance key`.
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// Statement from `troupe provenance get` [default: NAME.intoto.jsonl beside the file, or beside a folder above it].
+    #[arg(long, value_name = "FILE")]
+    statement: Option<PathBuf>,
+    /// Require this repository.
+    #[arg(long, value_name = "NAME")]
+    repo: Option<String>,
+    /// Require this branch, or this full ref such as refs/tags/v1.
+    #[arg(long = "ref", value_name = "REF")]
+    git_ref: Option<String>,
+    /// Require this commit, given with at least 7 digits.
+    #[arg(long, value_name = "ID", value_parser = parse_commit)]
+    commit: Option<String>,
+    /// Require this workflow, given as the path or the name of its file.
+    #[arg(long, value_name = "NAME")]
+    workflow: Option<String>,
+    /// Require that a second node has built the same files.
+    #[arg(long)]
+    reproduced: bool,
+    /// Also accept forks, outside events, trials, ad hoc jobs, failed jobs, and jobs in which somebody had a shell.
+    #[arg(long)]
+    allow_untrusted: bool,
+}
+
+fn parse_commit(text: &str) -> Result<String, &'static str> {
+    let is_id = text.len() >= 7 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then(|| text.to_ascii_lowercase()).ok_or("expected at least 7 hexadecimal digits")
+}
+
+/// SHA-256 digests in hexadecimal.
+enum Contents {
+    File(String),
+    Folder(BTreeMap<String, String>),
+}
+
+pub fn run(args: &Args, json: bool) -> Result<u8, Failure> {
+    let keys = EcdsaPublicKey::parse_all(&input::read_text(&args.key)?)
+        .map_err(|why| input::invalid_file(&args.key, why))?;
+    let contents = if args.path.is_dir() {
+        Contents::Folder(hash_folder(&args.path)?)
+    } else {
+        Contents::File(input::hash_file(&args.path)?)
+    };
+    let mut reasons = Vec::new();
+    for envelope in read_envelopes(args)? {
+        let checked = envelope.open(&keys).map_err(|error| error.to_string()).and_then(|(statement, key)| {
+            let subject = check_contents(&contents, &statement, &args.path)?;
+            check_claims(args, &statement.predicate.build_definition)
+                .map(|()| (subject, statement.predicate, key.name()))
+        });
+        match checked {
+            Ok((subject, predicate, key)) if json => {
+                return output::print_json(
+                    &json!({ "verified": true, "subject": subject, "key": key, "predicate": predicate }),
+                )
+                .map(|()| 0);
+            }
+            Ok((subject, predicate, key)) => return print(subject, predicate, key).map(|()| 0),
+            Err(why) => reasons.push(why),
+        }
+    }
+    reasons.dedup();
+    if json {
+        output::print_json(&json!({ "verified": false, "reasons": reasons }))?;
+    }
+    output::notice(&format!("refused {}: {}", args.path.display(), reasons.join("\n")));
+    Ok(1)
+}
+
+fn read_envelopes(args: &Args) -> Result<Vec<Envelope>, Failure> {
+    let beside = || {
+        let path = safe_fs::normalized(&std::path::absolute(&args.path).ok()?);
+        path.ancestors().map(|path| path.with_added_extension(EXTENSION)).find(|path| path.is_file())
+    };
+    let missing = || {
+        Problem::invalid(
+            "--statement",
+            format!(
+                "name the file from `troupe provenance get`; there is no {}",
+                args.path.with_added_extension(EXTENSION).display()
+            ),
+        )
+    };
+    let path = args.statement.clone().or_else(beside).ok_or_else(missing)?;
+    let all: Result<Vec<_>, _> =
+        serde_json::Deserializer::from_str(&input::read_text(&path)?).into_iter().collect();
+    let why = match all {
+        Ok(all) if !all.is_empty() => return Ok(all),
+        Ok(_) => "the file is empty".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(input::invalid_file(&path, format!("expected a statement from `troupe provenance get`: {why}")))
+}
+
+/// An artifact has only plain files, so anything else gets a digest that matches none.
+fn hash_folder(root: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let (mut files, mut folders) = (BTreeMap::new(), vec![PathBuf::new()]);
+    while let Some(folder) = folders.pop() {
+        let unread = |source| Failure::ReadInput { path: root.join(&folder), source };
+        for entry in std::fs::read_dir(root.join(&folder)).map_err(unread)? {
+            let entry = entry.map_err(unread)?;
+            let (kind, path) = (entry.file_type().map_err(unread)?, folder.join(entry.file_name()));
+            if kind.is_dir() {
+                folders.push(path);
+            } else {
+                let digest = if kind.is_file() { input::hash_file(&entry.path())? } else { String::new() };
+                files.insert(path.to_string_lossy().into_owned(), digest);
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// Returns what has matched.
+fn check_contents(contents: &Contents, statement: &Statement, path: &Path) -> Result<String, String> {
+    let signed = BTreeMap::from_iter(statement.subject.iter().map(|one| (&one.name, &one.digest.sha256)));
+    let files = match contents {
+        Contents::Folder(files) => files,
+        Contents::File(digest) => {
+            let found = signed
+                .iter()
+                .filter(|(_, signed)| **signed == digest)
+                .max_by_key(|(name, _)| path.ends_with(name));
+            let is_zip = path.extension().is_some_and(|extension| extension == "zip");
+            let hint = if is_zip {
+                "\nif this zip is a whole artifact, unpack it and verify the folder"
+            } else {
+                ""
+            };
+            return found
+                .map(|(name, _)| (*name).clone())
+                .ok_or_else(|| format!("no file in the statement has its SHA-256, {digest}{hint}"));
+        }
+    };
+    for (name, digest) in files {
+        if *signed.get(name).ok_or_else(|| format!("{name:?} is not in the statement"))? != digest {
+            return Err(format!("{name:?} differs from the file that was built"));
+        }
+    }
+    match signed.keys().find(|name| !files.contains_key(**name)) {
+        Some(name) => Err(format!("{name:?} is missing")),
+        None => Ok(format!("the whole artifact, {}", count(files.len(), "file"))),
+    }
+}
+
+fn check_claims(args: &Args, build: &BuildDefinition) -> Result<(), String> {
+    let check =
+        |what: &str, wanted: &Option<String>, found: &str, matches: fn(&str, &str) -> bool| match wanted {
+            Some(wanted) if !matches(wanted, found) => {
+                Err(format!("its {what} is {found:?}, not {wanted:?}"))
+            }
+            _ => Ok(()),
+        };
+    let claims = &build.external_parameters;
+    // A branch may be named refs/tags/v1, and a tag may be named main.
+    let git_ref = args
+        .git_ref
+        .as_ref()
+        .map(|name| if name.starts_with("refs/") { name.clone() } else { format!("refs/heads/{name}") });
+    check("repository", &args.repo, &claims.repository, str::eq)?;
+    check("ref", &git_ref, &claims.git_ref, str::eq)?;
+    check("commit", &args.commit, &claims.commit, |wanted, found| found.starts_with(wanted))?;
+    check("workflow", &args.workflow, &claims.workflow, |wanted, found| {
+        found == wanted || found.ends_with(&format!("/{wanted}"))
+    })?;
+    if let Some(doubt) = build.doubt().filter(|_| !args.allow_untrusted) {
+        return Err(format!("{doubt}; --allow-untrusted accepts that"));
+    }
+    if args.reproduced && build.internal_parameters.reproduction.is_none() {
+        return Err("the statement does not say that it was reproduced; get it again after `troupe rebuild`"
+            .to_owned());
+    }
+    Ok(())
+}
+
+fn print(
+    subject: String,
+    Predicate { build_definition: build, run_details }: Predicate,
+    key: String,
+) -> Result<(), Failure> {
+    output::warn(build.doubt());
+    let (claims, facts) = (build.external_parameters, build.internal_parameters);
+    table::print_fields(&[
+        ("verified", subject),
+        ("artifact", facts.artifact),
+        ("repository", claims.repository),
+        ("ref", claims.git_ref),
+        ("commit", claims.commit),
+        ("workflow", claims.workflow),
+        (
+            "job",
+            format!("{} of run #{} ({})", claims.job, facts.run_number, run_details.metadata.invocation_id),
+        ),
+        ("built", format!("{} on {}", run_details.metadata.finished_on, facts.node)),
+        (
+            "rebuild",
+            facts
+                .reproduction
+                .map(|it| format!("{}, {}", it.result, it.nodes.join(" and ")))
+                .unwrap_or_default(),
+        ),
+        ("key", key),
+    ])
+}
