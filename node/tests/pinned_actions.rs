@@ -60,6 +60,7 @@ async fn moved_tag_does_not_run_when_the_lock_names_the_old_commit() {
     for (text, error) in [
         (lock(FILE, &first).replace("lib@v1", "lib@v2"), "does not list it for this workflow"),
         (lock(FILE, "abc"), "actions.lock:5:35: expected sha1-"),
+        (lock(FILE, &first) + &"\n".repeat(1 << 20), "actions.lock:"),
     ] {
         team.git.commit(LOCK, &text).unwrap();
         assert_has(team.push(MAIN).await.run["error"].as_str().unwrap(), &["ci.yml:3:", error]);

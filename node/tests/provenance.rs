@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use domain::ForgetRuns;
+use domain::{ForgetRuns, NewSegment, ReplaceSegments, StatementSegment, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
@@ -11,6 +11,7 @@ use crate::cli_support::{Done, troupe};
 use crate::project_support::assert_has;
 use crate::setup_support::MAIN;
 use crate::shells::configure;
+use crate::teams_support::until;
 use crate::trust_support::{Ended, FILE, Team};
 
 const WORKFLOW: &str = "on: [push, pull_request]
@@ -180,6 +181,56 @@ async fn newest_artifact_ignores_failures_forks_and_reruns_of_old_commits() {
     assert!(get("").await.starts_with("PK"));
     assert_eq!(get("&provenance=true").await, team.set(&format!("provenance get {second}")).await.trim());
     assert_has(&get("&branch=refs/pull/7/head").await, &["no successful run"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_survive_a_merge_and_expire() {
+    let (team, mut signed) = (start().await, Vec::new());
+    for note in ["1", "2", "3", "4"] {
+        let words = format!("provenance get {}", push(&team, note).await);
+        signed.push((team.set(&words).await, words));
+    }
+    until(&team.node, |state| state.statement_segments.len() == 1).await;
+    for (statement, words) in signed {
+        assert_eq!(team.set(&words).await, statement);
+    }
+
+    let state = team.node.store().state();
+    let ((id, segment), (node, _)) = state.statement_segments.iter().zip(state.nodes.iter()).next().unwrap();
+    let aged = NewSegment {
+        segment: StatementSegment { signed_at: Timestamp(1), ..*segment },
+        node: *node,
+        places: Vec::new(),
+    };
+    team.node
+        .store()
+        .propose(ReplaceSegments { old: vec![(*id, segment.blob)], merged: Some(aged) }.into())
+        .await
+        .unwrap();
+    until(&team.node, |state| {
+        state.statement_segments.is_empty() && state.copy_locations(&segment.blob.digest).is_empty()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_follows_a_branch_does_not_pass_for_the_default_branch() {
+    let team = start().await;
+    let follower =
+        WORKFLOW.replace("[push, pull_request]", "{ workflow_run: { workflows: [ci], types: [completed] } }");
+    team.git.commit(FILE, &format!("name: ci\n{WORKFLOW}")).unwrap();
+    team.git.commit(".github/workflows/after.yml", &follower).unwrap();
+    let has_ended = async |number: u64| {
+        team.node.run_until(|run| run["number"] == number && !run["outcome"].is_null()).await
+    };
+    push(&team, "main").await;
+    has_ended(2).await;
+    team.commit_at("refs/heads/topic", "topic");
+    team.push("refs/heads/topic").await;
+    has_ended(4).await;
+    Download::of(&team, "team/demo#4").await.refuses("dist", "--ref main", "unprotected branch").await;
+    let newest = team.text("/v1/latest/team/demo/after.yml?name=dist&provenance=true").await;
+    assert_eq!(newest, team.set("provenance get team/demo#2").await.trim());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,13 +26,14 @@ jobs:
     strategy: { matrix: { size: [large] } }
     x-troupe: { reproduce: true }
     steps:
+      - run: echo ::add-mask::topic
       - { uses: actions/checkout@v4, with: { ref: topic } }
       - { uses: actions/checkout@v4, with: { repository: team/lib, token: t0ken, path: other } }
       - run: "mkdir late; echo 'runs: {using: composite, steps: [uses: team/lib@v1]}' >late/action.yml"
       - uses: ./late
       - { uses: actions/download-artifact@v4, with: { path: dist } }
       - { uses: actions/cache@v4, with: { path: dist/log, key: log } }
-      - run: echo $(cat NOTE other/NOTE; git branch) $GITHUB_RUN_ID ${{ matrix.size }} ${{ needs.first.outputs.word }} ${{ vars.OLD }} ${{ vars.NEW }} >>dist/log
+      - run: echo $(cat NOTE other/NOTE; git -C other branch) $GITHUB_RUN_ID ${{ matrix.size }} ${{ needs.first.outputs.word }} ${{ vars.OLD }} ${{ vars.NEW }} >>dist/log
       - UPLOAD
 "#;
     let team = Team::start(&workflow.replace("UPLOAD", UPLOAD), configure).await;
@@ -64,7 +65,7 @@ jobs:
     download.refuses("dist", "--reproduced", "does not say").await;
     assert_eq!(
         dependencies(&download.build_definition().await),
-        ["source self@topic", "source team/lib", "action team/lib@v1", "artifact input"]
+        ["source self@***", "source team/lib", "action team/lib@v1", "artifact input"]
     );
 
     let differs = team.cli("rebuild team/demo#1/first --any-node").await;
@@ -111,4 +112,20 @@ async fn job_that_may_deploy_is_rebuilt_only_on_request_and_after_its_review() {
     team.ended(run.trim()).await.is("protected_ref", "succeeded");
     assert!(team.node.store().state().groups.is_empty());
     assert_has(&team.set("audit --action job.rebuild").await, &["secrets=true"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_whose_input_was_replaced_is_not_rebuilt() {
+    let workflow = "on: push
+jobs:
+  first: { runs-on: linux, steps: [run: echo 1 >in, { uses: actions/upload-artifact@v4, with: { name: in, path: in } }] }
+  build: { runs-on: linux, needs: first, steps: [{ uses: actions/download-artifact@v4, with: { path: dist } }, UPLOAD] }
+  last:
+    runs-on: linux
+    needs: build
+    steps: [run: echo 2 >in, { uses: actions/upload-artifact@v4, with: { name: in, path: in, overwrite: true } }]
+";
+    let team = Team::start(&workflow.replace("UPLOAD", UPLOAD), configure).await;
+    team.push(MAIN).await.is("protected_ref", "succeeded");
+    assert_has(&team.cli("rebuild team/demo#1/build --any-node").await.stderr, &["was replaced"]);
 }

@@ -62,10 +62,13 @@ async fn maintainer_enables_a_repository_that_then_builds_and_survives_a_rename(
     let commit = world.push(&repo, "bob");
     world.forge.wait_for_status(|told| told.commit == commit && told.state == "success").unwrap();
 
+    assert!(node.put("/v1/policies/acme/app", json!({})).await.0.is_success());
+
     // Storing the connection again makes the leader look at every repository now.
     world.forge.rename_repo(repo.0, "acme/shop").unwrap();
     assert_eq!(node.put("/v1/connections/forge", json!({})).await.0, 200);
     until(node, |state| state.find_repo(&"acme/shop".parse().unwrap()).is_some()).await;
+    assert_eq!(node.get("/v1/policies").await.1["items"][0]["repos"], "acme/shop");
     let dispatch = json!({ "workflow": "ci.yml", "git_ref": "main" });
     assert_eq!(call(node, &bob, "POST /v1/repos/acme/shop/dispatch", dispatch).await.0, 202);
     let run = node.run_until(|run| run["number"] == 2 && !run["outcome"].is_null()).await;

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use domain::{AttemptId, ClusterState, CopyLocation, JobId};
+use domain::{AttemptId, Blob, ClusterState, CopyLocation, JobId};
 use futures::StreamExt;
 use raft_store::backup::{Backup, Contents, Writer};
 use replication::ClusterStorage;
@@ -72,14 +72,25 @@ impl BackupBlobs {
 /// # Errors
 /// Fails if writing to `out` fails.
 pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
-    let mut packer = Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
+    let mut packer =
+        Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new(), may_have_expired: false };
     let origin = |node| [CopyLocation::Node(node)];
-    let mut sealed = BTreeSet::new();
+    let file_name = |blob: &Blob| format!("{FILE_PREFIX}{}", hex::encode(blob.digest));
+    // Statements come first, because a merge soon replaces their files.
+    let mut packed = BTreeSet::from_iter(state.statement_segments.iter().map(|(_, segment)| segment.blob));
+    for blob in &packed {
+        packer.add(
+            &file_name(blob),
+            state.copy_locations(&blob.digest),
+            storage.read(*blob, 0..blob.size),
+        )?;
+    }
+    packer.may_have_expired = true;
     for (id, attempt) in state.attempts.iter() {
         match state.logs.get(id).map(|log| log.blob) {
-            Some(blob) if sealed.contains(&blob) && state.reused.contains(&id.job) => {}
+            Some(blob) if packed.contains(&blob) && state.reused.contains(&id.job) => {}
             Some(blob) => {
-                sealed.insert(blob);
+                packed.insert(blob);
                 packer.add(
                     &format!("{LOG_PREFIX}{id}{SEALED_SUFFIX}"),
                     state.copy_locations(&blob.digest),
@@ -94,16 +105,12 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
         }
     }
     let origins: BTreeMap<_, _> = state.legacy_blobs().map(|(blob, node)| (blob, origin(node))).collect();
-    for blob in state.used_blobs().collect::<BTreeSet<_>>().difference(&sealed) {
+    for blob in state.used_blobs().collect::<BTreeSet<_>>().difference(&packed) {
         let places = match (state.copy_locations(&blob.digest), origins.get(blob)) {
             ([], Some(maker)) => maker,
             (places, _) => places,
         };
-        packer.add(
-            &format!("{FILE_PREFIX}{}", hex::encode(blob.digest)),
-            places,
-            storage.read(*blob, 0..blob.size),
-        )?;
+        packer.add(&file_name(blob), places, storage.read(*blob, 0..blob.size))?;
     }
     let missing: Vec<_> = packer.missing.into_values().collect();
     out.part(MISSING_PART)?;
@@ -117,6 +124,8 @@ struct Packer<'a, W> {
     /// failure.
     failures: BTreeMap<Vec<CopyLocation>, (u32, Instant)>,
     missing: BTreeMap<Option<CopyLocation>, MissingData>,
+    /// Whether a file that no node has is left out without a report.
+    may_have_expired: bool,
 }
 
 impl<W: Write> Packer<'_, W> {
@@ -142,7 +151,10 @@ impl<W: Write> Packer<'_, W> {
                 self.out.part(GONE_PART)?;
                 self.out.flush()?;
                 // Do not trust `NotFound` from the bucket: a wrong setting on this node gives the same error.
-                if error.kind() == io::ErrorKind::NotFound && !places.contains(&CopyLocation::Bucket) {
+                if self.may_have_expired
+                    && error.kind() == io::ErrorKind::NotFound
+                    && !places.contains(&CopyLocation::Bucket)
+                {
                     return Ok(());
                 }
                 error.to_string()
@@ -156,11 +168,7 @@ impl<W: Write> Packer<'_, W> {
                 Some(CopyLocation::Bucket) => return "the bucket".to_owned(),
                 None => return "a removed node".to_owned(),
             };
-            let removed = || self.state.removed.get(&node).map(|removed| &removed.name);
-            self.state
-                .member_name(node)
-                .or_else(removed)
-                .map_or_else(|| node.to_string(), ToString::to_string)
+            self.state.last_name_of(node).map_or_else(|| node.to_string(), ToString::to_string)
         };
         let missing = self.missing.entry(places.first().copied());
         let missing = missing.or_insert_with(|| MissingData { node: name(), why, logs: 0, files: 0 });

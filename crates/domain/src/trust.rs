@@ -202,6 +202,12 @@ impl Event {
         !self.concerns_pull_request() && !self.is_trial() && self.trust() != TrustLevel::OutsideEvent
     }
 
+    /// Such runs have the default branch's ref, but may use the files of any branch.
+    #[must_use]
+    pub fn follows_unprotected_branch(&self) -> bool {
+        self.kind == EventKind::WorkflowRun && self.trust() == TrustLevel::Branch
+    }
+
     /// Returns the commit on which the runs' statuses are posted, or an empty string if there is none.
     #[must_use]
     pub fn status_commit(&self) -> &str {

@@ -83,3 +83,23 @@ fn shells_and_debug_runs_wait_until_all_nodes_know_them() {
         assert_eq!(cluster.state.check_release(&command), Err((Release::THIRD, Release::SECOND)));
     }
 }
+
+#[test]
+fn shell_marks_its_run_and_a_rerun_that_reuses_its_job() {
+    let mut cluster = Cluster::of_third_release();
+    cluster.done(create_token(DEVELOPER, "developer"));
+    cluster.push(vec![run(1, vec![NewJob::named("build"), NewJob::named("test")])]);
+    cluster.start(job(1, 0));
+    cluster.start(job(1, 1));
+    assert_eq!(cluster.apply_by(DEVELOPER, enter(job(1, 0), 1)), Reply::Done);
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    cluster.finish(job(1, 1), Outcome::Failed);
+    let (sender, key) = ("developer".to_owned(), String::new());
+    cluster.apply_by(
+        DEVELOPER,
+        domain::RerunJobs { id: RunId(2), of: RunId(1), scope: domain::RerunScope::Failed, sender, key }
+            .into(),
+    );
+    cluster.done(ForgetRuns { runs: vec![RunId(1)] });
+    assert_eq!([1, 2, 3].map(|id| cluster.state.was_any_job_entered(RunId(id))), [false, true, false]);
+}

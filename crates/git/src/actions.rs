@@ -126,7 +126,7 @@ impl Mirrors {
 
     /// Reads a file at a commit that [`Mirrors::resolve_action`] returned, possibly on another node. Fetches
     /// the commit if needed, and follows symbolic links to other files in the repository. Returns None if the
-    /// file is missing or exceeds the size limit for workflow files.
+    /// file is missing. Limits its size like [`Mirrors::read_workflows`].
     ///
     /// # Errors
     /// Fails in the same cases as [`Mirrors::resolve_action`], and with [`Error::BadPath`] if the path leaves

@@ -265,11 +265,7 @@ impl Mirrors {
             }
             let mut read = Vec::with_capacity(files.len());
             for (path, object, size) in files {
-                let bytes = match size > MAX_WORKFLOW_BYTES {
-                    true => vec![b' '; MAX_WORKFLOW_BYTES as usize + 1],
-                    false => git.run(&["cat-file", "blob", &object]).await?,
-                };
-                read.push((path, bytes));
+                read.push((path, read_limited(&git, &object, size).await?));
             }
             if !listing.is_empty() {
                 return Ok(read);
@@ -287,12 +283,12 @@ impl Mirrors {
     }
 
     /// Reads a file at a commit that [`Mirrors::ensure_commit`] has fetched, following symbolic links to other files
-    /// in the repository. Returns None if the file is missing or exceeds the size limit for workflow files.
+    /// in the repository. Returns None if the file is missing. Limits its size like [`Mirrors::read_workflows`].
     pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
         self.read_following_links(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
     }
 
-    /// Returns the git mode and the content of a file or symbolic link. None if it is missing or too large.
+    /// Returns the git mode and the content of a file or symbolic link. None if it is missing.
     pub(super) async fn read_entry(
         &self,
         dir: &Path,
@@ -311,11 +307,10 @@ impl Mirrors {
         let Some((facts, _)) = listing.trim_end_matches('\0').split_once('\t') else { return Ok(None) };
         let facts: Vec<_> = facts.split_whitespace().collect();
         match facts.as_slice() {
-            [mode, "blob", object, size]
-                if size.parse().is_ok_and(|size: u64| size <= MAX_WORKFLOW_BYTES) =>
-            {
-                Ok(Some(((*mode).to_owned(), git.run(&["cat-file", "blob", object]).await?)))
-            }
+            [mode, "blob", object, size] => Ok(Some((
+                (*mode).to_owned(),
+                read_limited(&git, object, size.parse().unwrap_or(u64::MAX)).await?,
+            ))),
             _ => Ok(None),
         }
     }
@@ -446,6 +441,13 @@ fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
     (bytes > MAX_TOTAL_WORKFLOW_BYTES).then(|| {
         format!("the workflow files have {bytes} bytes together, the limit is {MAX_TOTAL_WORKFLOW_BYTES}")
     })
+}
+
+async fn read_limited(git: &Git<'_>, object: &str, size: u64) -> Result<Vec<u8>, Error> {
+    if size > MAX_WORKFLOW_BYTES {
+        return Ok(vec![b' '; MAX_WORKFLOW_BYTES as usize + 1]);
+    }
+    git.run(&["cat-file", "blob", object]).await
 }
 
 /// Whether the server answered and refused, as opposed to being unreachable.

@@ -227,7 +227,8 @@ async fn one_file_is_read_on_any_node() -> Result {
         symlink(target, repo.join(link))?;
     }
     fs::write(repo.join(":odd.yml"), "odd")?;
-    fs::write(repo.join("large.yml"), vec![b' '; MAX_WORKFLOW_BYTES as usize + 1])?;
+    fs::write(repo.join("large.yml"), vec![b'x'; 2 * MAX_WORKFLOW_BYTES as usize])?;
+    let too_large = " ".repeat(MAX_WORKFLOW_BYTES as usize + 1);
     let commit = server.commit("action.yml", "name: x\n")?;
     let node = Node::new()?;
     for (path, wanted) in [
@@ -239,7 +240,7 @@ async fn one_file_is_read_on_any_node() -> Result {
         ("sub/out.yml", None),
         ("sub/root.yml", None),
         ("sub/self.yml", None),
-        ("large.yml", None),
+        ("large.yml", Some(&too_large)),
         ("sub/", None),
         ("", None),
         ("nowhere/action.yml", None),

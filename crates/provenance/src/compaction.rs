@@ -63,23 +63,43 @@ pub async fn step(storage: &ClusterStorage, now: Timestamp, retention: Option<Du
         retention.is_some_and(|keep| Duration::from_millis(now.millis_since(one.signed_at)) > keep)
     };
     let expired = segments.iter().take(MAX_REPLACED).take_while(is_expired).count();
-    let (range, merged) = match choose(&segments, now) {
-        _ if expired > 0 => (0..expired, None),
-        Some(range) => (range.clone(), Some(merge(storage, &segments[range]).await?)),
-        None => return Ok(false),
+    let (range, merged) = if expired > 0 {
+        (0..expired, None)
+    } else {
+        let Some((range, merged)) = merge(storage, &segments, now).await? else { return Ok(false) };
+        (range, Some(merged))
     };
     let old = table.iter().take(range.end).skip(range.start).map(|(id, one)| (*id, one.blob)).collect();
     storage.propose_and_apply(ReplaceSegments { old, merged }.into()).await.map_err(io::Error::other)?;
     Ok(true)
 }
 
-async fn merge(storage: &ClusterStorage, segments: &[StatementSegment]) -> io::Result<NewSegment> {
-    let (mut contents, mut statements, mut signed_at) = (Vec::new(), 0, Timestamp(0));
-    for one in segments {
-        contents.push(storage.read_to_vec(one.blob, 0..one.blob.size).await?);
-        (statements, signed_at) = (statements + one.statements, signed_at.max(one.signed_at));
+/// Merges the first neighbours that are due and can be read. A lost segment must not hold up the later ones.
+async fn merge(
+    storage: &ClusterStorage,
+    all: &[StatementSegment],
+    now: Timestamp,
+) -> io::Result<Option<(Range<usize>, NewSegment)>> {
+    let (mut skipped, mut result) = (0, Ok(None));
+    'choose: while let Some(range) = choose(&all[skipped..], now) {
+        let range = skipped + range.start..skipped + range.end;
+        let (mut contents, mut statements, mut signed_at) = (Vec::new(), 0, Timestamp(0));
+        for one in &all[range.clone()] {
+            match storage.read_to_vec(one.blob, 0..one.blob.size).await {
+                Ok(bytes) => contents.push(bytes),
+                Err(error) => {
+                    (skipped, result) = (range.start + contents.len() + 1, Err(error));
+                    continue 'choose;
+                }
+            }
+            (statements, signed_at) = (statements + one.statements, signed_at.max(one.signed_at));
+        }
+        return Ok(Some((
+            range,
+            store(storage, statements, signed_at, move || segment::merge(&contents)).await?,
+        )));
     }
-    store(storage, statements, signed_at, move || segment::merge(&contents)).await
+    result
 }
 
 #[cfg(test)]

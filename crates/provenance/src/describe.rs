@@ -26,7 +26,7 @@ pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate
         workflow: run.path.to_string(),
         job: job.key.to_string(),
         event: run.event.kind.as_str().to_owned(),
-        inputs: contexts["inputs"].clone(),
+        inputs: serde_json::from_str::<Value>(&run.event.payload).unwrap_or_default()["inputs"].clone(),
         variables: materials
             .of_kind(MaterialKind::Variable)
             .map(|one| (one.name.clone(), one.digest.clone()))
@@ -38,12 +38,13 @@ pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate
         delivery: state.runs.get(&first_run).and_then(|run| delivery(state, run)),
         run_number: run.number,
         matrix: contexts["matrix"].clone(),
+        job_inputs: contexts["inputs"].clone(),
         environment: job.environment.as_deref().map(str::to_owned),
-        node: state.member_name(attempt.node).map_or_else(|| attempt.node.to_string(), ToString::to_string),
+        node: state.last_name_of(attempt.node).map_or_else(|| attempt.node.to_string(), ToString::to_string),
         outcome: attempt.outcome?.as_str().to_owned(),
         trust: run.event.trust().as_str().to_owned(),
         trial: run.event.is_trial(),
-        shell_opened: state.was_entered(id),
+        shell_opened: state.was_any_job_entered(first_run),
         dependencies_omitted: materials.is_incomplete,
         rebuild_of: rebuilt.map(ToString::to_string),
         reproduction: None,

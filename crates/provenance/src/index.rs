@@ -35,7 +35,9 @@ impl Index<'_> {
         limit: usize,
         is_wanted: impl Fn(&IndexEntry) -> bool,
     ) -> io::Result<Vec<(IndexEntry, Summary)>> {
-        let found = self.search(digest, limit, |entry| !entry.path.is_empty() && is_wanted(entry)).await?;
+        let (found, read) =
+            self.search(digest, limit, |entry| !entry.path.is_empty() && is_wanted(entry)).await;
+        read?;
         let with_summary =
             |(blob, entry)| async move { self.summary(blob, &entry).await.map(|summary| (entry, summary)) };
         stream::iter(found).map(with_summary).buffered(MAX_CONCURRENT_READS).try_collect().await
@@ -50,22 +52,25 @@ impl Index<'_> {
         let found = self.search(segment::artifact_key(attempt, artifact), 1, |entry| {
             entry.path.is_empty() && is_wanted(entry)
         });
-        let Some((blob, entry)) = found.await?.pop() else { return Ok(None) };
+        let (mut found, read) = found.await;
+        let Some((blob, entry)) = found.pop() else { return read.map(|()| None) };
         let [_, range] = entry.ranges();
         let (summary, stored) =
             (self.summary(blob, &entry).await?, self.source.read_to_vec(blob, range).await?);
         blocking(move || Ok(Some(Envelope::new(&zstd::decode_all(&stored[..])?, &summary.signature)))).await
     }
 
+    /// Also returns whether all segments were read.
     async fn search(
         &self,
         key: Digest,
         limit: usize,
         is_wanted: impl Fn(&IndexEntry) -> bool,
-    ) -> io::Result<Vec<(Blob, IndexEntry)>> {
+    ) -> (Vec<(Blob, IndexEntry)>, io::Result<()>) {
         let each = stream::iter(self.segments.clone()).map(|blob| self.entries(blob, key));
-        let (mut each, mut found) = (each.buffered(MAX_CONCURRENT_READS), Vec::new());
-        while let Some((blob, entries)) = each.try_next().await? {
+        let (mut each, mut found, mut read) = (each.buffered(MAX_CONCURRENT_READS), Vec::new(), Ok(()));
+        while let Some(next) = each.next().await {
+            let Ok((blob, entries)) = next.map_err(|error| read = Err(error)) else { continue };
             found.extend(entries.into_iter().filter(&is_wanted).map(|entry| (blob, entry)));
             found.sort_by(|(_, a), (_, b)| {
                 (a.position(), !a.is_reproduced).cmp(&(b.position(), !b.is_reproduced))
@@ -73,7 +78,7 @@ impl Index<'_> {
             found.dedup_by(|(_, a), (_, b)| a.position() == b.position());
             found.truncate(limit);
         }
-        Ok(found)
+        (found, read)
     }
 
     async fn entries(&self, blob: Blob, key: Digest) -> io::Result<(Blob, Vec<IndexEntry>)> {
@@ -135,7 +140,7 @@ mod tests {
             vec![segment(0..30, false), segment(38..39, true), segment(30..40, false)],
         );
         for segments in [vec![segment::merge(&parts)?], parts] {
-            let index = Index {
+            let mut index = Index {
                 source: &blobs,
                 segments: segments.iter().map(|one| blobs.put(&one[..]).unwrap()).collect(),
             };
@@ -156,6 +161,11 @@ mod tests {
             assert_eq!(found, [(39, "b"), (38, "b"), (36, "b")]);
             assert!(index.find_file(digest("none"), 3, |_| true).await?.is_empty());
             assert!(index.find_statement(attempt(99), "dist", |_| true).await?.is_none());
+
+            index.segments.insert(0, Blob { digest: digest("lost"), size: 9000 });
+            assert!(index.find_statement(attempt(1), "dist", |_| true).await?.is_some());
+            assert!(index.find_statement(attempt(99), "dist", |_| true).await.is_err());
+            assert!(index.find_file(digest("all"), 3, |_| true).await.is_err());
         }
         Ok(())
     }

@@ -86,7 +86,15 @@ impl<'a> Signer<'a> {
             let different = pairs.values().filter(|pair| !pair.is_same()).count();
             counts.same += (pairs.len() - different) as u64;
             counts.different += different as u64;
-            reproduced.extend(originals.iter().filter(|one| different == 0 && base_name(&one.name) == name));
+            // A file that a later part replaces was not compared.
+            let is_compared = |part: &ListedArtifact| {
+                let own = pairs
+                    .values()
+                    .filter_map(|pair| pair.0[0].as_ref())
+                    .filter(|(of, _)| of.name == part.name);
+                base_name(&part.name) == name && own.count() as u64 == part.contents.totals().0
+            };
+            reproduced.extend(originals.iter().filter(|one| different == 0 && is_compared(one)));
         }
         let Some(mut predicate) = describe::predicate(state, origin) else { return Ok(Some(counts)) };
         let nodes = [&predicate, rebuilt].map(|one| one.build_definition.internal_parameters.node.clone());

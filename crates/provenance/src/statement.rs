@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Outcome, TrustLevel};
+use domain::{EventKind, Outcome, TrustLevel};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -77,6 +77,9 @@ pub struct InternalParameters {
     pub run_number: u64,
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub matrix: Value,
+    /// The job's `inputs` context, which has the defaults, or what a calling workflow has passed.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub job_inputs: Value,
     pub environment: Option<String>,
     pub node: String,
     pub outcome: String,
@@ -152,7 +155,12 @@ impl BuildDefinition {
                 facts.trust == TrustLevel::OutsideEvent.as_str(),
                 "it was built for an event that outsiders can cause",
             ),
-            (facts.shell_opened, "somebody had a shell in its job"),
+            (
+                self.external_parameters.event == EventKind::WorkflowRun.as_str()
+                    && facts.trust == TrustLevel::Branch.as_str(),
+                "it followed a run on an unprotected branch, and may hold that run's files",
+            ),
+            (facts.shell_opened, "somebody had a shell in its run"),
             (facts.outcome != Outcome::Succeeded.as_str(), "its job did not succeed"),
         ];
         doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt))

@@ -158,7 +158,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// The first build compiles all of them that this system needs. Raise the limit only for a good reason.
-const MAX_PACKAGES: usize = 567;
+const MAX_PACKAGES: usize = 568;
 
 /// Crates that depend on no other, and that every crate may use.
 const SHARED: &[&str] = &["common", "fixtures"];

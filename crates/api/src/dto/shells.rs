@@ -130,8 +130,7 @@ pub(crate) fn kept_until(state: &ClusterState, id: JobId, job: &Job) -> Option<u
 }
 
 /// Names who has entered any attempt of the job, or of the job whose results it reuses.
-pub(super) fn entered_by(state: &ClusterState, id: JobId) -> Vec<String> {
-    let job = state.reused.get(&id).copied().unwrap_or(id);
+pub(super) fn entered_by(state: &ClusterState, job: JobId) -> Vec<String> {
     let mut names = Vec::new();
     for number in 1..=state.jobs.get(&job).map_or(0, |job| job.attempts) {
         for (_, shell) in state.shells_of(AttemptId { job, number }) {

@@ -14,8 +14,8 @@ use crate::response::set_header;
 operation! {
     /// Download the newest artifact of a workflow and branch
     ///
-    /// Takes it from the newest successful run that has it. Pull requests, outside events, trials, and jobs in which
-    /// somebody had a shell do not count.
+    /// Takes it from the newest successful run that has it. Pull requests do not count, nor do runs
+    /// whose statements are marked as untrusted.
     ReadNewestArtifact: GET "/v1/latest/{repo}/{workflow}" { repo: String, workflow: String },
     access: Read,
     limited_tokens: true,
@@ -40,14 +40,13 @@ async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<Raw
     let (repo, workflow) = (call.path_repo()?, call.request.path_values.get("workflow").to_owned());
     let (name, branch) =
         (call.request.param::<String>("name")?.unwrap_or_default(), call.request.param::<String>("branch")?);
+    let wants_statement = call.request.param("provenance")?.unwrap_or(false);
     let artifact = call
         .queries()
         .scan(move |queries| queries.newest_artifact(repo, &workflow, branch.as_deref(), &name))
         .await??;
     let Raw(mut response) = match call.request.param::<String>("path")? {
-        _ if call.request.param("provenance")?.unwrap_or(false) => {
-            statements::statement(call, artifact.attempt, &artifact.name).await?
-        }
+        _ if wants_statement => statements::statement(call, artifact.attempt, &artifact.name).await?,
         // No ranges: a resumed download could get the rest of a newer file.
         Some(path) => artifacts::serve_file(call, &artifact, &path, None).await?,
         None => artifacts::serve_zip(call, &artifact).await?,

@@ -68,24 +68,25 @@ impl Queries {
             run.outcome == Some(Outcome::Succeeded)
                 && run.event.git_ref == git_ref
                 && run.event.counts_for_ref()
+                && !run.event.follows_unprotected_branch()
                 && run.is_of_workflow(workflow)
         };
-        let mut runs = Vec::from_iter(self.runs(Some(repo)).filter(|(_, run)| counts(run)));
+        let mut runs = Vec::from_iter(
+            self.runs(Some(repo)).filter(|(id, run)| counts(run) && !self.state.was_any_job_entered(*id)),
+        );
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
         let mut artifacts = runs.iter().flat_map(|(id, _)| self.run_artifacts(*id));
-        artifacts
-            .find(|one| one.name == name && !self.state.was_entered(self.original_attempt(one.attempt)))
-            .ok_or_else(|| {
-                let which = if runs.is_empty() {
-                    String::new()
-                } else {
-                    format!(" with an artifact whose `name` is {name:?}")
-                };
-                Problem::new(
-                    Code::NotFound,
-                    format!("found no successful run of {workflow:?} on {git_ref}{which}"),
-                )
-            })
+        artifacts.find(|one| one.name == name).ok_or_else(|| {
+            let which = if runs.is_empty() {
+                String::new()
+            } else {
+                format!(" with an artifact whose `name` is {name:?}")
+            };
+            Problem::new(
+                Code::NotFound,
+                format!("found no successful run of {workflow:?} on {git_ref}{which}"),
+            )
+        })
     }
 }

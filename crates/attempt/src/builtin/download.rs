@@ -150,7 +150,7 @@ async fn download_artifact(
 ) -> io::Result<()> {
     let used = artifact.entry.map_or_else(
         || Material::named(MaterialKind::Artifact, &artifact.name),
-        |entry| Material::artifact(&artifact.name, &entry),
+        |entry| Material::artifact(&artifact.name, artifact.attempt.job, &entry),
     );
     ctx.node.material_log(ctx.attempt).add(used).await?;
     let reader = Reader::open(Arc::new(ctx.node.storage.clone()), artifact.contents.clone()).await?;

@@ -17,6 +17,14 @@ fn hexadecimal(digest: &str) -> &str {
     digest.trim_start_matches("sha256:")
 }
 
+/// Returns whether masking secrets in `name` can give `recorded`. A rebuild does not know the secrets.
+fn may_stand_for(recorded: &str, name: &str) -> bool {
+    let mut parts = Vec::from_iter(recorded.split(MASK)).into_iter();
+    let Some((first, last)) = parts.next().zip(parts.next_back()) else { return false };
+    let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    middle.and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1))).is_some()
+}
+
 fn is_same_image(found: &ImageIdentity, pinned: &Material) -> bool {
     found.manifest.iter().chain([&found.id]).any(|digest| hexadecimal(digest) == pinned.digest)
 }
@@ -38,7 +46,9 @@ impl NodeServices {
 
     /// Returns what the attempt must use under this name, if it is a rebuild.
     pub(crate) fn pinned(&self, attempt: AttemptId, kind: MaterialKind, name: &str) -> Option<Material> {
-        self.replica.state().pinned_materials(attempt.job.run)?.find(kind, name).cloned()
+        let state = self.replica.state();
+        let all = state.pinned_materials(attempt.job.run)?;
+        all.find(kind, name).or_else(|| all.of_kind(kind).find(|one| may_stand_for(&one.name, name))).cloned()
     }
 
     /// Pulls the image for a container and returns its name. A rebuild gets the recorded image or fails.
@@ -73,7 +83,14 @@ impl NodeServices {
             return Err(Error::NotAllowed { action: "rebuild with another image", why });
         }
         let name = format!("{}@sha256:{}", repository(tag), pinned.digest);
-        ImageSource { name: &name, ..image }.pull().await.map(|()| name)
+        match (ImageSource { name: &name, ..image }).pull().await {
+            // With containerd's image store, an image that was never pushed has a manifest too.
+            Err(Error::ImageMissing { image, why }) => Err(Error::ImageMissing {
+                image,
+                why: format!("{why} (if no registry has it, load it on this node)"),
+            }),
+            pulled => pulled.map(|()| name),
+        }
     }
 
     /// Call right before the container starts, because another job's pull may move the tag.
@@ -99,6 +116,15 @@ impl NodeServices {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn masked_name_matches_its_original() {
+        let recorded = ["***/lib@v1", "a***/***@v1", "***", "***/app@v1", "***@***/***", "acme"];
+        assert_eq!(
+            recorded.map(|one| super::may_stand_for(one, "acme/lib@v1")),
+            [true, true, true, false, false, false]
+        );
+    }
+
     #[test]
     fn port_of_a_registry_is_no_tag() {
         let names = ["a", "a:1", "host:5000/a", "host:5000/a:1@sha256:00"];

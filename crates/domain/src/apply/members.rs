@@ -78,6 +78,12 @@ impl ClusterState {
         registered.or_else(|| self.admitted.get(&id).map(|admission| &admission.name))
     }
 
+    /// Returns the name of a member, or of a node that was removed.
+    #[must_use]
+    pub fn last_name_of(&self, node: NodeId) -> Option<&NodeName> {
+        self.member_name(node).or_else(|| Some(&self.removed.get(&node)?.name))
+    }
+
     #[must_use]
     pub fn find_member(&self, name: &NodeName) -> Option<NodeId> {
         let registered = self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);

@@ -91,6 +91,9 @@ impl ClusterState {
             self.share_blob(file.blob());
         }
         self.attempts.insert(to, attempt);
+        for (id, shell) in Vec::from_iter(self.shells_of(from).map(|(id, shell)| (id, shell.clone()))) {
+            self.shells.insert((to, id), shell.into());
+        }
         if let Some(log) = self.logs.get(&from).copied() {
             self.share_blob(log.blob);
             self.logs.insert(to, log);

@@ -108,13 +108,21 @@ impl ApplyContext<'_> {
             let of = of.filter(|_| request.with_secrets)?;
             Some(Arc::new(Concurrency { cancel_in_progress: false, queue_all: true, ..of.clone() }))
         };
-        let group = state
-            .job_and_enclosing_groups(origin.job)
-            .find_map(|id| state.jobs.get(&id)?.concurrency.as_deref());
+        let groups = Vec::from_iter(
+            state
+                .job_and_enclosing_groups(origin.job)
+                .filter_map(|id| state.jobs.get(&id)?.concurrency.as_deref()),
+        );
+        if request.with_secrets && groups.len() > 1 {
+            return Err(refused(
+                job,
+                "it has a concurrency group inside that of a calling job, and a rebuild can wait for only one",
+            ));
+        }
         let repo = run.repo.and_then(|repo| state.repos.get(&repo));
         let mut new_job = JobDefinition {
             environment: job.environment.clone(),
-            concurrency: in_turn(group),
+            concurrency: in_turn(groups.first().copied()),
             closed_pools: state.policy().closed_pools(repo.map(|repo| &repo.name)).into(),
             ..side_job(job)
         };
@@ -177,6 +185,7 @@ impl ClusterState {
             _ if self.materials(attempt).is_none() => {
                 "it ran before release 0.3, which records what jobs use"
             }
+            _ if self.lacks_inputs(attempt) => "an artifact that it downloaded has expired, or was replaced",
             _ if !self.can_sign() => "no node has a secrets.key_file",
             _ => return Ok((attempt, run, job)),
         };
@@ -194,7 +203,7 @@ impl ClusterState {
     }
 
     fn require_other_node(&self, origin: &Job, new: &mut JobDefinition) -> Result<(), Refusal> {
-        let Some(name) = self.member_name(origin.node) else { return Ok(()) };
+        let Some(name) = self.last_name_of(origin.node) else { return Ok(()) };
         let own = origin.requirements().require.iter().map(|own| format!("({own}) && "));
         let require = format!("{}name != {name}", String::from_iter(own));
         let require = require.parse().map_err(|error| invalid("x-troupe.require", format!("{error}")))?;
@@ -239,14 +248,26 @@ impl ClusterState {
     /// Returns the artifacts that the attempt which this run rebuilds has downloaded from other jobs of its run.
     #[must_use]
     pub fn rebuild_inputs(&self, run: RunId) -> BTreeMap<&str, (AttemptId, &ArtifactEntry)> {
-        let Some((origin, used)) = self.rebuild_origins.get(&run).zip(self.pinned_materials(run)) else {
-            return BTreeMap::new();
-        };
-        self.uploads(origin.job.run)
+        self.rebuild_origins.get(&run).map(|origin| self.inputs_of(*origin)).unwrap_or_default()
+    }
+
+    fn inputs_of(&self, attempt: AttemptId) -> BTreeMap<&str, (AttemptId, &ArtifactEntry)> {
+        let Some(used) = self.materials(attempt) else { return BTreeMap::new() };
+        self.uploads(attempt.job.run)
             .filter(|((by, name), entry)| {
-                by.job != origin.job && used.list.contains(&Material::artifact(name, entry))
+                by.job != attempt.job && used.list.contains(&Material::artifact(name, by.job, entry))
             })
             .map(|((by, name), entry)| (&**name, (*by, entry)))
             .collect()
+    }
+
+    fn lacks_inputs(&self, attempt: AttemptId) -> bool {
+        let (kept, own) = (self.inputs_of(attempt), attempt.job);
+        let mut used =
+            self.materials(attempt).into_iter().flat_map(|all| all.of_kind(MaterialKind::Artifact));
+        used.any(|one| {
+            one.resolved.parse().is_ok_and(|by: JobId| by.run == own.run && by != own)
+                && !kept.contains_key(&*one.name)
+        })
     }
 }

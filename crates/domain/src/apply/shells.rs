@@ -8,7 +8,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_s
 use crate::limits::{MAX_SHELL_COMMAND_BYTES, MAX_SHELLS};
 use crate::{
     AttemptId, Authority, ClusterState, JobChange, JobId, JobState, NodeId, Refusal, Reply, RepoId, Resource,
-    Right, Run, SecretLimits, Shell, ShellId, ShellProgram, Subject,
+    Right, Run, RunId, SecretLimits, Shell, ShellId, ShellProgram, Subject,
 };
 
 const MAX_TERMINAL_KIND_BYTES: usize = 64;
@@ -119,6 +119,16 @@ impl ClusterState {
     #[must_use]
     pub fn was_entered(&self, attempt: AttemptId) -> bool {
         self.shells_of(attempt).next().is_some()
+    }
+
+    /// What is changed in one job reaches the others through artifacts and outputs.
+    #[must_use]
+    pub fn was_any_job_entered(&self, run: RunId) -> bool {
+        let first = AttemptId { job: JobId { run, index: 0 }, number: 0 };
+        self.shells
+            .range((first, ShellId(0))..)
+            .next()
+            .is_some_and(|((attempt, _), _)| attempt.job.run == run)
     }
 
     /// Returns whether the attempt may change the tools that later jobs get.

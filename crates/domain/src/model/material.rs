@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_MATERIAL_BYTES;
-use crate::{ArtifactEntry, Digest};
+use crate::{ArtifactEntry, Digest, JobId};
 
 /// If an attempt has too many materials, the later kinds are left out first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -45,8 +45,8 @@ pub struct Material {
     pub name: String,
     /// The commit of a source or action, and else a SHA-256. Hexadecimal. Empty for a credential or volume.
     pub digest: String,
-    /// What the name stood for: `URL@REF` of a source or action, the reference of an image, or the value of a
-    /// short variable.
+    /// What the name stood for: `URL@REF` of a source or action, the reference of an image, the job of an
+    /// artifact, or the value of a short variable.
     pub resolved: String,
 }
 
@@ -62,8 +62,11 @@ impl Material {
     }
 
     #[must_use]
-    pub fn artifact(name: &str, entry: &ArtifactEntry) -> Self {
-        Self::hashed(MaterialKind::Artifact, name, &entry.pack.manifest.digest)
+    pub fn artifact(name: &str, of: JobId, entry: &ArtifactEntry) -> Self {
+        Self {
+            resolved: of.to_string(),
+            ..Self::hashed(MaterialKind::Artifact, name, &entry.pack.manifest.digest)
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Builds the claims of a job's identity token. Rules: GitHub, "OpenID Connect reference".
 
-use domain::{AttemptId, ClusterState, Event, EventKind, Resource, Timestamp, TrustLevel};
+use domain::{AttemptId, ClusterState, Event, Resource, Timestamp, TrustLevel};
 use serde_json::{Map, Value as Json};
 use workflow::contexts::{self, CALLED_WORKFLOW};
 use workflow::expression::Value;
@@ -167,7 +167,7 @@ fn purpose(event: &Event, environment: Option<&str>) -> String {
     // GitHub gives these the subject of the default branch, although strangers or other branches cause them.
     let weaker = match event.trust() {
         TrustLevel::OutsideEvent => Some(format!("outside_event:{kind}")),
-        TrustLevel::Branch if event.kind == EventKind::WorkflowRun => Some("after_branch".to_owned()),
+        _ if event.follows_unprotected_branch() => Some("after_branch".to_owned()),
         _ => None,
     };
     if let Some(weaker) = weaker {
@@ -183,6 +183,8 @@ fn purpose(event: &Event, environment: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use domain::EventKind;
+
     use domain::EventKind::{Deployment, PullRequest, PullRequestTarget, Push, WorkflowRun};
 
     use super::*;

@@ -205,9 +205,10 @@ async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, E
 pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
     let found = downloadable(&job.state(), job)
         .into_iter()
-        .find_map(|(name, (_, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), *entry)));
-    let (name, entry) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
-    job.materials.add(Material::artifact(&name, &entry)).await?;
+        .find_map(|(name, (by, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), by, *entry)));
+    let (name, by, entry) =
+        found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
+    job.materials.add(Material::artifact(&name, by.job, &entry)).await?;
     let mut zip = stream_zip(Arc::new(job.storage.clone()), entry.pack);
     // Read the first chunk before responding, so that an unreadable artifact gives an error status.
     let first = zip.try_next().await?;
