@@ -115,7 +115,7 @@ async fn job_that_may_deploy_is_rebuilt_only_on_request_and_after_its_review() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn job_whose_input_was_replaced_is_not_rebuilt() {
+async fn replaced_input_serves_a_rebuild_until_it_is_gone() {
     let workflow = "on: push
 jobs:
   first: { runs-on: linux, steps: [run: echo 1 >in, { uses: actions/upload-artifact@v4, with: { name: in, path: in } }] }
@@ -127,5 +127,11 @@ jobs:
 ";
     let team = Team::start(&workflow.replace("UPLOAD", UPLOAD), configure).await;
     team.push(MAIN).await.is("protected_ref", "succeeded");
-    assert_has(&team.cli("rebuild team/demo#1/build --any-node").await.stderr, &["was replaced"]);
+    team.set("rebuild team/demo#1/build --any-node").await;
+
+    let mut state = domain::ClusterState::clone(&team.node.store().state());
+    let input = state.artifacts.iter().next().unwrap().0.clone();
+    state.artifacts.remove(&input);
+    let refusal = state.check_rebuildable(domain::JobId { index: 1, ..input.0.job }).unwrap_err();
+    assert_has(&refusal.to_string(), &["that it downloaded has expired"]);
 }

@@ -42,9 +42,11 @@ REAL: dict[str, object] = {
     "role": "viewer",
     "run": FAILED["id"],
     "secret": "KEY",
+    "sha256": "0" * 64,
     "token": SPARE_TOKEN["id"],
     "variable": "TEAM",
     "who": "group:staff",
+    "workflow": "ci.yml",
 }
 # These operations need an object in another state, or would destroy what the others need.
 REAL_BY_OPERATION: dict[str, dict[str, object]] = {

@@ -47,6 +47,7 @@ async fn reader_follows_a_run_across_a_dead_node_finds_its_failure_and_reruns_it
     tour.rerun().await;
     tour.rebuild().await;
     tour.dispatch().await;
+    tour.choose_a_file(runner).await;
     tour.site.browser.click("button", "Sign out").await;
     tour.sees("h1", "Sign in").await;
     tour.check("sign-in").await;
@@ -220,6 +221,16 @@ impl Tour {
         self.site.go("/trust").await;
         self.sees("td", "signing").await;
         self.check("trust").await;
+    }
+
+    /// Without HTTPS, browsers compute digests only on `localhost`.
+    async fn choose_a_file(&self, node: usize) {
+        let (origin, empty) =
+            (self.site.origin(node).replace(".test", ".localhost"), tempfile::NamedTempFile::new().unwrap());
+        self.site.sign_in_at(&origin, "/find").await;
+        self.site.browser.wait("document.readyState == 'complete'").await;
+        self.site.browser.type_into("#file", text(empty.path())).await;
+        self.site.browser.wait("location.search.includes('sha256=e3b0c44298fc')").await;
     }
 
     /// Shows that the checks can fail.

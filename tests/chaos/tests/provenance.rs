@@ -72,7 +72,7 @@ async fn marked_jobs_are_reproduced_and_their_statements_survive_the_leader() {
 /// Needs root, micromamba and Debian's source packages.
 #[tokio::test(flavor = "multi_thread")]
 async fn lz4_is_reproduced_and_cosign_accepts_it_offline() {
-    const BUILD: &str = "make -j2 -C programs lz4-release CFLAGS=-O1 && mkdir dist && cp programs/lz4 dist && tar --mtime=@0 -czf dist/lz4.tar.gz programs/lz4 LICENSE";
+    const BUILD: &str = "make -C lib CFLAGS=-O1 && make -C programs lz4-release CFLAGS=-O1 && mkdir dist && cp programs/lz4 dist && tar --mtime=@0 -czf dist/lz4.tar.gz programs/lz4 LICENSE";
     let (dir, scripts) =
         (tempfile::tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts"));
     let dir = dir.path();

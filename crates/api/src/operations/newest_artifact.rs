@@ -37,10 +37,10 @@ operation! {
 }
 
 async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<Raw, Problem> {
+    let wants_statement = call.request.param("provenance")?.unwrap_or(false);
     let (repo, workflow) = (call.path_repo()?, call.request.path_values.get("workflow").to_owned());
     let (name, branch) =
         (call.request.param::<String>("name")?.unwrap_or_default(), call.request.param::<String>("branch")?);
-    let wants_statement = call.request.param("provenance")?.unwrap_or(false);
     let artifact = call
         .queries()
         .scan(move |queries| queries.newest_artifact(repo, &workflow, branch.as_deref(), &name))

@@ -185,7 +185,7 @@ impl ClusterState {
             _ if self.materials(attempt).is_none() => {
                 "it ran before release 0.3, which records what jobs use"
             }
-            _ if self.lacks_inputs(attempt) => "an artifact that it downloaded has expired, or was replaced",
+            _ if self.lacks_inputs(attempt) => "an artifact that it downloaded has expired, or was deleted",
             _ if !self.can_sign() => "no node has a secrets.key_file",
             _ => return Ok((attempt, run, job)),
         };

@@ -108,7 +108,7 @@ pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Excerpt {
                 crate::html::log::excerpt(&page, &lines, line)
             }
             None => html! {
-                @if let Some(script) = log.failed_step().and_then(|step| log.script(step)) { pre.script { (shorten(script, EXCERPT_SCRIPT_CHARS)) } }
+                @if let Some(script) = log.failed_step().and_then(|step| log.script(step)) { pre.script tabindex="0" { (shorten(script, EXCERPT_SCRIPT_CHARS)) } }
             },
         };
         let step = log.failed_step().filter(|_| !tests.are_earlier);

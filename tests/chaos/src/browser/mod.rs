@@ -35,7 +35,7 @@ impl Site {
             let (file, host) = (node.dir.join("config.toml"), format!("{}.test", node.name));
             let advertised = format!("http = {{ advertise = '{host}:7070',");
             fs::write(&file, fs::read_to_string(&file).unwrap().replace("http = {", &advertised)).unwrap();
-            hosts.push((host, node.address));
+            hosts.extend([host, format!("{}.localhost", node.name)].map(|host| (host, node.address)));
         }
         cluster.start_all();
         let browser = Browser::start(&hosts).await;
@@ -54,8 +54,12 @@ impl Site {
 
     /// Asks for a page, and signs in on the way.
     pub async fn sign_in(&self, node: usize, path: &str) {
-        self.browser.open(&(self.origin(node) + path)).await;
-        self.browser.type_into("[name=token]", &format!("{}\n", self.cluster.nodes[node].token)).await;
+        self.sign_in_at(&self.origin(node), path).await;
+    }
+
+    pub async fn sign_in_at(&self, origin: &str, path: &str) {
+        self.browser.open(&format!("{origin}{path}")).await;
+        self.browser.type_into("[name=token]", &format!("{}\n", self.cluster.nodes[0].token)).await;
         self.browser.wait(&format!("location.pathname == {}", json!(path))).await;
     }
 

@@ -51,7 +51,7 @@ impl Step {
                     span.step-name { (self.name) " " span.muted { (self.ending) } }
                     span.muted { (self.duration) }
                 }
-                @if !self.script.is_empty() { pre.script title="The script of this step" { (self.script) } }
+                @if !self.script.is_empty() { pre.script tabindex="0" title="The script of this step" { (self.script) } }
                 div.output data-keep {
                     p.earlier hidden[start == first] {
                         a href={ (page) "&to=" (start.saturating_sub(1)) } { "Show earlier lines" }
