@@ -37,6 +37,8 @@ for engine in docker podman; do
         cargo nextest run --offline --workspace --exclude domain --profile ci \
         -E 'test(/^docker_/) and not test(/^docker_package::container_image/)'
 done
+echo "== the package on three hosts"
+scripts/dev/test-hosts.sh
 echo "== pull requests in Gitea"
 scripts/dev/test-gitea.sh
 echo "== identity tokens in Vault"

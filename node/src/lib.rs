@@ -6,6 +6,7 @@ pub mod cli;
 pub mod config;
 mod http;
 mod logging;
+mod managed_keys;
 mod open_files;
 pub mod server;
 pub mod telemetry;

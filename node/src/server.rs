@@ -19,6 +19,7 @@ use transport::HttpsCertificate;
 
 use crate::config::{Config, Mail, OnStop};
 use crate::http::Routes;
+use crate::managed_keys::{self, CertificateRenewal};
 use crate::telemetry;
 use crate::wiring::{self, RunningActors};
 use api::Api;
@@ -141,6 +142,14 @@ impl Server {
             cert: config.cluster.cert.clone(),
             key: config.cluster.key.clone(),
         };
+        let renewal = config
+            .cluster
+            .manages_keys
+            .then(|| CertificateRenewal { files: files.clone(), ca_key: config.cluster.ca_key.clone() });
+        // The certificate may have expired while the machine was off.
+        if let Some(renewal) = &renewal {
+            renewal.renew_if_due().await;
+        }
         let identity = transport::Identity::load(files).map_err(Error::Certificates)?;
         if identity.name().as_str() != name.as_str() {
             let certificate = identity.name().as_str().to_owned();
@@ -194,7 +203,10 @@ impl Server {
             compaction: Compaction::default(),
         }))
         .await?;
-        store.accept_joins(strangers, signer);
+        store.accept_joins(strangers, signer, managed_keys::source(config));
+        if let Some(renewal) = renewal {
+            tasks.spawn(shutdown.child_token().run_until_cancelled_owned(renewal.repeat()));
+        }
         let (actor_links, bulk_links) = (store.members_only(actor_links), store.members_only(bulk_links));
         let reload_keys = watch_secret_keys(config, &vault, node, &store, &tasks, &shutdown);
         let reloads = [reload, reload_keys, watch_https_certificate(https.clone(), &tasks, &shutdown)];
@@ -445,7 +457,7 @@ fn raft_timings(config: &Config) -> Timings {
     }
 }
 
-async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
+pub(crate) async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(addr).await.map_err(|source| Error::Bind { field, addr: addr.to_owned(), source })
 }
 

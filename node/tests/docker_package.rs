@@ -206,14 +206,23 @@ async fn container_image_starts_a_working_node() {
     let tools = "ssh -V && git ls-remote https://127.0.0.1:1/ 2>&1 | grep 'Failed to connect'";
     output(Command::new("docker").args(["run", "--rm", "--network=none", &image, "sh", "-c", tools]));
 
+    let mut other = Machine::new(254);
+    let ip = other.ip.clone();
+    run_container(&mut other, &image, &["troupe", "init", "--advertise", &ip]).await;
+    run_container(&mut machine, &image, &[]).await;
+}
+
+async fn run_container(machine: &mut Machine, image: &str, command: &[&str]) {
     let data = machine.path("var/lib/troupe").display().to_string();
     let mut node = Command::new("docker");
-    node.args(["run", "--rm", "--init", "--network=host", "--name", &container(&image)])
+    node.args(["run", "--rm", "--init", "--network=host", "--name", &container(image)])
         .arg("--volume=/var/run/docker.sock:/var/run/docker.sock")
         .arg(format!("--volume={}:/etc/troupe", machine.path("etc/troupe").display()))
         .arg(format!("--volume={data}:{data}"))
         .arg(format!("--env=TROUPE_NODE__DATA_DIR={data}"));
-    node.args(machine.settings().iter().map(|(name, value)| format!("--env={name}={value}"))).arg(&image);
+    node.args(machine.settings().iter().map(|(name, value)| format!("--env={name}={value}")))
+        .arg(image)
+        .args(command);
     machine.start(&mut node);
     machine.run_first_job().await;
     machine.stop();

@@ -38,6 +38,7 @@ mod failures;
 mod grants;
 mod hooks;
 mod identity;
+mod init_and_join;
 mod interfaces;
 mod manual;
 mod members;

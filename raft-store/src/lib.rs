@@ -52,8 +52,8 @@ pub use client::{Client, ClientOptions, NodeRaftStatus};
 pub use disk_space::Space;
 pub use log::{LogDoubt, LogSizes, LogStore};
 pub use members::{
-    InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket, JoiningNode, Member, MembersError,
-    RemovalNotice, Role, Voting, joined_cluster, mark_joined,
+    ClusterKeys, InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket, JoiningNode, KeySource, Member,
+    MembersError, RemovalNotice, Role, Voting, joined_cluster, mark_joined,
 };
 pub use metrics::describe as describe_metrics;
 pub use on_behalf::AuthorizedStore;

@@ -19,6 +19,8 @@ pub use signer::{MAX_REQUEST_BYTES, Signer, check_request};
 /// A DNS name in every node's certificate. It lets a node verify a seed whose name it does not know yet.
 pub(crate) const CLUSTER_DNS: &str = "cluster.troupe";
 const CA_DAYS: i64 = 3650;
+/// The usual lifetime of a node's certificate.
+pub const CERTIFICATE_DAYS: i64 = 825;
 
 fn issue_error(error: rcgen::Error) -> Error {
     Error::Issue { why: error.to_string() }
@@ -30,6 +32,18 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
     Sha256::digest(certificate).into()
 }
 
+/// Creates the certificate and the key of a CA, in PEM format.
+pub fn generate() -> Result<(String, String), Error> {
+    let key = KeyPair::generate().map_err(issue_error)?;
+    let mut params = CertificateParams::new(Vec::new()).map_err(issue_error)?;
+    params.distinguished_name.push(DnType::CommonName, "Troupe cluster CA");
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, CA_DAYS);
+    let certificate = params.self_signed(&key).map_err(issue_error)?;
+    Ok((certificate.pem(), key.serialize_pem()))
+}
+
 /// Creates a CA in `dir`: `ca.pem` and `ca-key.pem` (mode 0600), valid for ten years.
 ///
 /// # Errors
@@ -38,20 +52,14 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
 pub fn init(dir: &Path) -> Result<(), Error> {
     let (certificate_path, key_path) = (dir.join("ca.pem"), dir.join("ca-key.pem"));
     check_absent([&certificate_path, &key_path])?;
-    let key = KeyPair::generate().map_err(issue_error)?;
-    let mut params = CertificateParams::new(Vec::new()).map_err(issue_error)?;
-    params.distinguished_name.push(DnType::CommonName, "Troupe cluster CA");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, CA_DAYS);
-    let certificate = params.self_signed(&key).map_err(issue_error)?;
+    let (certificate, key) = generate()?;
     fs::create_dir_all(dir).map_err(|source| Error::File {
         action: "create",
         path: dir.to_owned(),
         source,
     })?;
-    write_new(&key_path, &key.serialize_pem(), 0o600)?;
-    write_new(&certificate_path, &certificate.pem(), 0o644)
+    write_new(&key_path, &key, 0o600)?;
+    write_new(&certificate_path, &certificate, 0o644)
 }
 
 /// Creates a node's key and certificate with the CA in `ca_dir`: `NAME.pem` and `NAME-key.pem` (mode 0600) in
@@ -86,10 +94,13 @@ impl std::fmt::Debug for Request {
 
 /// Creates a key and a certificate request for `name`. The request proves that its sender has the key.
 pub fn request(name: &PeerName) -> Result<Request, Error> {
-    let key = KeyPair::generate().map_err(issue_error)?;
+    request_for(name, &KeyPair::generate().map_err(issue_error)?)
+}
+
+fn request_for(name: &PeerName, key: &KeyPair) -> Result<Request, Error> {
     let mut params = CertificateParams::new(vec![name.dns()]).map_err(issue_error)?;
     params.distinguished_name.push(DnType::CommonName, name.as_str());
-    let csr = params.serialize_request(&key).and_then(|csr| csr.pem()).map_err(issue_error)?;
+    let csr = params.serialize_request(key).and_then(|csr| csr.pem()).map_err(issue_error)?;
     Ok(Request { key_pem: key.serialize_pem(), csr_pem: csr })
 }
 

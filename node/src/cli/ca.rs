@@ -27,7 +27,7 @@ pub enum Command {
         #[arg(long, value_name = "DIR", default_value = ".")]
         out: PathBuf,
         /// Days until the certificate expires, 1 to 3650.
-        #[arg(long, value_name = "N", default_value_t = 825, value_parser = clap::value_parser!(i64).range(1..=3650))]
+        #[arg(long, value_name = "N", default_value_t = transport::ca::CERTIFICATE_DAYS, value_parser = clap::value_parser!(i64).range(1..=3650))]
         days: i64,
     },
 }

@@ -4,12 +4,13 @@
 //! directory until the join is complete, and the cluster gives the same reply to a repeated request.
 
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_store::disk::LocalDisk;
-use raft_store::{JoinCredentials, JoinError, JoinTicket, JoiningNode, joined_cluster, mark_joined};
+use raft_store::{
+    ClusterKeys, JoinCredentials, JoinError, JoinTicket, JoiningNode, joined_cluster, mark_joined,
+};
 
 use crate::config::Config;
 use crate::server;
@@ -19,7 +20,7 @@ pub enum Error {
     #[error(transparent)]
     Request(#[from] JoinError),
     #[error(
-        "{} already exists: this machine is or was a node. To start that node, omit --join; to join as a new one, first move \
+        "{} already exists: this machine is or was a node. To start that node, give no token; to join as a new one, first move \
          its data directory, certificate and key away",
         path.display()
     )]
@@ -40,13 +41,19 @@ pub enum Error {
     File { action: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Joins the cluster, unless this machine has already joined. Resumes an interrupted join.
-pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
+type StoreKeys<'a> = &'a dyn Fn(&ClusterKeys) -> Result<(), Error>;
+
+/// Joins the cluster, unless this machine has already joined. Resumes an interrupted join. With `store_keys`, also
+/// asks for the cluster's keys.
+pub async fn join(
+    config: &Config,
+    ticket: &JoinTicket,
+    store_keys: Option<StoreKeys<'_>>,
+) -> Result<(), Error> {
     let data = &config.node.data_dir;
     let _lock = server::lock_data_dir(data)?;
     let pending = PendingJoin::in_data_dir(data);
-    let mark = || joined_cluster(data).map_err(file_error("read the joined mark in", data));
-    if mark()?.is_some() && !pending.has_started() {
+    if has_joined(data)? {
         tracing::info!("this machine has already joined; the token is not used");
         return Ok(());
     }
@@ -58,13 +65,27 @@ pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
     let csr_pem = pending.request(&name)?;
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
     let name = config.node.name.parse().map_err(server::Error::from)?;
-    let papers = ticket.join(&JoiningNode { node, name, cluster_addr, csr_pem }).await?;
+    let papers = ticket
+        .join(&JoiningNode { node, name, cluster_addr, csr_pem, wants_keys: store_keys.is_some() })
+        .await?;
     // Write the joined marker first. It stops this machine from bootstrapping its own cluster, even if the
     // remaining steps are interrupted.
     mark_joined(data, papers.cluster).map_err(file_error("write the joined mark in", data))?;
+    if let Some((store, keys)) = store_keys.zip(papers.keys.as_ref()) {
+        store(keys)?;
+    }
     pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");
     Ok(())
+}
+
+pub(super) fn has_joined(data_dir: &Path) -> Result<bool, Error> {
+    let cluster = joined_cluster(data_dir).map_err(file_error("read the joined mark in", data_dir))?;
+    Ok(cluster.is_some() && !is_joining(data_dir))
+}
+
+pub(super) fn is_joining(data_dir: &Path) -> bool {
+    PendingJoin::in_data_dir(data_dir).has_started()
 }
 
 /// Returns `cluster.advertise`, or else `cluster.listen` if that names a specific address and port.
@@ -80,7 +101,7 @@ pub(super) fn advertised_address(config: &Config) -> Result<String, Error> {
 }
 
 /// Fails if a certificate, key or Raft log exists, which means that this machine is or was a node.
-fn ensure_not_a_node(config: &Config) -> Result<(), Error> {
+pub(super) fn ensure_not_a_node(config: &Config) -> Result<(), Error> {
     let log = config.node.data_dir.join("log");
     for path in [&config.cluster.cert, &config.cluster.key, &log] {
         if fs::symlink_metadata(path).is_ok() {
@@ -144,27 +165,11 @@ impl PendingJoin {
     }
 }
 
-fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+pub(super) fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path = path.to_owned();
     move |source| Error::File { action, path, source }
 }
 
-/// Writes a file atomically by syncing a temporary file and renaming it.
-fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    let temporary = path.with_extension("new");
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let write = || {
-        fs::create_dir_all(dir)?;
-        // Remove a leftover temporary file first. Reusing it would keep its old permissions.
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        fs::File::open(dir)?.sync_all()
-    };
-    write().map_err(file_error("write", path))
+pub(super) fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+    crate::managed_keys::replace_file(path, text, mode).map_err(file_error("write", path))
 }

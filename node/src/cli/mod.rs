@@ -1,6 +1,6 @@
 //! The command line, with one module per group of commands. `failure` maps errors to exit codes.
 //!
-//! Commands use the HTTP API, except for `node`, `config`, `ca`, `completions`, `verify`, the offline `workflow`
+//! Commands use the HTTP API, except for `join`, `node`, `config`, `ca`, `completions`, `verify`, the offline `workflow`
 //! commands, `cluster recover`, `cluster restore`, `cluster backup --verify`, and benchmarks of the cluster
 //! port.
 
@@ -68,6 +68,7 @@ mod saved_logins;
 mod secrets;
 mod serve;
 mod settings_owner;
+mod setup;
 mod shell;
 mod statements;
 mod times;
@@ -146,6 +147,17 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Make this machine the first node of a new cluster, start it, and print the commands for the others.
+    Init(setup::Args),
+    /// Make this machine a node of a cluster, and start it.
+    Join {
+        /// Token from `troupe init`, or from `troupe token create NAME --right join`; set TROUPE_JOIN instead to keep
+        /// it out of the process list.
+        #[arg(value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
+        ticket: raft_store::JoinTicket,
+        #[command(flatten)]
+        args: setup::Args,
+    },
     /// Run a node until SIGTERM or SIGINT, or show the details of one.
     #[command(args_conflicts_with_subcommands = true)]
     Node {
@@ -366,6 +378,8 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Node { command: Some(command), .. } => {
             return nodes::run(&client()?, command, cli.json).await;
         }
+        Command::Init(args) => Box::pin(setup::init(&args, cli.json)).await?,
+        Command::Join { ticket, args } => Box::pin(setup::join(&args, &ticket, cli.json)).await?,
         Command::Config(command) => config::run(&command, cli.json)?,
         Command::Ca(command) => ca::run(&command, cli.json)?,
         Command::Completions { shell } => {

@@ -47,7 +47,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     })?;
     let aside = set_aside(data, &[&config.cluster.cert, &config.cluster.key])?;
     drop(lock);
-    join::join(&config, &ticket).await?;
+    join::join(&config, &ticket, None).await?;
     let words = format!(
         "{name} is now a new node of the cluster. Start it, and the others send it all their data. Its old \
          data is in {} and can be removed",

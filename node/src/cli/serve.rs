@@ -15,7 +15,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
     logging::start(&config.log)?;
     open_files::fit_connection_limit(&mut config.http);
     if let Some(ticket) = ticket {
-        join::join(&config, ticket).await?;
+        join::join(&config, ticket, None).await?;
     }
     let handle = telemetry::start_metrics()?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -94,8 +94,8 @@ async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 }
                 if right == TokenRight::Join {
                     output::notice(
-                        "on the new machine, run `troupe node --config node.toml --join TOKEN` with its own \
-                         node.toml",
+                        "on the new machine, run `troupe join TOKEN`; in a cluster that was set up by hand, `troupe node \
+                         --config node.toml --join TOKEN`",
                     );
                 }
                 output::print(&created.token)?;

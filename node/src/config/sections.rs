@@ -81,6 +81,9 @@ pub struct Cluster {
     /// File with the CA's private key. Set it on nodes that should sign the certificates of joining nodes
     /// (`troupe token create NAME --right join`), and leave it empty on all others.
     pub ca_key: PathBuf,
+    /// True to renew this node's certificate with `ca_key`, and to give that key and the key for secrets to
+    /// machines that run `troupe join`. `troupe init` sets it.
+    pub manages_keys: bool,
     /// Maximum number of nodes that vote: 1, 3, 5 or 7. The others receive the log but do not vote. Use the
     /// same on all nodes.
     pub max_voters: usize,
@@ -100,6 +103,7 @@ impl Default for Cluster {
             cert: PathBuf::from("node-1.pem"),
             key: PathBuf::from("node-1-key.pem"),
             ca_key: PathBuf::new(),
+            manages_keys: false,
             max_voters: 5,
             dead_after_ms: 600_000,
         }

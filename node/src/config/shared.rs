@@ -60,6 +60,33 @@ impl Config {
         ];
         adopted.into_iter().chain(compared).collect()
     }
+
+    /// Returns the settings that a joining machine takes over, as far as they are not the defaults. Mail is left out,
+    /// because its password is in a file of this machine.
+    pub(crate) fn settings_for_new_nodes(&self) -> Result<String, toml::ser::Error> {
+        const MORE: [&str; 5] = [
+            "actions.source",
+            "actions.sources",
+            "runner.default_image",
+            "runner.images",
+            "storage.bucket_options",
+        ];
+        let (own, defaults) = (toml::Table::try_from(self)?, toml::Table::try_from(Self::default())?);
+        let (shared, mut chosen) = (self.shared_settings(), toml::Table::new());
+        for name in shared.keys().map(|name| &**name).filter(|name| !name.starts_with("mail.")).chain(MORE) {
+            if let Some(value) = setting(&own, name).filter(|value| Some(*value) != setting(&defaults, name))
+            {
+                chosen.insert(name.to_owned(), value.clone());
+            }
+        }
+        toml::to_string(&chosen)
+    }
+}
+
+/// Looks up `section.key`.
+pub(crate) fn setting<'a>(config: &'a toml::Table, name: &str) -> Option<&'a toml::Value> {
+    let (section, key) = name.split_once('.')?;
+    config.get(section)?.get(key)
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@
 //! The signing member trusts only the replicated state, so another member cannot make it sign for a node that
 //! was not admitted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, Command, NodeId, NodeName, Refusal, Reply};
+use domain::{ClusterId, Command, NodeId, NodeName, Refusal, Reply, SinceFormat};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
-use transport::ca::Signer;
+use transport::ca::{CERTIFICATE_DAYS, Signer};
 use transport::join::JoinConnection;
 
 use super::join_token::{JoinTicket, hash};
@@ -21,8 +22,6 @@ use crate::outcome::ProposeError;
 use crate::store::Store;
 use crate::wire::{Request, Response};
 
-/// The lifetime of a certificate that is issued to a joining node.
-const CERTIFICATE_DAYS: i64 = 825;
 /// How long a member waits to apply the log entry that admits the joining node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a joining machine waits for one member, from connecting to the reply.
@@ -35,6 +34,7 @@ struct JoinRequest {
     name: String,
     cluster_addr: String,
     csr_pem: String,
+    wants_keys: SinceFormat<3, bool>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,7 +54,28 @@ pub struct JoinCredentials {
     pub certificate: String,
     /// The CA's certificates, in PEM format.
     pub ca: String,
+    /// Only for a node that has asked for them.
+    pub keys: SinceFormat<3, Option<ClusterKeys>>,
 }
+
+/// What a peer needs besides its certificate. Each is the text of a file.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterKeys {
+    pub ca_key: String,
+    pub secret_keys: String,
+    /// The settings that all nodes share, in TOML. They may contain passwords.
+    pub settings: String,
+}
+
+/// Debug output must not contain the keys.
+impl std::fmt::Debug for ClusterKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ClusterKeys")
+    }
+}
+
+/// Reads this node's keys, or says why it hands out none.
+pub type KeySource = Arc<dyn Fn() -> Result<ClusterKeys, String> + Send + Sync>;
 
 #[derive(Debug, Clone)]
 pub struct JoiningNode {
@@ -65,6 +86,7 @@ pub struct JoiningNode {
     pub cluster_addr: String,
     /// The certificate signing request. A repeated join must send the same request.
     pub csr_pem: String,
+    pub wants_keys: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -102,6 +124,7 @@ impl JoinTicket {
             name: newcomer.name.to_string(),
             cluster_addr: newcomer.cluster_addr.clone(),
             csr_pem: newcomer.csr_pem.clone(),
+            wants_keys: newcomer.wants_keys.into(),
         };
         let frame = codec::encode(&join_request).map_err(|e| e.to_string())?;
         connection.send(&frame).await.map_err(to_text)?;
@@ -113,7 +136,12 @@ impl JoinTicket {
 impl Store {
     /// Starts serving join requests. If `signer` is None, certificates are signed by another member that has
     /// the CA's key.
-    pub fn accept_joins(&self, mut strangers: mpsc::Receiver<JoinConnection>, signer: Option<Signer>) {
+    pub fn accept_joins(
+        &self,
+        mut strangers: mpsc::Receiver<JoinConnection>,
+        signer: Option<Signer>,
+        keys: KeySource,
+    ) {
         if let Some(signer) = signer {
             // Keep the first signer if this is called twice: the CA key does not change while the node runs.
             let _ = self.membership().signer.set(signer);
@@ -121,11 +149,11 @@ impl Store {
         let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
         self.tasks().spawn(async move {
             while let Some(Some(connection)) = shutdown.run_until_cancelled(strangers.recv()).await {
-                let (store, shutdown) = (store.clone(), shutdown.clone());
+                let (store, shutdown, keys) = (store.clone(), shutdown.clone(), Arc::clone(&keys));
                 tasks.spawn(async move {
                     let Some(store) = crate::store::upgrade(&store) else { return };
                     let remote = connection.remote();
-                    let reply = shutdown.run_until_cancelled(receive(&store, connection)).await;
+                    let reply = shutdown.run_until_cancelled(receive(&store, connection, &keys)).await;
                     if let Some(Err(error)) = reply {
                         tracing::debug!(%remote, %error, "join request failed");
                     }
@@ -135,11 +163,15 @@ impl Store {
     }
 }
 
-async fn receive(store: &Store, mut connection: JoinConnection) -> Result<(), transport::Error> {
+async fn receive(
+    store: &Store,
+    mut connection: JoinConnection,
+    keys: &KeySource,
+) -> Result<(), transport::Error> {
     let frame = connection.receive().await?;
     let remote = connection.remote();
     let reply = match codec::decode::<JoinRequest>(&frame, transport::join::MAX_FRAME) {
-        Ok(join_request) => answer(store, &join_request).await,
+        Ok(join_request) => answer(store, &join_request, keys).await,
         Err(error) => JoinReply::Refused(error.to_string()),
     };
     match &reply {
@@ -155,7 +187,7 @@ async fn receive(store: &Store, mut connection: JoinConnection) -> Result<(), tr
     Ok(())
 }
 
-async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
+async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> JoinReply {
     let name: NodeName = match join_request.name.parse() {
         Ok(name) => name,
         Err(error) => return JoinReply::Refused(format!("node.name: {error}")),
@@ -179,6 +211,15 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
     if let Err(error) = transport::ca::check_request(&join_request.csr_pem) {
         return JoinReply::Refused(error.to_string());
     }
+    // A used token repeats an interrupted join. Once the node has started, nobody needs its keys again.
+    if *join_request.wants_keys && store.state().nodes.contains(&join_request.node) {
+        return JoinReply::Refused("this node has joined already".to_owned());
+    }
+    // Before the token is used up, so that it stays good for another member.
+    let keys = match join_request.wants_keys.then(|| keys()).transpose() {
+        Ok(keys) => keys.into(),
+        Err(why) => return JoinReply::TryAgain(why),
+    };
     let request = Sha256::digest(&join_request.csr_pem).into();
     let cluster_addr = join_request.cluster_addr.clone();
     let join = Command::from(domain::Join {
@@ -206,7 +247,7 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
         return JoinReply::TryAgain("the cluster is still being formed".to_owned());
     };
     match store.membership().obtain_certificate(join_request.node, &join_request.csr_pem).await {
-        Ok((certificate, ca)) => JoinReply::Admitted(JoinCredentials { cluster, certificate, ca }),
+        Ok((certificate, ca)) => JoinReply::Admitted(JoinCredentials { cluster, certificate, ca, keys }),
         Err(why) => JoinReply::TryAgain(why),
     }
 }
@@ -218,7 +259,9 @@ fn is_known_token(store: &Store, hash: &[u8; 32]) -> bool {
 /// Formats a refusal, with a hint on how to resolve it where one is known.
 fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
     let what = match refusal {
-        Refusal::NameTaken { .. } => format!("`troupe cluster remove {name}` does that"),
+        Refusal::NameTaken { .. } => {
+            format!("`troupe cluster remove {name}` does that. Or give this node another name")
+        }
         Refusal::WrongState { what, .. } if what.starts_with("join token") => {
             "`troupe token create NAME --right join` makes a new one".to_owned()
         }

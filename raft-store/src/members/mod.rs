@@ -33,7 +33,7 @@ use transport::ca::Signer;
 
 pub(crate) use address_book::AddressBook;
 pub(crate) use hand_over::hand_over_on_low_disk;
-pub use join::{JoinCredentials, JoinError, JoiningNode};
+pub use join::{ClusterKeys, JoinCredentials, JoinError, JoiningNode, KeySource};
 pub(crate) use join_token::hash;
 pub use join_token::{InvalidJoinTicket, JoinTicket};
 pub(crate) use joined::JoinedCluster;

@@ -65,7 +65,11 @@ impl Alone {
             compaction: Compaction::default(),
         })
         .await?;
-        store.accept_joins(strangers, Some(signer));
+        store.accept_joins(
+            strangers,
+            Some(signer),
+            Arc::new(|| Err("this member hands out no keys".to_owned())),
+        );
         let actors = store.members_only(of_actors);
         Ok(Self { store, addr, mine, actors, _port: tasks })
     }

@@ -9,6 +9,9 @@ use crate::response::PLAIN_TEXT;
 use crate::services::Api;
 use crate::{dto, response};
 
+/// Begins the answer of a node that is a working member, but cannot run jobs.
+pub const TAKES_NO_WORK: &str = "this node takes no work";
+
 operation! {
     /// Check that the process is alive
     Health: GET "/healthz",
@@ -46,7 +49,7 @@ async fn ready(api: &Api, _: &mut Request) -> Result<dto::Ready, Problem> {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
     }
     if let Some(obstacle) = api.health.obstacles().first() {
-        return Err(Problem::new(Code::Unavailable, format!("this node takes no work: {obstacle}")));
+        return Err(Problem::new(Code::Unavailable, format!("{TAKES_NO_WORK}: {obstacle}")));
     }
     Ok(dto::Ready { ready: true })
 }

@@ -183,8 +183,6 @@ fn purpose(event: &Event, environment: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use domain::EventKind;
-
     use domain::EventKind::{Deployment, PullRequest, PullRequestTarget, Push, WorkflowRun};
 
     use super::*;

@@ -16,8 +16,8 @@ use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{CLUSTER_DNS, fingerprint, issue_error, set_validity};
-use crate::{Error, PeerName};
+use super::{CERTIFICATE_DAYS, CLUSTER_DNS, fingerprint, issue_error, request_for, set_validity};
+use crate::{Error, Files, PeerName};
 
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 
@@ -53,6 +53,14 @@ fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, Error>
     CertificateSigningRequestParams::from_der(&der).map_err(|e| refused(e.to_string()))
 }
 
+fn read(path: &Path) -> Result<String, Error> {
+    fs::read_to_string(path).map_err(|source| Error::File { action: "read", path: path.to_owned(), source })
+}
+
+fn bad_file(path: &Path, why: String) -> Error {
+    Error::BadFile { path: path.to_owned(), why }
+}
+
 impl Signer {
     /// Reads the CA's certificate and key. During a CA rotation the file holds several certificates, and the
     /// signer uses the certificate that matches the key.
@@ -61,14 +69,6 @@ impl Signer {
     /// [`Error::WrongKey`] when the key belongs to none of the certificates, [`Error::NotValidNow`] when its
     /// certificate has expired.
     pub fn load(ca: &Path, key: &Path) -> Result<Self, Error> {
-        let read = |path: &Path| {
-            fs::read_to_string(path).map_err(|source| Error::File {
-                action: "read",
-                path: path.to_owned(),
-                source,
-            })
-        };
-        let bad_file = |path: &Path, why: String| Error::BadFile { path: path.to_owned(), why };
         let bundle = read(ca)?;
         let pair = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e.to_string()))?;
         let mut refused = Error::WrongKey { key: key.to_owned(), cert: ca.to_owned() };
@@ -101,6 +101,22 @@ impl Signer {
     #[must_use]
     pub fn bundle(&self) -> &str {
         &self.bundle
+    }
+
+    /// Returns a new certificate for a node's name and key if less than a third of the usual lifetime is left, and the
+    /// CA lasts longer. The key stays, so that only one file changes.
+    pub fn renew(&self, Files { cert, key, .. }: &Files) -> Result<Option<String>, Error> {
+        let der = CertificateDer::from_pem_slice(read(cert)?.as_bytes())
+            .map_err(|e| bad_file(cert, e.to_string()))?;
+        let (_, old) = X509Certificate::from_der(&der).map_err(|e| bad_file(cert, e.to_string()))?;
+        let until = old.validity().not_after.to_datetime();
+        if until >= self.until || (until - OffsetDateTime::now_utc()).whole_days() >= CERTIFICATE_DAYS / 3 {
+            return Ok(None);
+        }
+        let name = old.subject().iter_common_name().find_map(|name| name.as_str().ok()?.parse().ok());
+        let name = name.ok_or_else(|| bad_file(cert, "it names no node".to_owned()))?;
+        let key = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e.to_string()))?;
+        self.sign(&request_for(&name, &key)?.csr_pem, &name, CERTIFICATE_DAYS).map(Some)
     }
 
     /// Issues a PEM certificate for the node `expected` and the request's public key. The certificate expires

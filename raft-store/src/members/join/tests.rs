@@ -32,6 +32,7 @@ fn newcomer(node: u64, name: &str) -> Result<JoiningNode> {
         name: name.parse()?,
         cluster_addr: "127.0.0.1:1".to_owned(),
         csr_pem,
+        wants_keys: false,
     })
 }
 
@@ -53,7 +54,7 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
     let join_request = |name: &str, cluster_addr: &str, csr_pem: &str| {
         let (secret, node) = (ticket.secret().to_owned(), NodeId(1));
         let (name, cluster_addr, csr_pem) = (name.to_owned(), cluster_addr.to_owned(), csr_pem.to_owned());
-        codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem })
+        codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem, wants_keys: false.into() })
     };
     for (frame, expected_text) in [
         (b"no frame of ours".to_vec(), "cannot decode"),

@@ -1,0 +1,83 @@
+//! Finds the name, the address and the labels that fit this machine.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
+
+use domain::NodeName;
+use url::Host;
+
+/// Addresses reserved for documentation, which only a default route leads to.
+pub(super) const ELSEWHERE: [&str; 2] = ["192.0.2.1:1", "[2001:db8::1]:1"];
+
+/// GitHub's labels for Linux on this architecture.
+pub(super) const LABELS: &[&str] = match cfg!(target_arch = "aarch64") {
+    true => &["self-hosted", "linux", "ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"],
+    false => &[
+        "self-hosted",
+        "linux",
+        "ubuntu-latest",
+        "ubuntu-26.04",
+        "ubuntu-24.04",
+        "ubuntu-22.04",
+        "ubuntu-slim",
+    ],
+};
+
+pub(super) fn name() -> Option<NodeName> {
+    node_name(&rustix::system::uname().nodename().to_string_lossy())
+}
+
+fn node_name(host: &str) -> Option<NodeName> {
+    let name =
+        host.split('.').next()?.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    format!("{name:.63}").trim_matches('-').parse().ok()
+}
+
+/// Returns the address from which this machine would reach the first of these that it has a route to. Sends no packet
+/// there.
+pub(super) fn address_towards(others: &[impl AsRef<str>]) -> Option<Host> {
+    others.iter().filter_map(|other| other.as_ref().to_socket_addrs().ok()).flatten().find_map(|other| {
+        let socket = UdpSocket::bind((all_addresses(other.is_ipv6()), 0)).ok()?;
+        socket.connect(other).ok()?;
+        parse_host(&socket.local_addr().ok()?.ip().to_string()).ok()
+    })
+}
+
+fn all_addresses(is_ipv6: bool) -> IpAddr {
+    if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+}
+
+/// Listens on all addresses, because behind a NAT the advertised one is not the machine's own.
+pub(super) fn listen_address(advertised: &Host) -> IpAddr {
+    match *advertised {
+        Host::Ipv4(ip) if ip.is_loopback() => ip.into(),
+        Host::Ipv6(ip) if ip.is_loopback() => ip.into(),
+        Host::Domain(ref name) if name == "localhost" => Ipv4Addr::LOCALHOST.into(),
+        _ => all_addresses(matches!(advertised, Host::Ipv6(_))),
+    }
+}
+
+pub(super) fn parse_host(text: &str) -> Result<Host, &'static str> {
+    match text.parse().map(Host::Ipv6).or_else(|_| Host::parse(text)) {
+        Ok(Host::Ipv4(Ipv4Addr::UNSPECIFIED) | Host::Ipv6(Ipv6Addr::UNSPECIFIED)) => {
+            Err("expected an address that others can reach")
+        }
+        parsed => parsed.map_err(|_| "expected a host name or an IP address, without a port"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_names_and_addresses_are_taken_as_people_write_them() {
+        let names = ["Build_01.example.com", "(none)", "..."]
+            .map(|host| node_name(host).map(|name| name.to_string()));
+        assert_eq!(names, [Some("build-01".to_owned()), Some("none".to_owned()), None]);
+        assert_eq!(
+            ["fd00::1", "[fd00::1]", "CI.example"].map(|text| parse_host(text).unwrap().to_string()),
+            ["[fd00::1]", "[fd00::1]", "ci.example"]
+        );
+        assert!(["0.0.0.0", "a:7071", "http://a", ""].iter().all(|text| parse_host(text).is_err()));
+    }
+}

@@ -1,0 +1,241 @@
+//! `troupe init` and `troupe join`: turn a machine into a running node (docs/adr/0048).
+//!
+//! Both can be repeated. A container runs its command at every start.
+
+mod config_file;
+mod machine;
+mod start;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use domain::NodeName;
+use raft_store::{ClusterKeys, JoinTicket};
+use serde_json::json;
+use transport::ca;
+use url::Host;
+
+use super::join::{self, Error, file_error, write_atomically};
+use super::saved_logins::{SavedLogin, SavedLogins};
+use super::{Client, Failure, input, output};
+use crate::config::Config;
+use crate::server;
+use api::Problem;
+use api::dto::{NewToken, TokenRight};
+use api::operations::tokens::CreateToken;
+use config_file::ConfigFile;
+
+const PACKAGE_DIR: &str = "/etc/troupe";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Name of the node, unique in the cluster [default: the host name].
+    #[arg(long)]
+    name: Option<NodeName>,
+    /// Name or IP address at which the other nodes reach this machine [default: from its routes].
+    #[arg(long, value_name = "HOST", value_parser = machine::parse_host)]
+    advertise: Option<Host>,
+    /// Folder for the configuration and the keys. With any other than the default, the data goes into DIR/data.
+    #[arg(long, default_value = PACKAGE_DIR)]
+    dir: PathBuf,
+    /// Run the node in this process, even if systemd has the package's service.
+    #[arg(long)]
+    foreground: bool,
+}
+
+impl Args {
+    fn config_path(&self) -> PathBuf {
+        self.dir.join("troupe.toml")
+    }
+
+    fn existing_config(&self) -> Result<Option<Config>, Failure> {
+        Ok(self.config_path().exists().then(|| Config::load(Some(&self.config_path()))).transpose()?)
+    }
+
+    /// `others` are addresses that this machine must reach.
+    async fn write_config(&self, others: &[impl AsRef<str>]) -> Result<Config, Failure> {
+        let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
+        let within = |name: &str| dir.join(name).display().to_string();
+        if self.name.is_some() || !file.is_changed("node.name") {
+            let name = self.name.clone().or_else(machine::name);
+            file.set(
+                "node.name",
+                name.ok_or_else(|| Problem::invalid("--name", "give one, because the host name is none"))?
+                    .as_str(),
+            );
+        }
+        if self.advertise.is_some() || !file.is_changed("cluster.advertise") {
+            let host = self.advertise.clone().or_else(|| machine::address_towards(others));
+            let host = host.ok_or_else(|| {
+                Problem::invalid("--advertise", "give this machine's address, because no route shows it")
+            })?;
+            set_addresses(&mut file, &host);
+        }
+        file.suggest("node.labels", machine::LABELS.to_vec());
+        file.suggest(
+            "node.data_dir",
+            if dir == Path::new(PACKAGE_DIR) { "/var/lib/troupe".to_owned() } else { within("data") },
+        );
+        let keys = [
+            ("cluster.ca", "ca.pem"),
+            ("cluster.ca_key", "ca-key.pem"),
+            ("cluster.cert", "node.pem"),
+            ("cluster.key", "node-key.pem"),
+            ("secrets.key_file", "secrets.key"),
+        ];
+        keys.into_iter().for_each(|(name, path)| file.suggest(name, within(path)));
+        file.set("cluster.manages_keys", true);
+        file.write()?;
+        let config = Config::load(Some(&self.config_path()))?;
+        // Before a token is used up.
+        for (field, addr) in [
+            ("http.listen", &config.http.listen),
+            ("cluster.listen", &config.cluster.listen),
+            ("metrics.listen", &config.metrics.listen),
+        ] {
+            server::bind(field, addr).await?;
+        }
+        Ok(config)
+    }
+}
+
+/// Keeps the ports of the file, and an address to listen on that somebody has chosen.
+fn set_addresses(file: &mut ConfigFile, host: &Host) {
+    let (ip, is_repeated) = (machine::listen_address(host), file.is_changed("cluster.manages_keys"));
+    for (section, usual_port) in [("http", 7070), ("cluster", 7071), ("metrics", 7072)] {
+        let listen = format!("{section}.listen");
+        let port = file.address(&listen).map_or(usual_port, |addr| addr.port());
+        // Metrics need no token, so they stay on loopback.
+        if (section != "metrics" || ip.is_loopback()) && (is_repeated || !file.is_changed(&listen)) {
+            file.set(&listen, SocketAddr::new(ip, port).to_string());
+        }
+        if section != "metrics" {
+            file.set(&format!("{section}.advertise"), format!("{host}:{port}"));
+        }
+    }
+}
+
+pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
+    let config = match args.existing_config()? {
+        Some(config) if join::ensure_not_a_node(&config).is_err() => {
+            output::notice("this machine is a node already, so nothing is changed");
+            config
+        }
+        _ => {
+            let config = args.write_config(&machine::ELSEWHERE).await?;
+            join::ensure_not_a_node(&config)?;
+            create_keys(&config)?;
+            config
+        }
+    };
+    let is_new = !config.node.data_dir.join("log").exists() && !join::has_joined(&config.node.data_dir)?;
+    start::start(args, &config, async || {
+        let tokens = if is_new { invite(&config).await? } else { Vec::new() };
+        report(args, &config, &tokens, json)
+    })
+    .await
+}
+
+pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
+    let existing = args.existing_config()?;
+    if let Some(config) = &existing
+        && join::has_joined(&config.node.data_dir)?
+    {
+        output::notice("this machine has joined a cluster already, so the token is not used");
+    } else {
+        existing
+            .iter()
+            .filter(|config| !join::is_joining(&config.node.data_dir))
+            .try_for_each(join::ensure_not_a_node)?;
+        let config = args.write_config(&ticket.addrs).await?;
+        join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
+    }
+    let config = Config::load(Some(&args.config_path()))?;
+    start::start(args, &config, async || report(args, &config, &[], json)).await
+}
+
+/// Keeps a CA and a key for secrets that are there. The node's certificate comes last, and marks the work as done.
+fn create_keys(Config { node, cluster, secrets, .. }: &Config) -> Result<(), Error> {
+    if !cluster.ca.exists() {
+        let (certificate, key) = ca::generate()?;
+        write_key(&cluster.ca_key, &key)?;
+        write_atomically(&cluster.ca, &certificate, 0o644)?;
+    }
+    if !secrets.key_file.exists() {
+        write_key(&secrets.key_file, &(hex::encode(rand::random::<[u8; 32]>()) + "\n"))?;
+    }
+    let name = node.name.parse()?;
+    let request = ca::request(&name)?;
+    let certificate = ca::Signer::load(&cluster.ca, &cluster.ca_key)?.sign(
+        &request.csr_pem,
+        &name,
+        ca::CERTIFICATE_DAYS,
+    )?;
+    write_key(&cluster.key, &request.key_pem)?;
+    write_atomically(&cluster.cert, &certificate, 0o644)
+}
+
+fn store_keys(args: &Args, config: &Config, keys: &ClusterKeys) -> Result<(), Error> {
+    write_key(&config.cluster.ca_key, &keys.ca_key)?;
+    write_key(&config.secrets.key_file, &keys.secret_keys)?;
+    let mut file = ConfigFile::read(&args.config_path())?;
+    file.suggest_all(&keys.settings)?;
+    file.write()
+}
+
+/// Never replaces another key, which may be the last copy.
+fn write_key(path: &Path, text: &str) -> Result<(), Error> {
+    if std::fs::read(path).is_ok_and(|known| known != text.as_bytes()) {
+        return Err(file_error("write", path)(std::io::Error::other(
+            "it holds another key; move it away and try again",
+        )));
+    }
+    write_atomically(path, text, 0o600)
+}
+
+/// Signs this user in as the administrator, and creates the tokens for a cluster of three.
+async fn invite(config: &Config) -> Result<Vec<String>, Failure> {
+    let (addrs, file) = (vec![start::local_url(config)], config.node.data_dir.join(raft_store::TOKEN_FILE));
+    let client = Client::new(&addrs, &input::read_secret_file(&file)?)?;
+    output::warn(
+        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert: None }).err(),
+    );
+    let mut tokens = Vec::new();
+    for name in ["second node", "third node"] {
+        let body = NewToken {
+            name: name.to_owned(),
+            right: TokenRight::Join,
+            expires_in_seconds: None,
+            repos: None,
+            ad_hoc: false,
+        };
+        tokens.push(client.call_with(&CreateToken {}, &body).await?.parse()?.token);
+    }
+    Ok(tokens)
+}
+
+fn report(
+    args: &Args,
+    Config { node, http, secrets, .. }: &Config,
+    tokens: &[String],
+    json: bool,
+) -> Result<(), Failure> {
+    let url = http.base_url(if http.advertise.is_empty() { &http.listen } else { &http.advertise });
+    if json {
+        return output::print_json_line(
+            &json!({ "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens }),
+        );
+    }
+    let mut text =
+        format!("Node {} is running at {url}, configured in {}.", node.name, args.config_path().display());
+    if !tokens.is_empty() {
+        let commands = String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}\n\n")));
+        text += &format!(
+            "\nYou are signed in as its administrator; try `troupe ui`. Keep a copy of {} elsewhere.\n\n\
+             Run one of these on each of the next two machines, within an hour:\n\n{commands}\
+             For more: troupe token create NAME --right join",
+            secrets.key_file.display()
+        );
+    }
+    text.lines().try_for_each(output::print)
+}

@@ -1,0 +1,81 @@
+//! Starts a new node, through systemd or in this process, and waits until it is part of its cluster.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+use super::{Args, PACKAGE_DIR};
+use crate::cli::{Client, Failure, output, serve};
+use crate::config::Config;
+use api::operations::probes::{Ready, TAKES_NO_WORK};
+use api::{Code, Problem};
+
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a new node gets to check its machine. After that, a fault such as a missing Docker is only a warning.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Without systemd, returns only when the node stops.
+pub(super) async fn start(
+    args: &Args,
+    config: &Config,
+    when_ready: impl AsyncFnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let ready = async {
+        wait_until_ready(config).await?;
+        when_ready().await
+    };
+    let has_service = Path::new("/run/systemd/system").exists()
+        && Path::new("/usr/lib/systemd/system/troupe.service").exists();
+    if has_service && !args.foreground && args.dir == Path::new(PACKAGE_DIR) {
+        if !Command::new("systemctl").args(["enable", "--quiet", "--now", "troupe"]).status().await?.success()
+        {
+            return Err(Problem::new(
+                Code::Unavailable,
+                "cannot start the service; see `journalctl -u troupe`",
+            )
+            .into());
+        }
+        return ready.await;
+    }
+    // The node goes on after a timeout: it may only be waiting for the others.
+    let report = async {
+        output::warn(ready.await.err());
+        output::notice("the node runs in this process until you stop it; the same command starts it again");
+        std::future::pending().await
+    };
+    let path = args.config_path();
+    tokio::select! {
+        biased;
+        ended = serve::run(Some(&path), None) => ended,
+        never = report => never,
+    }
+}
+
+pub(super) fn local_url(Config { http, .. }: &Config) -> String {
+    // A certificate is valid only for its name.
+    if http.is_tls() {
+        return http.base_url(&http.advertise);
+    }
+    format!("http://{}", http.listen).replace("//0.0.0.0:", "//127.0.0.1:").replace("[::]", "[::1]")
+}
+
+async fn wait_until_ready(config: &Config) -> Result<(), Failure> {
+    let (client, started) = (Client::new(&[local_url(config)], "")?, tokio::time::Instant::now());
+    while let Err(last) = client.call(&Ready {}).await {
+        if started.elapsed() >= CHECK_TIMEOUT && last.to_string().contains(TAKES_NO_WORK) {
+            output::warn([last]);
+            break;
+        }
+        if started.elapsed() >= READY_TIMEOUT {
+            let why = format!(
+                "timed out waiting for the node: {last}\ncheck that the other nodes can reach {}, and read the node's log",
+                config.cluster.advertise
+            );
+            return Err(Problem::new(Code::Unavailable, why).into());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

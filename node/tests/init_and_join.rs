@@ -1,0 +1,126 @@
+//! `troupe init` and `troupe join`, with real processes. scripts/dev/test-hosts.sh has the package on separate hosts.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, SystemTime};
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+
+use crate::cli_support::{Done, finish};
+use crate::project_support::assert_has;
+use crate::support::Alone;
+
+struct Machine {
+    node: Option<Child>,
+    home: tempfile::TempDir,
+    /// A loopback address that only this node uses, so that its usual ports are free.
+    ip: String,
+}
+
+impl Machine {
+    fn new(number: u8) -> Self {
+        let [_, _, high, low] = (std::process::id() % 64_000).to_be_bytes();
+        Self {
+            node: None,
+            home: tempfile::tempdir().unwrap(),
+            ip: format!("127.{}.{low}.{}", 2 + high, 240 + number),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe"));
+        command
+            .args(words.replace("HERE", &format!("--dir . --advertise {}", self.ip)).split(' '))
+            .current_dir(&self.home);
+        command.env("XDG_CONFIG_HOME", self.home.path()).env("TROUPE_RUNNER__EXECUTOR", "fake");
+        command
+            .env_remove("TROUPE_ADDR")
+            .env_remove("TROUPE_TOKEN")
+            .stdout(Stdio::piped())
+            .kill_on_drop(true);
+        command
+    }
+
+    async fn run(&self, words: &str) -> Done {
+        finish(self.command(words).stderr(Stdio::piped()).spawn().unwrap()).await
+    }
+
+    /// Returns what the command prints once its node is ready.
+    async fn start(&mut self, words: &str) -> Value {
+        let node = self.node.insert(self.command(&format!("{words} HERE --json")).spawn().unwrap());
+        let line = BufReader::new(node.stdout.take().unwrap()).lines().next_line().await.unwrap();
+        serde_json::from_str(&line.expect("the node has ended")).unwrap()
+    }
+
+    async fn kill(&mut self) {
+        self.node.take().unwrap().kill().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_on_each_machine_makes_a_cluster_that_renews_its_certificates() {
+    let [mut first, mut second, mut third] = [1, 2, 3].map(Machine::new);
+    fs::write(first.path("troupe.toml"), "# mine\nqueue.retention_hours = 77\n").unwrap();
+    let started = first.start("init --name one").await;
+    let [join_second, join_third] =
+        [0, 1].map(|at| format!("join {}", started["join_tokens"][at].as_str().unwrap()));
+    assert!(first.read("troupe.toml.old").starts_with("# mine"));
+
+    assert_has(&second.run(&format!("{join_second} HERE --name one")).await.stderr, &["another name"]);
+    second.start(&format!("{join_second} --name two")).await;
+    assert_has(&third.run(&format!("{join_second} HERE --name three")).await.stderr, &["used already"]);
+    assert!(!third.path("secrets.key").exists());
+    assert_has(&first.run(&format!("{join_third} HERE")).await.stderr, &["is or was a node"]);
+    third.start(&join_third).await;
+    for name in ["secrets.key", "ca-key.pem"] {
+        assert_eq!(third.read(name), first.read(name));
+        assert_eq!(fs::metadata(third.path(name)).unwrap().permissions().mode() & 0o077, 0);
+    }
+    assert_has(&third.read("troupe.toml"), &["retention_hours = 77"]);
+
+    third.kill().await;
+    let expired =
+        transport::ca::issue(third.home.path(), &third.path("old"), &"three".parse().unwrap(), -1).unwrap();
+    let files = transport::Files {
+        ca: third.path("ca.pem"),
+        cert: third.path("node.pem"),
+        key: third.path("node-key.pem"),
+    };
+    fs::rename(expired.cert, &files.cert).and_then(|()| fs::rename(expired.key, &files.key)).unwrap();
+    third.start(&join_third).await;
+    let expiry = transport::Identity::load(files).unwrap().expiry().earliest();
+    assert!(expiry > SystemTime::now() + Duration::from_secs(800 * 24 * 3600));
+
+    let certificate = first.read("node.pem");
+    first.kill().await;
+    assert_eq!(
+        (first.start("init").await["join_tokens"].take(), first.read("node.pem")),
+        (json!([]), certificate)
+    );
+    let job = first.run("submit --require name==three --follow true").await;
+    assert_eq!(job.code, 0, "{}", job.stderr);
+    for machine in [&mut first, &mut second, &mut third] {
+        machine.kill().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_that_was_set_up_by_hand_keeps_its_keys() {
+    let (node, machine) = (Alone::start().await, Machine::new(4));
+    let (_, created) = node.post("/v1/tokens", json!({ "name": "new", "right": "join" })).await;
+    let refused = machine.run(&format!("join {} HERE --name new", created["token"].as_str().unwrap())).await;
+    assert_has(&refused.stderr, &["cluster.manages_keys"]);
+    assert!(!machine.path("secrets.key").exists() && node.store().state().admitted.is_empty());
+}
