@@ -50,12 +50,9 @@ async fn moved_tag_does_not_run_when_the_lock_names_the_old_commit() {
     let first = library_with_a_moved_tag(&team).await;
     for (covered, printed) in [(FILE, "from lib"), (".github/workflows/other.yml", "moved")] {
         team.git.commit(LOCK, &lock(covered, &first)).unwrap();
-        team.push(MAIN)
-            .await
-            .is("protected_ref", "succeeded")
-            .says(0, printed)
-            .says(1, printed)
-            .says(3, printed);
+        let ended = team.push(MAIN).await;
+        assert_eq!(ended.run["warnings"].to_string().contains("is not locked"), covered != FILE);
+        ended.is("protected_ref", "succeeded").says(0, printed).says(1, printed).says(3, printed);
     }
     for (text, error) in [
         (lock(FILE, &first).replace("lib@v1", "lib@v2"), "does not list it for this workflow"),

@@ -118,7 +118,12 @@ async fn statement_says_what_went_in_and_any_change_is_refused() {
         download.refuses("dist/note", wrong, " not ").await;
     }
     fs::write(download.path("dist/note"), "twO").unwrap();
-    download.refuses("dist/note", "", "no file in the statement").await;
+    download.refuses("dist/note", "", "differs").await;
+    for (name, text, code) in [("note", "high\n", 1), ("renamed", "high\n", 0), ("renamed", "other", 1)] {
+        fs::write(download.path(name), text).unwrap();
+        let statement = format!("--statement {}", download.path("dist.intoto.jsonl"));
+        assert_eq!(download.verify(name, &statement).await.code, code, "{name} {text}");
+    }
     download.refuses("dist", "", "\"note\" differs").await;
     fs::rename(download.path("dist/note"), download.path("dist/more")).unwrap();
     download.refuses("dist", "", "\"more\" is not in").await;

@@ -116,7 +116,7 @@ impl RunnerContext {
         let mut applied = self.replica.applied();
         if !self.may_offer_slots() {
             tracing::info!(
-                "taking no jobs until the cluster has this node's traits; all nodes need release 0.2 for that"
+                "taking no jobs until the cluster has this node's traits; a member of release 0.1 would prevent that"
             );
         }
         while self.replica.state().release < Release::SECOND {

@@ -26,7 +26,9 @@ struct Signature {
 
 #[derive(Debug, thiserror::Error)]
 pub enum EnvelopeError {
-    #[error("the statement was changed, or signed with another key")]
+    #[error(
+        "the statement was changed, or signed with another key; after a rotation, get the keys again with `troupe provenance key`"
+    )]
     BadSignature,
     #[error("the signed text is no statement of Troupe")]
     OtherPayload,

@@ -292,6 +292,10 @@ impl<'a> FileTracker<'a> {
         Ok(lock.actions_of(remote.as_ref().map_or(workflow.path, |remote| &remote.path)))
     }
 
+    pub(crate) fn has_lock(&self, workflow: Origin<'_>) -> bool {
+        !workflow.path.is_empty() && self.cache.repository_file(workflow.source, lock::PATH).1.is_ok()
+    }
+
     pub(crate) fn prefers_javascript(&self, at: &Remote) -> bool {
         self.cache.files.prefers_javascript(at)
     }

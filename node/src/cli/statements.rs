@@ -58,7 +58,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             if keys.is_empty() {
                 return Err(Problem::new(Code::NotFound, "there is no key yet; the first artifact creates one, and so does `troupe provenance rotate`").into());
             }
-            keys.iter().try_for_each(|key| std::io::stdout().write_all(key.pem.as_bytes()))?;
+            // PEM allows text between its blocks (RFC 7468, section 2).
+            for key in keys {
+                write!(
+                    std::io::stdout(),
+                    "Key {}, since {}\n{}",
+                    key.id,
+                    common::text::rfc3339(key.created_at),
+                    key.pem
+                )?;
+            }
         }
         Command::Rotate => {
             let answer = client.call(&RotateProvenanceKey {}).await?;

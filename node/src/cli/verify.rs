@@ -8,6 +8,7 @@ use provenance::envelope::Envelope;
 use provenance::statement::{BuildDefinition, Predicate, Statement};
 use secrets::EcdsaPublicKey;
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 
 use super::{Failure, input, output, table};
 use api::Problem;
@@ -40,7 +41,7 @@ pub struct Args {
     /// Require that a second node has built the same files.
     #[arg(long)]
     reproduced: bool,
-    /// Also accept forks, outside events, trials, ad hoc jobs, failed jobs, and jobs in which somebody had a shell.
+    /// Also accept untrusted builds, such as those of forks, trials, failed jobs, and runs with a shell.
     #[arg(long)]
     allow_untrusted: bool,
 }
@@ -99,8 +100,8 @@ fn read_envelopes(args: &Args) -> Result<Vec<Envelope>, Failure> {
         Problem::invalid(
             "--statement",
             format!(
-                "name the file from `troupe provenance get`; there is no {}",
-                args.path.with_added_extension(EXTENSION).display()
+                "name the file from `troupe provenance get`; found no NAME.{EXTENSION} beside {:?}, or beside a folder above it",
+                args.path.display().to_string()
             ),
         )
     };
@@ -139,30 +140,39 @@ fn check_contents(contents: &Contents, statement: &Statement, path: &Path) -> Re
     let signed = BTreeMap::from_iter(statement.subject.iter().map(|one| (&one.name, &one.digest.sha256)));
     let files = match contents {
         Contents::Folder(files) => files,
-        Contents::File(digest) => {
-            let found = signed
-                .iter()
-                .filter(|(_, signed)| **signed == digest)
-                .max_by_key(|(name, _)| path.ends_with(name));
-            let is_zip = path.extension().is_some_and(|extension| extension == "zip");
-            let hint = if is_zip {
-                "\nif this zip is a whole artifact, unpack it and verify the folder"
-            } else {
-                ""
-            };
-            return found
-                .map(|(name, _)| (*name).clone())
-                .ok_or_else(|| format!("no file in the statement has its SHA-256, {digest}{hint}"));
-        }
+        Contents::File(digest) => return check_file(&signed, path, digest),
     };
     for (name, digest) in files {
-        if *signed.get(name).ok_or_else(|| format!("{name:?} is not in the statement"))? != digest {
+        if *signed
+            .get(name)
+            .ok_or_else(|| format!("{name:?} is not in the statement; a folder must be a whole artifact"))?
+            != digest
+        {
             return Err(format!("{name:?} differs from the file that was built"));
         }
     }
     match signed.keys().find(|name| !files.contains_key(**name)) {
         Some(name) => Err(format!("{name:?} is missing")),
         None => Ok(format!("the whole artifact, {}", count(files.len(), "file"))),
+    }
+}
+
+/// A file may have been renamed. But one with a signed name must not pass for another, and a failed download must
+/// not pass for an empty file.
+fn check_file(signed: &BTreeMap<&String, &String>, path: &Path, digest: &str) -> Result<String, String> {
+    let likeness =
+        |name: &str| Path::new(name).iter().rev().zip(path.iter().rev()).take_while(|(a, b)| a == b).count();
+    let best = signed.keys().map(|name| likeness(name)).max().unwrap_or(0);
+    let found = signed.iter().find(|(name, signed)| likeness(name) == best && **signed == digest);
+    match found {
+        _ if best == 0 && digest == hex::encode(Sha256::digest([])) => Err("it is empty".to_owned()),
+        Some((name, _)) => Ok((*name).clone()),
+        None if best > 0 => Err("it differs from the file that was built with this name".to_owned()),
+        None if path.extension().is_some_and(|extension| extension == "zip") => Err(
+            "it is not in the statement; if this zip is a whole artifact, unpack it and verify the folder"
+                .to_owned(),
+        ),
+        None => Err(format!("no file in the statement has its SHA-256, {digest}")),
     }
 }
 

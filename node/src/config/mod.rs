@@ -166,7 +166,7 @@ impl Config {
         ];
         for (field, url) in self.actions.urls().chain(others) {
             if !(url.is_empty() || url.starts_with("http://") || url.starts_with("https://")) {
-                return invalid(field, url, "a URL, such as https://ci.example.com");
+                return invalid(field, url, "an http or https URL, such as https://ci.example.com");
             }
         }
         let user = &self.runner.user;

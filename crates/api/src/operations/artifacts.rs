@@ -240,7 +240,7 @@ pub(super) async fn serve_file(
 ) -> Result<Raw, Problem> {
     let reader = open(call, artifact).await.map_err(Problem::unreadable_output)?;
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
-    let file = file.ok_or_else(|| Problem::not_found("artifact", &path))?;
+    let file = file.ok_or_else(|| Problem::not_found("artifact file", &path))?;
     let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
     let is_unchanged = call.request.header("if-range").is_none_or(|known| known == tag);
     let part = range.filter(|_| is_unchanged).and_then(|text| parse_range(text, size));

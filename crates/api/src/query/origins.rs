@@ -59,7 +59,10 @@ impl Queries {
             None => self
                 .triggers(repo)
                 .ok_or_else(|| {
-                    Problem::invalid("branch", "name one, because the default branch is not known yet")
+                    Problem::invalid(
+                        "branch",
+                        "name one, because the default branch is known only after a push to it",
+                    )
                 })?
                 .git_ref
                 .clone(),
@@ -80,6 +83,8 @@ impl Queries {
         artifacts.find(|one| one.name == name).ok_or_else(|| {
             let which = if runs.is_empty() {
                 String::new()
+            } else if name.is_empty() {
+                " with an unnamed artifact; add ?name=NAME".to_owned()
             } else {
                 format!(" with an artifact whose `name` is {name:?}")
             };

@@ -98,10 +98,12 @@ impl WorkflowPolicy {
         let (repository, git_ref) = uses.rsplit_once('@')?;
         let is_listed = |all: &Vec<String>| all.iter().any(|one| Dialect::Owner.matches(one, repository));
         let is_commit = is_commit_id(&git_ref.to_ascii_lowercase());
-        if !self.actions.as_ref().is_none_or(is_listed) {
-            return Some(repository.to_owned());
+        match (self.actions.as_ref().is_none_or(is_listed), is_commit || !self.needs_pins) {
+            (true, true) => None,
+            (true, false) => Some(format!("{uses}; name a commit, or list it in actions.lock")),
+            (false, true) => Some(repository.to_owned()),
+            (false, false) => Some(format!("{repository}, nor a ref such as {git_ref} that is not pinned")),
         }
-        (self.needs_pins && !is_commit).then(|| format!("{uses}; name a commit, or list it in actions.lock"))
     }
 
     fn violation(&self, repos: &str, what: &str) -> PolicyViolation {

@@ -216,6 +216,11 @@ pub(super) fn compile_published_action(
         );
         return None;
     };
+    let is_pinned = domain::is_commit_id(&remote.git_ref.to_ascii_lowercase());
+    if !is_pinned && inliner.locked() == Ok(None) && inliner.files.has_lock(inliner.origin) {
+        diags.warn(action.at, "this action is not locked, because actions.lock does not list this workflow; run `gh actions-lock`");
+    }
+    let written = remote.git_ref.clone();
     let remote = inliner.lock(remote).map_err(|why| refuse(action, &why, diags)).ok()?;
     match inliner.files.pin(&remote) {
         PinResult::At(source) => {
@@ -223,7 +228,8 @@ pub(super) fn compile_published_action(
             inline_action(location, action, with, inliner, diags)
         }
         PinResult::Refused(why) => {
-            refuse(action, &why, diags);
+            let hint = if remote.git_ref == written { "" } else { " (the commit is from actions.lock)" };
+            refuse(action, &(why + hint), diags);
             None
         }
         // The other repository cannot be queried, as when linting. Return a placeholder that never runs.
