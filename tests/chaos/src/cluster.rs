@@ -359,6 +359,16 @@ impl Cluster {
         .await
     }
 
+    /// The leader stores the statements about artifacts, so this decides which disk has them.
+    pub async fn let_lead(&self, node: usize) {
+        let (to, name) = (&self.nodes[node], &self.nodes[node].name);
+        until("the chosen node leads", async || {
+            (self.leader().await == node || to.cli(&["cluster", "transfer-leader", name]).code == 0)
+                .then_some(())
+        })
+        .await;
+    }
+
     /// Returns the other two nodes of a cluster of three.
     #[must_use]
     pub fn others(&self, than: usize) -> (usize, usize) {

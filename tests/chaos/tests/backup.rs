@@ -40,6 +40,8 @@ async fn left_on(cluster: &Cluster, node: usize) -> String {
     let name = &cluster.nodes[node].name;
     let run = submit(&cluster.nodes[0], &format!("echo here is {name}; echo {name} > out"), name).await;
     assert_eq!(cluster.finished(0, &run).await["outcome"], "succeeded");
+    // Waits for the statement, which is a file of a backup too.
+    let _ = cluster.nodes[1].cli(&["provenance", "get", &run]).expect_success();
     run
 }
 
@@ -83,8 +85,8 @@ async fn backup_restores_a_cluster_after_the_loss_of_all_machines() {
     let taken = commands(&cluster.nodes[1].cli(&backup).expect_success());
     let id = cluster.nodes[0].get("/v1/cluster").await["id"].clone();
     assert_eq!((&taken["cluster"], &taken["runs"]), (&id, &json!(4)));
-    // Each of the two artifacts is a manifest and its data.
-    assert_eq!((&taken["blobs"]["files"], &taken["blobs"]["missing"]), (&json!(4), &json!([])));
+    // Each of the two artifacts is a manifest, its data and a statement.
+    assert_eq!((&taken["blobs"]["files"], &taken["blobs"]["missing"]), (&json!(6), &json!([])));
     assert_eq!(taken["size"], fs::metadata(&file).unwrap().len());
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let again = cluster.nodes[1].cli(&backup);
@@ -166,6 +168,7 @@ async fn reseeded_node_still_serves_the_files_on_its_disk() {
     // No other node may have a copy.
     let more = "storage = { replicas = 1 }".to_owned();
     let mut cluster = Cluster::start_with(&Plan { signs: true, more, ..Plan::fake(3) }).await;
+    cluster.let_lead(0).await;
     let run = left_on(&cluster, 2).await;
     let before = shown(&cluster.nodes[0], &run).await;
     cluster.nodes[2].stop();
@@ -201,6 +204,7 @@ async fn until_it_leads(node: &Node) {
 async fn recover_and_restore_list_their_losses_and_keep_what_disks_have() {
     let more = "storage = { replicas = 1 }".to_owned();
     let mut cluster = Cluster::start_with(&Plan { signs: true, more, ..Plan::fake(3) }.patient()).await;
+    cluster.let_lead(0).await;
     let runs = [left_on(&cluster, 0).await, left_on(&cluster, 1).await, left_on(&cluster, 2).await];
     let before = [shown(&cluster.nodes[0], &runs[0]).await, shown(&cluster.nodes[0], &runs[1]).await];
     until_copied(&cluster).await;

@@ -68,12 +68,16 @@ async fn with_slow_copies(more: &str) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn flipped_byte_is_never_served_and_is_mended_from_the_other_copy() {
     let cluster = start(&Plan::fake(3).patient()).await;
+    cluster.let_lead(0).await;
     let run = uploaded(&cluster).await;
+    let statement = || cluster.nodes[0].cli(&["provenance", "get", &run]).expect_success();
+    let signed = statement();
     let damaged = stored::blobs(&cluster.nodes[0].data());
     for blob in &damaged {
         blob.flip(blob.size / 2).unwrap();
     }
     assert_served(&cluster, &run).await;
+    assert_eq!(statement(), signed);
     until("all copies are mended", async || damaged.iter().all(BlobFile::is_intact).then_some(())).await;
     let counted = cluster.nodes[0].metric("troupe_storage_bad_copies_total").await;
     assert!(damaged.len() >= 2 && counted >= Some(damaged.len() as f64), "{counted:?} of {damaged:?}");
@@ -154,10 +158,12 @@ async fn draining_node_gives_its_only_copies_away() {
     let mut cluster = with_slow_copies("storage = { replicas = 1 }").await;
     let run = cluster.nodes[0].submit(&upload::job("node-1")).await;
     cluster.finished(1, &run).await;
+    // The node also has the statement, if it leads.
+    drop(cluster.nodes[1].cli(&["provenance", "get", &run]).expect_success());
     let only_there = cluster.nodes[1].get("/v1/storage/nodes/node-1").await;
     assert!(only_there["logs"] == 1 && only_there["artifacts"] == 1, "{only_there}");
     let dry_run = || cluster.nodes[1].cli(&["cluster", "remove", "node-1", "--dry-run"]).expect_success();
-    assert!(dry_run().contains("would lose 1 log, 1 artifact;"));
+    assert!(dry_run().contains("would lose 1 log, 1 artifact"));
     // Still slow enough that a command which does not wait would return first.
     let link = LinkQuality { bytes_per_second: Some(4 << 20), ..LinkQuality::default() };
     cluster.wires().link_quality(&[(0, 1), (0, 2)], link);

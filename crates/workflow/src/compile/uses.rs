@@ -216,7 +216,7 @@ pub(super) fn compile_published_action(
         );
         return None;
     };
-    let is_pinned = domain::is_commit_id(&remote.git_ref.to_ascii_lowercase());
+    let is_pinned = common::text::is_commit_id(&remote.git_ref.to_ascii_lowercase());
     if !is_pinned && inliner.locked() == Ok(None) && inliner.files.has_lock(inliner.origin) {
         diags.warn(action.at, "this action is not locked, because actions.lock does not list this workflow; run `gh actions-lock`");
     }
