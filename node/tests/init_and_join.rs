@@ -44,7 +44,10 @@ impl Machine {
         command
             .args(words.replace("HERE", &format!("--dir . --advertise {}", self.ip)).split(' '))
             .current_dir(&self.home);
-        command.env("XDG_CONFIG_HOME", self.home.path()).env("TROUPE_RUNNER__EXECUTOR", "fake");
+        command
+            .env("XDG_CONFIG_HOME", self.home.path())
+            .env("TROUPE_RUNNER__EXECUTOR", "fake")
+            .env("http_proxy", "http://127.0.0.1:1");
         command
             .env_remove("TROUPE_ADDR")
             .env_remove("TROUPE_TOKEN")
@@ -82,7 +85,6 @@ async fn one_command_on_each_machine_makes_a_cluster_that_renews_its_certificate
     second.start(&format!("{join_second} --name two")).await;
     assert_has(&third.run(&format!("{join_second} HERE --name three")).await.stderr, &["used already"]);
     assert!(!third.path("secrets.key").exists());
-    assert_has(&first.run(&format!("{join_third} HERE")).await.stderr, &["is or was a node"]);
     third.start(&join_third).await;
     for name in ["secrets.key", "ca-key.pem"] {
         assert_eq!(third.read(name), first.read(name));
@@ -117,10 +119,23 @@ async fn one_command_on_each_machine_makes_a_cluster_that_renews_its_certificate
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_that_was_set_up_by_hand_keeps_its_keys() {
-    let (node, machine) = (Alone::start().await, Machine::new(4));
+async fn keys_stay_with_their_cluster() {
+    let (node, mut machine) = (Alone::start().await, Machine::new(4));
     let (_, created) = node.post("/v1/tokens", json!({ "name": "new", "right": "join" })).await;
-    let refused = machine.run(&format!("join {} HERE --name new", created["token"].as_str().unwrap())).await;
+    let join = format!("join {} HERE --name new", created["token"].as_str().unwrap());
+    fs::write(machine.path("troupe.toml"), "http.advertise = 'localhost:7070'").unwrap();
+    let refused = machine.run(&join).await;
     assert_has(&refused.stderr, &["cluster.manages_keys"]);
     assert!(!machine.path("secrets.key").exists() && node.store().state().admitted.is_empty());
+
+    // The failed join must not let a later one mix two clusters.
+    assert_eq!(machine.start("init").await["url"], "http://localhost:7070");
+    machine.kill().await;
+    assert_has(&machine.run(&join).await.stderr, &["is or was a node"]);
+    for name in ["data", "node.pem", "node-key.pem"] {
+        fs::rename(machine.path(name), machine.path(&format!("old-{name}"))).unwrap();
+    }
+    for words in [&join, "init HERE"] {
+        assert_has(&machine.run(words).await.stderr, &["ca.pem", "ca-key.pem", "secrets.key"]);
+    }
 }

@@ -7,6 +7,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use time::{Duration, OffsetDateTime};
 
@@ -30,6 +32,13 @@ fn issue_error(error: rcgen::Error) -> Error {
 #[must_use]
 pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
     Sha256::digest(certificate).into()
+}
+
+/// Returns whether a PEM file can be read, and has the certificate with this fingerprint.
+#[must_use]
+pub fn bundle_has(path: &Path, wanted: [u8; 32]) -> bool {
+    let text = fs::read(path).unwrap_or_default();
+    CertificateDer::pem_slice_iter(&text).map_while(Result::ok).any(|one| fingerprint(&one) == wanted)
 }
 
 /// Creates the certificate and the key of a CA, in PEM format.

@@ -20,8 +20,8 @@ pub enum Error {
     #[error(transparent)]
     Request(#[from] JoinError),
     #[error(
-        "{} already exists: this machine is or was a node. To start that node, give no token; to join as a new one, first move \
-         its data directory, certificate and key away",
+        "{} already exists: this machine is or was a node. To make it a new one, stop it and move its data directory, \
+         certificate and key away. For another cluster, also move the CA's files and the key for secrets",
         path.display()
     )]
     AlreadyNode { path: PathBuf },
@@ -57,7 +57,7 @@ pub async fn join(
         tracing::info!("this machine has already joined; the token is not used");
         return Ok(());
     }
-    if !pending.has_started() {
+    if !is_admitted(data)? {
         ensure_not_a_node(config)?;
     }
     let name: transport::PeerName = config.node.name.parse()?;
@@ -79,13 +79,13 @@ pub async fn join(
     Ok(())
 }
 
-pub(super) fn has_joined(data_dir: &Path) -> Result<bool, Error> {
-    let cluster = joined_cluster(data_dir).map_err(file_error("read the joined mark in", data_dir))?;
-    Ok(cluster.is_some() && !is_joining(data_dir))
+/// Returns whether a cluster has accepted this machine, which may not have its files yet.
+pub(super) fn is_admitted(data_dir: &Path) -> Result<bool, Error> {
+    Ok(joined_cluster(data_dir).map_err(file_error("read the joined mark in", data_dir))?.is_some())
 }
 
-pub(super) fn is_joining(data_dir: &Path) -> bool {
-    PendingJoin::in_data_dir(data_dir).has_started()
+pub(super) fn has_joined(data_dir: &Path) -> Result<bool, Error> {
+    Ok(is_admitted(data_dir)? && !PendingJoin::in_data_dir(data_dir).has_started())
 }
 
 /// Returns `cluster.advertise`, or else `cluster.listen` if that names a specific address and port.

@@ -191,15 +191,6 @@ impl Config {
         if ![1, 3, 5, 7].contains(&self.cluster.max_voters) {
             return invalid("cluster.max_voters", &self.cluster.max_voters, "1, 3, 5 or 7");
         }
-        if self.cluster.manages_keys
-            && [&self.cluster.ca_key, &self.secrets.key_file].iter().any(|file| file.as_os_str().is_empty())
-        {
-            return invalid(
-                "cluster.manages_keys",
-                &true,
-                "false without cluster.ca_key and secrets.key_file",
-            );
-        }
         if self.raft.election_ms < 3 * self.raft.heartbeat_ms {
             return invalid("raft.election_ms", &self.raft.election_ms, "at least 3 times raft.heartbeat_ms");
         }

@@ -260,7 +260,9 @@ fn is_known_token(store: &Store, hash: &[u8; 32]) -> bool {
 fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
     let what = match refusal {
         Refusal::NameTaken { .. } => {
-            format!("`troupe cluster remove {name}` does that. Or give this node another name")
+            return format!(
+                "the name {name} is taken; give this node another name with --name or node.name. If it replaces that node, first run `troupe cluster remove {name}`"
+            );
         }
         Refusal::WrongState { what, .. } if what.starts_with("join token") => {
             "`troupe token create NAME --right join` makes a new one".to_owned()

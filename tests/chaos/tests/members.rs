@@ -220,7 +220,7 @@ async fn wiped_node_is_told_what_to_do_and_rejoins_as_a_new_node() {
     wipe(&cluster.nodes[wiped]);
     cluster.nodes[wiped].join(&token);
     assert_eq!(cluster.nodes[wiped].ended().await, 4);
-    assert!(cluster.nodes[wiped].log_tail().contains("must be removed first"));
+    assert!(cluster.nodes[wiped].log_tail().contains("is taken"));
 
     let removed = cluster.nodes[other].cli(&["cluster", "remove", &name]).expect_success();
     assert!(removed.contains(&old), "{removed}");

@@ -63,7 +63,12 @@ impl Client {
         }
         // This fails only if a crypto provider is already installed, which is fine.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let builder = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
+        let mut builder =
+            reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
+        // A proxy would see the token, and reach its own loopback.
+        if addrs.iter().all(|addr| is_loopback(addr)) {
+            builder = builder.no_proxy();
+        }
         let http = match ca {
             Some(path) => {
                 trust_only(builder, path).map_err(|why| Failure::CaCert { path: path.to_owned(), why })?
@@ -280,6 +285,14 @@ fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Cli
         return Err("it has no certificate in PEM format".to_owned());
     }
     builder.tls_certs_only(certificates).build().map_err(|error| root_cause(&error))
+}
+
+fn is_loopback(addr: &str) -> bool {
+    url::Url::parse(addr).is_ok_and(|url| match url.host() {
+        Some(url::Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(url::Host::Ipv6(ip)) => ip.is_loopback(),
+        name => name == Some(url::Host::Domain("localhost")),
+    })
 }
 
 /// Converts the addresses that are not blank to base URLs.

@@ -44,6 +44,10 @@ impl ConfigFile {
         setting(&self.values, name)?.as_str()?.parse().ok()
     }
 
+    pub(super) fn host(&self, name: &str) -> Option<url::Host> {
+        url::Host::parse(setting(&self.values, name)?.as_str()?.rsplit_once(':')?.0).ok()
+    }
+
     /// Sets `section.key`, unless an administrator has.
     pub(super) fn suggest(&mut self, name: &str, value: impl Into<Value>) {
         if !self.is_changed(name) {

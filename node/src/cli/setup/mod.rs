@@ -20,12 +20,14 @@ use super::saved_logins::{SavedLogin, SavedLogins};
 use super::{Client, Failure, input, output};
 use crate::config::Config;
 use crate::server;
-use api::Problem;
 use api::dto::{NewToken, TokenRight};
 use api::operations::tokens::CreateToken;
+use api::{Code, Problem};
 use config_file::ConfigFile;
 
 const PACKAGE_DIR: &str = "/etc/troupe";
+/// This file exists from before `init` writes a key until its node is ready.
+const UNFINISHED_INIT: &str = "unfinished-init";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -52,6 +54,15 @@ impl Args {
         Ok(self.config_path().exists().then(|| Config::load(Some(&self.config_path()))).transpose()?)
     }
 
+    fn keep(&self, config: Config) -> Config {
+        output::notice(&format!(
+            "this machine is the node {} already, so it only starts; its name and addresses stay as in {}",
+            config.node.name,
+            self.config_path().display()
+        ));
+        config
+    }
+
     /// `others` are addresses that this machine must reach.
     async fn write_config(&self, others: &[impl AsRef<str>]) -> Result<Config, Failure> {
         let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
@@ -64,13 +75,15 @@ impl Args {
                     .as_str(),
             );
         }
-        if self.advertise.is_some() || !file.is_changed("cluster.advertise") {
-            let host = self.advertise.clone().or_else(|| machine::address_towards(others));
-            let host = host.ok_or_else(|| {
-                Problem::invalid("--advertise", "give this machine's address, because no route shows it")
-            })?;
-            set_addresses(&mut file, &host);
-        }
+        let host = self
+            .advertise
+            .clone()
+            .or_else(|| file.host("cluster.advertise"))
+            .or_else(|| machine::address_towards(others));
+        let host = host.ok_or_else(|| {
+            Problem::invalid("--advertise", "give this machine's address, because no route shows it")
+        })?;
+        set_addresses(&mut file, &host);
         file.suggest("node.labels", machine::LABELS.to_vec());
         file.suggest(
             "node.data_dir",
@@ -99,37 +112,47 @@ impl Args {
     }
 }
 
-/// Keeps the ports of the file, and an address to listen on that somebody has chosen.
+/// Keeps the ports and addresses that somebody has chosen. Replaces those that an earlier try has derived.
 fn set_addresses(file: &mut ConfigFile, host: &Host) {
-    let (ip, is_repeated) = (machine::listen_address(host), file.is_changed("cluster.manages_keys"));
+    let (ip, earlier) = (machine::listen_address(host), file.host("cluster.advertise"));
     for (section, usual_port) in [("http", 7070), ("cluster", 7071), ("metrics", 7072)] {
-        let listen = format!("{section}.listen");
+        let (listen, advertise) = (format!("{section}.listen"), format!("{section}.advertise"));
         let port = file.address(&listen).map_or(usual_port, |addr| addr.port());
+        let is_derived =
+            file.address(&listen).map(|addr| addr.ip()) == earlier.as_ref().map(machine::listen_address);
         // Metrics need no token, so they stay on loopback.
-        if (section != "metrics" || ip.is_loopback()) && (is_repeated || !file.is_changed(&listen)) {
+        if (section != "metrics" || ip.is_loopback()) && (is_derived || !file.is_changed(&listen)) {
             file.set(&listen, SocketAddr::new(ip, port).to_string());
         }
-        if section != "metrics" {
-            file.set(&format!("{section}.advertise"), format!("{host}:{port}"));
+        let is_outdated = |known: Host| known != *host && Some(known) == earlier;
+        if section != "metrics" && file.host(&advertise).is_none_or(is_outdated) {
+            file.set(&advertise, format!("{host}:{port}"));
         }
     }
 }
 
+fn has_run(config: &Config) -> bool {
+    config.node.data_dir.join("log").exists()
+}
+
 pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
+    let unfinished = args.dir.join(UNFINISHED_INIT);
     let config = match args.existing_config()? {
-        Some(config) if join::ensure_not_a_node(&config).is_err() => {
-            output::notice("this machine is a node already, so nothing is changed");
-            config
-        }
+        Some(config) if has_run(&config) || join::is_admitted(&config.node.data_dir)? => args.keep(config),
         _ => {
             let config = args.write_config(&machine::ELSEWHERE).await?;
-            join::ensure_not_a_node(&config)?;
+            if !unfinished.exists() {
+                join::ensure_not_a_node(&config)?;
+                // Whoever joins would get the keys of another cluster.
+                ensure_absent(&[&config.cluster.ca, &config.cluster.ca_key, &config.secrets.key_file])?;
+                write_atomically(&unfinished, "", 0o600)?;
+            }
             create_keys(&config)?;
             config
         }
     };
-    let is_new = !config.node.data_dir.join("log").exists() && !join::has_joined(&config.node.data_dir)?;
     start::start(args, &config, async || {
+        let is_new = std::fs::remove_file(&unfinished).is_ok();
         let tokens = if is_new { invite(&config).await? } else { Vec::new() };
         report(args, &config, &tokens, json)
     })
@@ -137,28 +160,48 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
 }
 
 pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
-    let existing = args.existing_config()?;
-    if let Some(config) = &existing
-        && join::has_joined(&config.node.data_dir)?
-    {
-        output::notice("this machine has joined a cluster already, so the token is not used");
-    } else {
-        existing
-            .iter()
-            .filter(|config| !join::is_joining(&config.node.data_dir))
-            .try_for_each(join::ensure_not_a_node)?;
-        let config = args.write_config(&ticket.addrs).await?;
-        join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
-    }
-    let config = Config::load(Some(&args.config_path()))?;
+    let has_same_ca = |Config { cluster, .. }: &Config| ca::bundle_has(&cluster.ca, ticket.fingerprint);
+    let config = match args.existing_config()? {
+        // A restored node has no mark of its join.
+        Some(config)
+            if join::has_joined(&config.node.data_dir)? || has_run(&config) && has_same_ca(&config) =>
+        {
+            args.keep(config)
+        }
+        existing => {
+            if let Some(config) = existing
+                && !join::is_admitted(&config.node.data_dir)?
+            {
+                join::ensure_not_a_node(&config)?;
+                if !has_same_ca(&config) {
+                    ensure_absent(&[&config.cluster.ca, &config.cluster.ca_key, &config.secrets.key_file])?;
+                }
+            }
+            let config = args.write_config(&ticket.addrs).await?;
+            join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
+            Config::load(Some(&args.config_path()))?
+        }
+    };
     start::start(args, &config, async || report(args, &config, &[], json)).await
 }
 
-/// Keeps a CA and a key for secrets that are there. The node's certificate comes last, and marks the work as done.
+fn ensure_absent(keys: &[&Path]) -> Result<(), Problem> {
+    let found =
+        Vec::from_iter(keys.iter().filter(|path| path.exists()).map(|path| path.display().to_string()));
+    if found.is_empty() {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Code::Invalid,
+        format!("move these files away, because they may be another cluster's: {}", found.join(", ")),
+    ))
+}
+
+/// Keeps the CA and the key for secrets of an interrupted try.
 fn create_keys(Config { node, cluster, secrets, .. }: &Config) -> Result<(), Error> {
     if !cluster.ca.exists() {
         let (certificate, key) = ca::generate()?;
-        write_key(&cluster.ca_key, &key)?;
+        write_atomically(&cluster.ca_key, &key, 0o600)?;
         write_atomically(&cluster.ca, &certificate, 0o644)?;
     }
     if !secrets.key_file.exists() {
@@ -171,7 +214,7 @@ fn create_keys(Config { node, cluster, secrets, .. }: &Config) -> Result<(), Err
         &name,
         ca::CERTIFICATE_DAYS,
     )?;
-    write_key(&cluster.key, &request.key_pem)?;
+    write_atomically(&cluster.key, &request.key_pem, 0o600)?;
     write_atomically(&cluster.cert, &certificate, 0o644)
 }
 
@@ -220,7 +263,9 @@ fn report(
     tokens: &[String],
     json: bool,
 ) -> Result<(), Failure> {
-    let url = http.base_url(if http.advertise.is_empty() { &http.listen } else { &http.advertise });
+    let scheme = if http.is_tls() { "https" } else { "http" };
+    let url =
+        format!("{scheme}://{}", if http.advertise.is_empty() { &http.listen } else { &http.advertise });
     if json {
         return output::print_json_line(
             &json!({ "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens }),
