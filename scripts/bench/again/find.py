@@ -24,7 +24,7 @@ def upload(node: Node, each: int) -> None:
     runs = []
     for first in range(1, FILES, each):
         script = f"mkdir out; cd out; for n in 0 $(seq {first} {first + each - 1}); do echo $n >file-$n; done"
-        runs.append(node.call("/v1/runs", "POST", {"script": script, "artifacts": ["out"], "cpu_millis": 4000})["id"])
+        runs.append(node.call("/v1/runs", "POST", {"script": script, "artifacts": ["out"], "cpu_millis": 2000})["id"])
     for run in runs:
         if node.finished(run)["outcome"] != "succeeded":
             raise SystemExit(f"run {run} failed")
