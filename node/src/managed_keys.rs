@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 pub(crate) fn source(config: &Config) -> KeySource {
     let config = config.clone();
     Arc::new(move || {
-        if !config.cluster.manages_keys || config.secrets.key_file.as_os_str().is_empty() {
+        if !config.cluster.manages_keys {
             return Err("this member hands out no keys: set cluster.manages_keys and secrets.key_file there, or copy the key for secrets and use `troupe node --join`".to_owned());
         }
         let read = |path: &Path| {

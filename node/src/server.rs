@@ -53,6 +53,8 @@ pub enum Error {
         "cannot serve HTTPS with only one of http.cert and http.key; set both, even if they are the same file"
     )]
     HttpsIncomplete,
+    #[error("set cluster.ca_key and secrets.key_file, because cluster.manages_keys needs both")]
+    ManagedKeysMissing,
     #[error("cannot send mail: {0}")]
     Mail(#[from] notify::Error),
     #[error(
@@ -142,6 +144,10 @@ impl Server {
             cert: config.cluster.cert.clone(),
             key: config.cluster.key.clone(),
         };
+        let keys = [&config.cluster.ca_key, &config.secrets.key_file];
+        if config.cluster.manages_keys && keys.iter().any(|path| path.as_os_str().is_empty()) {
+            return Err(Error::ManagedKeysMissing);
+        }
         let renewal = config
             .cluster
             .manages_keys

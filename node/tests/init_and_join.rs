@@ -135,7 +135,9 @@ async fn keys_stay_with_their_cluster() {
     for name in ["data", "node.pem", "node-key.pem"] {
         fs::rename(machine.path(name), machine.path(&format!("old-{name}"))).unwrap();
     }
+    fs::write(machine.path("troupe.toml"), "# mine").unwrap();
     for words in [&join, "init HERE"] {
         assert_has(&machine.run(words).await.stderr, &["ca.pem", "ca-key.pem", "secrets.key"]);
     }
+    assert_eq!(machine.read("troupe.toml"), "# mine");
 }

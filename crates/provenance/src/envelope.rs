@@ -30,7 +30,7 @@ pub enum EnvelopeError {
         "the statement was changed, or signed with another key; after a rotation, get the keys again with `troupe provenance key`"
     )]
     BadSignature,
-    #[error("the signed text is no statement of Troupe")]
+    #[error("the signed text is not a Troupe statement")]
     OtherPayload,
 }
 

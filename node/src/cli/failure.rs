@@ -224,6 +224,7 @@ impl Failure {
                 | ServerError::Certificates(_)
                 | ServerError::Https(_)
                 | ServerError::HttpsIncomplete
+                | ServerError::ManagedKeysMissing
                 | ServerError::Mail(_)
                 | ServerError::WrongCertificate { .. }
                 | ServerError::CaKey(_),

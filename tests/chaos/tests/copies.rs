@@ -156,14 +156,14 @@ async fn job_runs_again_if_its_node_is_destroyed_during_the_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn draining_node_gives_its_only_copies_away() {
     let mut cluster = with_slow_copies("storage = { replicas = 1 }").await;
+    cluster.let_lead(1).await;
     let run = cluster.nodes[0].submit(&upload::job("node-1")).await;
     cluster.finished(1, &run).await;
-    // The node also has the statement, if it leads.
     drop(cluster.nodes[1].cli(&["provenance", "get", &run]).expect_success());
     let only_there = cluster.nodes[1].get("/v1/storage/nodes/node-1").await;
     assert!(only_there["logs"] == 1 && only_there["artifacts"] == 1, "{only_there}");
     let dry_run = || cluster.nodes[1].cli(&["cluster", "remove", "node-1", "--dry-run"]).expect_success();
-    assert!(dry_run().contains("would lose 1 log, 1 artifact"));
+    assert!(dry_run().contains("would lose 1 log, 1 artifact;"));
     // Still slow enough that a command which does not wait would return first.
     let link = LinkQuality { bytes_per_second: Some(4 << 20), ..LinkQuality::default() };
     cluster.wires().link_quality(&[(0, 1), (0, 2)], link);

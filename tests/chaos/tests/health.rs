@@ -42,14 +42,6 @@ async fn health_names(node: &Node, words: &str) {
     .await;
 }
 
-async fn lead(cluster: &Cluster, number: usize) {
-    let node = &cluster.nodes[number];
-    until(format!("{} leads", node.name), async || {
-        (node.cli(&["cluster", "transfer-leader", &node.name]).code == 0).then_some(())
-    })
-    .await;
-}
-
 async fn restart_with(cluster: &mut Cluster, number: usize, settings: &[(&'static str, &str)]) {
     cluster.nodes[number].stop();
     cluster.nodes[number].environment = settings.iter().map(|(name, value)| (*name, value.into())).collect();
@@ -193,7 +185,7 @@ async fn settings_of_one_node_delete_and_demote_nothing() {
     ];
     restart_with(&mut cluster, 1, &odd).await;
     // A new leader applies retention and checks the voters at once.
-    lead(&cluster, 1).await;
+    cluster.let_lead(1).await;
     let node = &cluster.nodes[1];
     let words = "queue.retention_hours differs: 1 on node-2, 720 on node-1 and node-3; the cluster keeps 720";
     health_names(node, words).await;
@@ -214,7 +206,7 @@ async fn settings_of_one_node_delete_and_demote_nothing() {
         cluster.nodes.iter().any(|node| fs::read_to_string(node.log_file()).unwrap().contains(words))
     };
     until("the value is adopted", async || has_logged("all voters have a new value").then_some(())).await;
-    lead(&cluster, cluster.others(cluster.leader().await).0).await;
+    cluster.let_lead(cluster.others(cluster.leader().await).0).await;
     let deleted = "retention deleted finished runs count=1 retention_hours=1";
     until("the run is deleted", async || has_logged(deleted).then_some(())).await;
     is_well(&cluster.nodes[0]).await;

@@ -33,6 +33,7 @@ mod settings;
 mod shells;
 mod statements;
 mod storage;
+mod submit;
 mod test_results;
 mod times;
 mod why;
@@ -79,9 +80,7 @@ pub use requirements::RequirementsView;
 pub(crate) use run_origin::dispatch_inputs;
 pub use run_origin::{PullRequestView, RunAttemptView};
 pub use runs::{
-    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, MAX_CPU_MILLIS, MAX_IMAGE_BYTES,
-    MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB,
-    PauseReply, ResumeReply, ReviewReply, RunView, Submit,
+    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, PauseReply, ResumeReply, ReviewReply, RunView,
 };
 pub use secret_keys::SecretKeyView;
 pub use sessions::SignInLink;
@@ -95,6 +94,10 @@ pub use shells::{
 };
 pub use statements::{FileOriginView, ProvenanceKeyView, parse_sha256};
 pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
+pub use submit::{
+    MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS,
+    MIN_CPU_MILLIS, MIN_MEMORY_MIB, Submit,
+};
 pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
 pub use times::*;
 pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};

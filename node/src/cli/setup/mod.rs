@@ -6,6 +6,7 @@ mod config_file;
 mod machine;
 mod start;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -28,6 +29,13 @@ use config_file::ConfigFile;
 const PACKAGE_DIR: &str = "/etc/troupe";
 /// This file exists from before `init` writes a key until its node is ready.
 const UNFINISHED_INIT: &str = "unfinished-init";
+const KEY_FILES: [(&str, &str); 5] = [
+    ("cluster.ca", "ca.pem"),
+    ("cluster.ca_key", "ca-key.pem"),
+    ("cluster.cert", "node.pem"),
+    ("cluster.key", "node-key.pem"),
+    ("secrets.key_file", "secrets.key"),
+];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -63,6 +71,27 @@ impl Args {
         config
     }
 
+    /// Looks at the configured files and at those that `write_config` would choose.
+    fn ensure_no_keys(&self, config: Option<&Config>) -> Result<(), Failure> {
+        config.map(join::ensure_not_a_node).transpose()?;
+        let configured = config
+            .into_iter()
+            .flat_map(|Config { cluster, secrets, .. }| [&cluster.ca, &cluster.ca_key, &secrets.key_file]);
+        let paths = configured.cloned().chain(KEY_FILES.map(|(_, name)| self.dir.join(name)));
+        let found = BTreeSet::from_iter(
+            paths.filter_map(|path| Some(path.canonicalize().ok()?.display().to_string())),
+        );
+        if found.is_empty() {
+            return Ok(());
+        }
+        let found = Vec::from_iter(found).join(", ");
+        Err(Problem::new(
+            Code::Invalid,
+            format!("move these files away, because they may be another cluster's: {found}"),
+        )
+        .into())
+    }
+
     /// `others` are addresses that this machine must reach.
     async fn write_config(&self, others: &[impl AsRef<str>]) -> Result<Config, Failure> {
         let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
@@ -71,8 +100,10 @@ impl Args {
             let name = self.name.clone().or_else(machine::name);
             file.set(
                 "node.name",
-                name.ok_or_else(|| Problem::invalid("--name", "give one, because the host name is none"))?
-                    .as_str(),
+                name.ok_or_else(|| {
+                    Problem::invalid("--name", "give a name, because the host name is not a valid one")
+                })?
+                .as_str(),
             );
         }
         let host = self
@@ -89,14 +120,7 @@ impl Args {
             "node.data_dir",
             if dir == Path::new(PACKAGE_DIR) { "/var/lib/troupe".to_owned() } else { within("data") },
         );
-        let keys = [
-            ("cluster.ca", "ca.pem"),
-            ("cluster.ca_key", "ca-key.pem"),
-            ("cluster.cert", "node.pem"),
-            ("cluster.key", "node-key.pem"),
-            ("secrets.key_file", "secrets.key"),
-        ];
-        keys.into_iter().for_each(|(name, path)| file.suggest(name, within(path)));
+        KEY_FILES.into_iter().for_each(|(name, path)| file.suggest(name, within(path)));
         file.set("cluster.manages_keys", true);
         file.write()?;
         let config = Config::load(Some(&self.config_path()))?;
@@ -139,14 +163,13 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
     let unfinished = args.dir.join(UNFINISHED_INIT);
     let config = match args.existing_config()? {
         Some(config) if has_run(&config) || join::is_admitted(&config.node.data_dir)? => args.keep(config),
-        _ => {
-            let config = args.write_config(&machine::ELSEWHERE).await?;
+        existing => {
             if !unfinished.exists() {
-                join::ensure_not_a_node(&config)?;
                 // Whoever joins would get the keys of another cluster.
-                ensure_absent(&[&config.cluster.ca, &config.cluster.ca_key, &config.secrets.key_file])?;
-                write_atomically(&unfinished, "", 0o600)?;
+                args.ensure_no_keys(existing.as_ref())?;
             }
+            let config = args.write_config(&machine::ELSEWHERE).await?;
+            write_atomically(&unfinished, "", 0o600)?;
             create_keys(&config)?;
             config
         }
@@ -174,27 +197,17 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
             {
                 join::ensure_not_a_node(&config)?;
                 if !has_same_ca(&config) {
-                    ensure_absent(&[&config.cluster.ca, &config.cluster.ca_key, &config.secrets.key_file])?;
+                    args.ensure_no_keys(Some(&config))?;
                 }
             }
             let config = args.write_config(&ticket.addrs).await?;
             join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
+            // Otherwise a later `init` would take the joined cluster's keys for its own.
+            let _ = std::fs::remove_file(args.dir.join(UNFINISHED_INIT));
             Config::load(Some(&args.config_path()))?
         }
     };
     start::start(args, &config, async || report(args, &config, &[], json)).await
-}
-
-fn ensure_absent(keys: &[&Path]) -> Result<(), Problem> {
-    let found =
-        Vec::from_iter(keys.iter().filter(|path| path.exists()).map(|path| path.display().to_string()));
-    if found.is_empty() {
-        return Ok(());
-    }
-    Err(Problem::new(
-        Code::Invalid,
-        format!("move these files away, because they may be another cluster's: {}", found.join(", ")),
-    ))
 }
 
 /// Keeps the CA and the key for secrets of an interrupted try.
