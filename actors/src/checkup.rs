@@ -23,4 +23,12 @@ pub struct Checkup {
     pub leads: bool,
     /// Members that the node has not heard from. Only the leader reports them.
     pub silent: Vec<NodeId>,
+    pub workers: WorkerTroubles,
+}
+
+/// What is wrong with the workers that have linked to a peer.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerTroubles {
+    pub unlinked: Vec<NodeId>,
+    pub obstacles: Vec<(NodeId, Obstacle)>,
 }

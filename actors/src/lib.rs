@@ -10,6 +10,7 @@ pub mod health;
 pub mod keys;
 pub mod mailbox;
 pub mod metrics;
+pub mod providers;
 pub mod queue;
 pub mod root;
 pub mod runner;

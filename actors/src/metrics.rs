@@ -16,6 +16,9 @@ pub const QUEUE_DEPTH: &str = "troupe_queue_jobs";
 pub const QUEUE_OLDEST: &str = "troupe_queue_oldest_seconds";
 pub const QUEUE_BOUND: &str = "troupe_queue_wait_bound_seconds";
 pub const QUEUE_OVERDUE: &str = "troupe_queue_overdue_seconds";
+pub const POOL_UNMET_JOBS: &str = "troupe_pool_unmet_jobs";
+pub const POOL_WANTED_NODES: &str = "troupe_pool_wanted_nodes";
+pub const POOL_NODES: &str = "troupe_pool_nodes";
 pub const PLAN_SECONDS: &str = "troupe_plan_seconds";
 pub const RESERVATIONS: &str = "troupe_reservations_total";
 pub const PREEMPTIONS: &str = "troupe_preemptions_total";
@@ -143,6 +146,18 @@ fn describe_disk_space() {
 }
 
 fn describe_plans() {
+    describe_gauge!(
+        POOL_UNMET_JOBS,
+        "Queued jobs that would start if the pool had more nodes. Recorded by the leader"
+    );
+    describe_gauge!(
+        POOL_WANTED_NODES,
+        "Nodes that the pool's running and queued jobs need. Recorded by the leader"
+    );
+    describe_gauge!(POOL_NODES, "The pool's nodes that are not lost. Recorded by the leader");
+    for name in [POOL_UNMET_JOBS, POOL_WANTED_NODES, POOL_NODES] {
+        gauge!(name, "pool" => domain::DEFAULT_POOL).set(0.0);
+    }
     describe_gauge!(
         QUEUE_BOUND,
         Unit::Seconds,

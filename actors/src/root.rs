@@ -12,8 +12,7 @@ use ractor::ActorRef;
 use replication::ClusterStorage;
 use tokio::task::JoinHandle;
 
-use crate::checkup::Checkup;
-use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request};
+use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request, WorkerHeartbeat};
 use crate::health::StatusBoard;
 use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
@@ -25,8 +24,8 @@ use attempt::work::Work;
 const MAX_LEAVE_TRIES: u32 = 3;
 const LEAVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Builds this node's health report. Set once the node runs.
-type CheckupProvider = Arc<OnceLock<Box<dyn Fn() -> Checkup + Send + Sync>>>;
+/// Answers the requests that need more than the actors. Set once the node runs.
+type OuterHandler = Arc<OnceLock<Handler>>;
 
 pub struct ActorDependencies {
     pub replica: SharedReplica,
@@ -59,7 +58,7 @@ pub struct Handle {
     runners: Runners,
     heartbeats: HeartbeatReceiver,
     board: StatusBoard,
-    checkups: CheckupProvider,
+    outer: OuterHandler,
 }
 
 impl std::fmt::Debug for Handle {
@@ -87,6 +86,18 @@ pub enum LeaveError {
 /// # Errors
 /// [`StartError`] when a child fails to start and its restart cannot be scheduled.
 pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
+    start_tree(parts, None).await
+}
+
+/// Starts only the runners. `peer` answers their heartbeats.
+///
+/// # Errors
+/// Fails like [`start`].
+pub async fn start_worker(parts: ActorDependencies, peer: Handler) -> Result<Handle, StartError> {
+    start_tree(parts, Some(peer)).await
+}
+
+async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<Handle, StartError> {
     let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
     let (node, boot, handle_replica) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
     let storage = runner.storage.clone();
@@ -98,12 +109,24 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
     }
     let heartbeats = HeartbeatReceiver::default();
     let runners = Runners::new(Arc::clone(&replica), work, runner);
-    let checkups = CheckupProvider::default();
-    let handler = handler(Arc::clone(&replica), heartbeats.clone(), runners.clone(), Arc::clone(&checkups));
+    let outer = OuterHandler::default();
+    let is_worker = peer.is_some();
+    let handler = peer.unwrap_or_else(|| {
+        handler(Arc::clone(&replica), heartbeats.clone(), runners.clone(), Arc::clone(&outer))
+    });
     let (gateway, sessions) = Gateway::new(gateway, Arc::clone(&replica), handler, wire);
     let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
-    children.extend(replication_tasks(storage.clone()));
-    children.push(queue::child(replica, storage, gateway.clone(), heartbeats.clone(), queue, policy.clone()));
+    if !is_worker {
+        children.extend(replication_tasks(storage.clone()));
+        children.push(queue::child(
+            replica,
+            storage,
+            gateway.clone(),
+            heartbeats.clone(),
+            queue,
+            policy.clone(),
+        ));
+    }
     let runner_arguments = (runners.clone(), gateway.clone(), sources);
     children.push(Child::supervisor("runner supervisor", policy.clone(), move || {
         let (runners, gateway, sources) = &runner_arguments;
@@ -122,7 +145,7 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
         runners,
         heartbeats,
         board,
-        checkups,
+        outer,
     })
 }
 
@@ -148,11 +171,11 @@ fn handler(
     replica: SharedReplica,
     heartbeats: HeartbeatReceiver,
     runners: Runners,
-    checkups: CheckupProvider,
+    outer: OuterHandler,
 ) -> Handler {
     Arc::new(move |request| -> BoxFuture<'static, Outcome> {
         let (replica, heartbeats, runners) = (Arc::clone(&replica), heartbeats.clone(), runners.clone());
-        let checkups = Arc::clone(&checkups);
+        let outer = Arc::clone(&outer);
         Box::pin(async move {
             match request {
                 // The gateway handles introductions itself.
@@ -164,12 +187,21 @@ fn handler(
                     Ok(gateway::Answer::ShellInput(runners.work().write_to_shell(id, input)))
                 }
                 Request::Absences => heartbeats.absences(&replica),
-                Request::Checkup => {
-                    let check = checkups.get().ok_or(gateway::Rejection::Unavailable)?;
-                    Ok(gateway::Answer::Checkup(Box::new(check())))
+                Request::Checkup | Request::WriteToWorkerShell { .. } => {
+                    outer.get().ok_or(gateway::Rejection::Unavailable)?(request).await
+                }
+                Request::WorkerHeartbeats(all) => {
+                    let renew = |(node, WorkerHeartbeat { boot, holdings, slots })| match replica
+                        .state()
+                        .is_worker(node)
+                    {
+                        true => heartbeats.heartbeat(&replica, node, boot, holdings, slots),
+                        false => Err(gateway::Rejection::NotRegistered),
+                    };
+                    Ok(gateway::Answer::WorkerLeases(all.into_iter().map(renew).collect()))
                 }
                 Request::Heartbeat { node, boot, holdings, slots } => {
-                    heartbeats.heartbeat(&replica, node, boot, holdings, slots)
+                    heartbeats.heartbeat(&replica, node, boot, holdings, slots).map(gateway::Answer::Lease)
                 }
             }
         })
@@ -223,9 +255,9 @@ impl Handle {
         }
     }
 
-    /// Lets this node answer [`Request::Checkup`]. Only the first call has an effect.
-    pub fn answer_checkups(&self, check: impl Fn() -> Checkup + Send + Sync + 'static) {
-        self.checkups.get_or_init(|| Box::new(check));
+    /// Lets this node answer [`Request::Checkup`] and [`Request::WriteToWorkerShell`]. Only the first call has an effect.
+    pub fn answer_other_requests(&self, handler: Handler) {
+        self.outer.get_or_init(|| handler);
     }
 
     #[must_use]

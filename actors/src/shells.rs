@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use replication::ClusterStorage;
-use replication::bulk::{BulkRequest, BulkService, FetchError};
+use replication::bulk::{BulkRequest, BulkService, FetchError, WorkerLinks};
 use storage::blobs::ByteStream;
 use tokio_util::codec::LengthDelimitedCodec;
 use tokio_util::io::StreamReader;
@@ -27,9 +27,18 @@ const MAX_EVENT_BYTES: usize = 128 * 1024;
 pub struct ShellsAndStorage {
     pub work: Arc<dyn Work>,
     pub storage: ClusterStorage,
+    pub workers: WorkerLinks,
 }
 
 impl BulkService for ShellsAndStorage {
+    fn ask_worker(
+        &self,
+        worker: NodeId,
+        wanted: BulkRequest,
+    ) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+        self.workers.fetch(worker, wanted).boxed()
+    }
+
     fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         let BulkRequest::Shell { attempt, id } = wanted else { return self.storage.serve(wanted) };
         let frames = self.work.open_shell(attempt, id).map(|event| {
@@ -75,7 +84,11 @@ pub async fn write(
     id: ShellId,
     input: ShellInput,
 ) -> Result<InputResult, CallError> {
-    match gateway.call(node, Request::WriteToShell { id, input }).await? {
+    let (to, request) = match gateway.peer_of(node) {
+        Some(peer) => (peer, Request::WriteToWorkerShell { worker: node, id, input }),
+        None => (node, Request::WriteToShell { id, input }),
+    };
+    match gateway.call(to, request).await? {
         Answer::ShellInput(result) => Ok(result),
         other => Err(CallError::Envelope { node, why: format!("unexpected answer {other:?}") }),
     }

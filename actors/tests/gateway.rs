@@ -42,13 +42,15 @@ async fn requests_between_two_processes() {
     let stranger = CallError::Rejected { node: B.0, rejection: Rejection::NotIntroduced };
     // Heartbeats are refused until the peer has given this node a ticket, which comes with the peer's first
     // ping.
-    let lease = |granted_millis| Ok(Answer::Lease { granted_millis, term: 9, clock_micros: 0 });
+    let lease = |granted_millis| {
+        Ok(Answer::Lease(actors::gateway::GrantedLease { granted_millis, term: 9, clock_micros: 0 }))
+    };
     peers::until_answered(&here, B.0, beat(0), lease(0)).await;
     // A node cannot send a heartbeat for another node.
     assert_eq!(gateway.call(B.0, beat_of(B.0, 0)).await, Err(stranger));
     assert_eq!(
         gateway.call(B.0, beat(500)).await,
-        Ok(Answer::Lease { granted_millis: 500, term: 9, clock_micros: 0 })
+        Ok(Answer::Lease(actors::gateway::GrantedLease { granted_millis: 500, term: 9, clock_micros: 0 }))
     );
     // A message over the size limit is not sent, and the session stays up.
     assert!(matches!(gateway.call(B.0, beat(100_000)).await, Err(CallError::Envelope { .. })));

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use actors::gateway::{self, Answer, Rejection};
+use actors::gateway::{self, Rejection};
 use actors::queue;
 use actors::replica::{Leadership, ProposeError, Replica};
 use actors::root::{self, ActorDependencies, Handle};
@@ -222,7 +222,7 @@ async fn leader_grants_no_lease_and_places_no_job_before_a_quorum_confirms_it() 
     doubtful.sure.send_replace(true);
     heard(&handle, &copy, TALKS).await;
     let granted = handle.heartbeats().heartbeat(&replica, TALKS, BootId(1), Vec::new(), 2);
-    assert!(matches!(granted, Ok(Answer::Lease { granted_millis: 1.., .. })), "{granted:?}");
+    assert!(matches!(granted, Ok(actors::gateway::GrantedLease { granted_millis: 1.., .. })), "{granted:?}");
     copy.until("runs", is(job, JobState::Running)).await;
     handle.shutdown().await;
 }

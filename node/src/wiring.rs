@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::fitness::Fitness;
+use actors::providers::Providers;
 use actors::replica::SharedReplica;
 use actors::root::{self, ActorDependencies, Handle};
 use actors::runner::{WorkflowSources, reaper};
@@ -26,13 +27,15 @@ use git::Mirrors;
 use raft_store::Store;
 use replication::ClusterStorage;
 use replication::buckets::Bucket;
+use replication::bulk::{Client, Peers, WorkerLinks};
 use secrets::{SigningKey, Vault};
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::caches;
 use storage::logs::LogStore;
 use tokio::sync::mpsc;
-use transport::{Dialer, Link};
+use transport::{Dialer, Identity, Link};
+use workers::{LocalServices, Uplink};
 
 use crate::config::{self, Config};
 use api::health::obstacles;
@@ -68,16 +71,27 @@ pub enum Error {
     Start(#[from] root::StartError),
 }
 
-/// The node's identity, cluster connections, keys and notification settings, which the actors need to start.
+/// What the actors need to start.
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) name: NodeName,
-    pub(crate) cluster_addr: String,
     pub(crate) http_addr: String,
-    pub(crate) dialer: Dialer,
+    pub(crate) fitness: Fitness,
+    pub(crate) access: ClusterAccess,
+}
+
+pub(crate) enum ClusterAccess {
+    Peer(Box<PeerAccess>),
+    Worker(Arc<Uplink>),
+}
+
+pub(crate) struct PeerAccess {
+    pub(crate) store: Store,
+    pub(crate) cluster_addr: String,
+    pub(crate) identity: Identity,
     pub(crate) actors: mpsc::Receiver<Link>,
     pub(crate) bulk: mpsc::Receiver<Link>,
-    pub(crate) vault: Vault,
+    /// Also has the keys for secrets.
     pub(crate) notify: notify::Settings,
 }
 
@@ -87,24 +101,36 @@ pub(crate) struct RunningActors {
     pub(crate) storage: ClusterStorage,
     pub(crate) fitness: Fitness,
     pub(crate) mirrors: Mirrors,
+    pub(crate) work: ContainerWork,
+    pub(crate) outputs: WorkerLinks,
     /// A background task that keeps the jobs' firewall rules in place. The caller must spawn it.
     pub(crate) guard: BoxFuture<'static, ()>,
 }
 
 pub(crate) async fn start(
     config: &Config,
-    store: &Store,
     context: NodeContext,
     program: &Path,
 ) -> Result<RunningActors, Error> {
-    let NodeContext { node, name, cluster_addr, http_addr, dialer, actors, bulk, vault, notify } = context;
-    let replica: SharedReplica = Arc::new(store.clone());
+    let NodeContext { node, name, http_addr, fitness, access } = context;
     // Docker mounts directories only by absolute path.
     let data = std::path::absolute(&config.node.data_dir)
         .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
     let attempts = data.join("attempts");
-    let storage = cluster_storage(config, node, &replica, &dialer, &data)?;
-    let mirrors = Mirrors::new(data.join("mirrors"), GIT_TIMEOUT).with_vault(vault.clone());
+    let (mirrors, outputs) = (Mirrors::new(data.join("mirrors"), GIT_TIMEOUT), WorkerLinks::default());
+    let (replica, peers, mirrors): (SharedReplica, Arc<dyn Peers>, _) = match &access {
+        ClusterAccess::Peer(peer) => {
+            let replica = Arc::new(peer.store.clone());
+            let client = Client::new(Dialer::new(peer.identity.clone()), replica.clone(), PEER_TIMEOUT);
+            (
+                replica,
+                Arc::new(client.with_workers(outputs.clone())),
+                mirrors.with_vault(peer.notify.vault.clone()),
+            )
+        }
+        ClusterAccess::Worker(uplink) => (uplink.clone(), uplink.clone(), mirrors.with_relay(uplink.clone())),
+    };
+    let storage = cluster_storage(config, node, &replica, peers, &data)?;
     let init = init_binary::install(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
     let executor: Arc<dyn Executor> = match config.runner.executor {
         config::Executor::Docker => {
@@ -113,46 +139,47 @@ pub(crate) async fn start(
         config::Executor::Fake => Arc::new(FakeExecutor::new(init)),
     };
     let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
-    let (fitness, guard) = obstacles::watch(node, store.clone(), vault.clone(), guarded);
+    let (fitness, guard) = obstacles::watch(fitness, guarded);
     let work = ContainerWork::new(
         attempt_options(config, node, name.clone(), attempts.clone()),
         storage.clone(),
         executor,
         mirrors.clone(),
-    )
-    .with_issuer(issuer(config, vault.clone()))
-    .with_secrets(secret_selector(vault));
-    let work = match github_app(&config.github_app)? {
-        Some(app) => work.with_github_app(app),
-        None => work,
+    );
+    let work = match &access {
+        ClusterAccess::Peer(peer) => with_keys(work, config, &peer.notify.vault)?,
+        ClusterAccess::Worker(uplink) => work.with_peer(uplink.clone()),
     };
     let published = published_actions(&config.actions, &data, program);
-    let work = Arc::new(work.with_published_actions(published.clone()));
-    let bulk_service = Arc::new(ShellsAndStorage { work: work.clone(), storage: storage.clone() });
+    let work = work.with_published_actions(published.clone());
+    let output = Arc::new(ShellsAndStorage {
+        work: Arc::new(work.clone()),
+        storage: storage.clone(),
+        workers: outputs.clone(),
+    });
     let boot = BootId(rand::random());
     let lease = Duration::from_millis(config.leases.leader_ms);
     let facts = NodeRegistration {
         node,
         name: name.clone(),
         boot,
-        cluster_addr,
+        cluster_addr: String::new(),
         http_addr,
         labels: config.node.labels.iter().cloned().collect(),
         capacity: capacity(&config.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let handle = root::start(ActorDependencies {
-        replica: Arc::clone(&replica),
-        work,
+    let mut parts = ActorDependencies {
+        replica,
+        work: Arc::new(work.clone()),
         sources: WorkflowSources::new(mirrors.clone(), published.rules, Isolation::in_children(program)),
-        wire: Some(gateway::PeerLinks { dialer: dialer.clone(), incoming: actors }),
-        bulk: Some(bulk::child(bulk_service, bulk, bulk::Options::default())),
+        wire: None,
+        bulk: None,
         gateway: gateway::Options::new(node, name, boot),
         queue: queue::Options {
             lease,
             retention: Duration::from_secs(config.queue.retention_hours * 3600),
             statement_retention: Duration::from_secs(config.artifacts.provenance_days * 24 * 3600),
-            outbox: notify,
             // Use a separate set of child processes, so that job decisions do not queue behind workflow
             // expansions.
             isolation: Isolation::in_children(program),
@@ -170,16 +197,46 @@ pub(crate) async fn start(
             reaper: reaper::Options::default(),
         },
         policy: Policy::default(),
-    })
-    .await?;
-    Ok(RunningActors { actors: handle, storage, fitness, mirrors, guard: Box::pin(guard) })
+    };
+    let actors = match access {
+        ClusterAccess::Peer(peer) => {
+            parts.runner.facts.cluster_addr = peer.cluster_addr;
+            parts.wire = Some(gateway::PeerLinks {
+                dialer: Dialer::new(peer.identity.clone()),
+                incoming: peer.actors,
+            });
+            parts.bulk = Some(bulk::child(output, peer.bulk, bulk::Options::default()));
+            parts.queue.outbox = peer.notify;
+            parts.queue.providers =
+                Providers { by_name: config.pools.parsed().into(), identity: Some(peer.identity) };
+            root::start(parts).await?
+        }
+        ClusterAccess::Worker(uplink) => {
+            uplink.answer_with(LocalServices {
+                output,
+                work: Arc::clone(&parts.work),
+                fitness: fitness.clone(),
+            });
+            root::start_worker(
+                parts,
+                Arc::new(move |request| Box::pin(Arc::clone(&uplink).heartbeat(request))),
+            )
+            .await?
+        }
+    };
+    Ok(RunningActors { actors, storage, fitness, mirrors, work, outputs, guard: Box::pin(guard) })
+}
+
+fn with_keys(work: ContainerWork, config: &Config, vault: &Vault) -> Result<ContainerWork, Error> {
+    let work = work.with_issuer(issuer(config, vault.clone())).with_secrets(secret_selector(vault.clone()));
+    Ok(github_app(&config.github_app)?.into_iter().fold(work, ContainerWork::with_github_app))
 }
 
 fn cluster_storage(
     config: &Config,
     node: NodeId,
     replica: &SharedReplica,
-    dialer: &Dialer,
+    peers: Arc<dyn Peers>,
     data: &Path,
 ) -> Result<ClusterStorage, Error> {
     let config::Storage { replicas, copy_timeout_ms, bucket, .. } = &config.storage;
@@ -190,7 +247,7 @@ fn cluster_storage(
         blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
         logs: LogStore::new(data.join("attempts"), config.runner.max_log_bytes),
         log_copies: LogStore::new(data.join("log-copies"), config.runner.max_log_bytes),
-        peers: Arc::new(replication::bulk::Client::new(dialer.clone(), Arc::clone(replica), PEER_TIMEOUT)),
+        peers,
         bucket: bucket.transpose()?,
         replicas: *replicas,
         copy_timeout: Duration::from_millis(*copy_timeout_ms),

@@ -2,6 +2,7 @@
 //! and everyday use.
 
 mod events;
+mod http2;
 mod https;
 mod notifications;
 mod queue;

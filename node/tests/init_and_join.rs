@@ -1,6 +1,7 @@
 //! `troupe init` and `troupe join`, with real processes. scripts/dev/test-hosts.sh has the package on separate hosts.
 
 use std::fs;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -12,7 +13,7 @@ use tokio::process::{Child, Command};
 
 use crate::cli_support::{Done, finish};
 use crate::project_support::assert_has;
-use crate::support::Alone;
+use crate::support::{Alone, SECRET};
 
 struct Machine {
     node: Option<Child>,
@@ -140,4 +141,97 @@ async fn keys_stay_with_their_cluster() {
         assert_has(&machine.run(words).await.stderr, &["ca.pem", "ca-key.pem", "secrets.key"]);
     }
     assert_eq!(machine.read("troupe.toml"), "# mine");
+}
+
+/// Returns those of `texts` that are in the process's writable memory, or in its files.
+fn found_on(machine: &Machine, texts: &[&str]) -> Vec<String> {
+    let process = PathBuf::from(format!("/proc/{}", machine.node.as_ref().unwrap().id().unwrap()));
+    let (mut memory, mut dump) =
+        (fs::File::open(process.join("mem")).unwrap(), fs::File::create(machine.path("memory")).unwrap());
+    for line in fs::read_to_string(process.join("maps")).unwrap().lines().filter(|line| line.contains(" rw"))
+    {
+        let [start, end] =
+            [0, 1].map(|at| u64::from_str_radix(line.split([' ', '-']).nth(at).unwrap(), 16).unwrap());
+        memory.seek(SeekFrom::Start(start)).unwrap();
+        // A thread's stack may be gone by now.
+        drop(std::io::copy(&mut (&memory).take(end - start), &mut dump));
+    }
+    texts
+        .iter()
+        .filter(|text| !fixtures::files_with(machine.home.path(), text).unwrap().is_empty())
+        .map(ToString::to_string)
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_holds_only_its_own_secrets_and_can_become_a_peer() {
+    let workflow = "on: push
+jobs:
+  elsewhere: { runs-on: peer, steps: [{ run: 'test -n ${{ secrets.OTHER }}' }] }
+  here:
+    runs-on: linux
+    needs: elsewhere
+    steps: [{ uses: actions/checkout@v4 }, { run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
+    let (git, mut machine) =
+        (fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap(), Machine::new(5));
+    let node = Alone::with(|config| {
+        (config.cluster.ca_key, config.cluster.manages_keys) =
+            (config.cluster.ca.with_file_name("ca-key.pem"), true);
+        (config.node.slots, config.node.labels) = (1, vec!["peer".to_owned()]);
+    })
+    .await;
+    let join = async |right| {
+        let (_, created) = node.post("/v1/tokens", json!({ "name": "new", "right": right })).await;
+        format!("join {} --name new", created["token"].as_str().unwrap())
+    };
+    machine.start(&join("worker").await).await;
+    node.put(
+        "/v1/repos/demo",
+        json!({ "clone_url": git.url(), "webhook_secret": SECRET, "token": "ann:clone-password" }),
+    )
+    .await;
+    for name in ["OWN", "OTHER"] {
+        node.put(&format!("/v1/repos/demo/secrets/{name}"), json!({ "value": format!("value-of-{name}") }))
+            .await;
+    }
+    node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": git.commit("a", "a").unwrap() }))
+        .await;
+    let sleeps = |attempt: &domain::Attempt| {
+        attempt.outcome.is_none()
+            && attempt.steps.iter().any(|step| step.name.contains("sleep") && step.started_at.0 > 0)
+    };
+    node.store()
+        .applied()
+        .wait_for(|_| node.store().state().attempts.iter().any(|(_, attempt)| sleeps(attempt)))
+        .await
+        .unwrap();
+    let [ca_key, key] = ["ca-key.pem", "secrets.key"]
+        .map(|name| fs::read_to_string(node.data_dir().with_file_name(name)).unwrap());
+    let as_header = "YW5uOmNsb25lLXBhc3N3b3Jk";
+    let texts = [
+        "value-of-OWN",
+        "value-of-OTHER",
+        "clone-password",
+        as_header,
+        SECRET,
+        &node.token,
+        ca_key.lines().nth(2).unwrap(),
+        &key,
+    ];
+    assert_eq!(found_on(&machine, &texts), ["value-of-OWN"]);
+    assert!(!machine.path("data/log").exists());
+    node.post(
+        &format!("/v1/runs/{}/cancel", node.run_until(|_| true).await["id"].as_str().unwrap()),
+        json!({}),
+    )
+    .await;
+    node.run_until(|run| run["outcome"] == "cancelled").await;
+
+    let as_peer = join("join").await;
+    assert_has(&machine.run(&format!("{as_peer} HERE")).await.stderr, &["troupe cluster remove new"]);
+    assert!(node.delete("/v1/cluster/members/new").await.0.is_success());
+    assert_eq!(machine.node.take().unwrap().wait().await.unwrap().code(), Some(7));
+    machine.start(&as_peer).await;
+    assert_eq!((machine.read("secrets.key"), node.store().known_members().len()), (key, 2));
+    machine.kill().await;
 }

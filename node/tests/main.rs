@@ -68,3 +68,5 @@ mod trust_support;
 mod web;
 mod web_log;
 mod web_settings;
+mod worker_protocol;
+mod workers;

@@ -11,6 +11,8 @@ use crate::planted::{self, Bug};
 use crate::quarantine::REPAIR_HINT;
 use crate::random::Random;
 
+pub(crate) const FILE: &str = "node-id";
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("data directory: {action} {}: {source}", path.display())]
@@ -27,7 +29,7 @@ pub enum Error {
 /// Fails if the id file is damaged, or is missing although a log exists. A new id is never generated in these
 /// cases, because the existing log belongs to the old id.
 pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error> {
-    let path = data_dir.join("node-id");
+    let path = data_dir.join(FILE);
     let failed = |action: &'static str| {
         let path = path.clone();
         move |source| Error::Io { action, path, source }

@@ -2,8 +2,8 @@
 
 use domain::{LogIndex, Release, Reply};
 
-/// Why a proposal was not confirmed as committed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+/// Why a proposal was not confirmed as committed. Sent to workers, so variants are only appended.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 pub enum ProposeError {
     /// Certainly not committed: no leader was found in time. Try again later.
     #[error("timed out looking for a leader; nothing was changed, try again")]

@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 119;
+const COMMANDS: usize = 128;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -609,6 +609,40 @@ fn commands_of_provenance() -> Vec<Command> {
     ]
 }
 
+fn commands_of_workers() -> Vec<Command> {
+    let (pool, name) = (|| "pool".to_owned(), || domain::machine_name("pool", 1).expect("a name"));
+    let token = domain::CreateJoinToken {
+        id: TokenId(2),
+        name: "t".to_owned(),
+        hash: [3; 32],
+        expires_at: Timestamp(4),
+    };
+    let settings = domain::PoolSettings {
+        provider: Some("cloud".to_owned()),
+        min: 5,
+        max: 6,
+        labels: ["linux".to_owned()].into_iter().collect(),
+        capacity: Capacity { resources: Resources { cpu_millis: 7, memory_mib: 8 }, slots: 9 },
+        properties: Default::default(),
+        is_single_job: true,
+        cooldown_seconds: 10,
+        idle_seconds: 11,
+        start_seconds: 12,
+    };
+    vec![
+        domain::CreateWorkerToken { token, grant: domain::WorkerGrant { pool: pool(), is_reusable: true } }
+            .into(),
+        domain::LinkWorker { worker: NodeId(13), peer: NodeId(14) }.into(),
+        domain::RemoveWorker { node: NodeId(15) }.into(),
+        domain::PutPool(settings.into()).into(),
+        domain::RemovePool { name: pool() }.into(),
+        domain::AddMachines { pool: pool(), counted: 16, machines: vec![(name(), [17; 32])] }.into(),
+        domain::RetireMachine { name: name(), failure: Some("late".to_owned()) }.into(),
+        domain::ForgetMachine { name: name() }.into(),
+        domain::ReportPool { pool: pool(), why: "quota".to_owned() }.into(),
+    ]
+}
+
 fn commands_of_proofs() -> Vec<Command> {
     let key = domain::IdentityKey { modulus: [1].into(), exponent: [2].into(), private: Sealed([3].into()) };
     let policy = domain::WorkflowPolicy {
@@ -727,6 +761,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_shells(),
         commands_of_proofs(),
         commands_of_provenance(),
+        commands_of_workers(),
     ]
     .concat()
     {

@@ -10,8 +10,8 @@
 #
 # Conditions: each system has three replicas. Every client waits for the answer to its record before it sends
 # the next. The clients of a system share 8 connections. Troupe opens its links to the leader, one per
-# concurrent batch and at most 8; the connections of the other systems are spread over their nodes. Over HTTP,
-# each client of Troupe has its own connection. Troupe encrypts and authenticates all links; the others use
+# concurrent batch and at most 8; all other connections are spread over the nodes. Only over HTTP/1.1 does
+# each client have its own connection. Troupe encrypts and authenticates its links; HTTP and the others use
 # clear text. Troupe, etcd and RabbitMQ answer when a majority has synced the record (fdatasync). NATS answers
 # when a majority has written it, and syncs every two minutes, which is its default.
 #
@@ -93,7 +93,9 @@ measure() {
     "$PEERS" nats --nodes "$(nodes 50)" --clients "$clients" --seconds "$LENGTH" >"$HERE/out"
     jq -c '.stages[0] + {name: "nats (no sync)"}' "$HERE/out" >>"$rows"
     over_http --clients "$clients" --seconds "$LENGTH" --json >"$HERE/out" 2>>"$HERE/words"
-    jq -c '.stages[0] + {name: "troupe, http"}' "$HERE/out" >>"$rows"
+    jq -c '.stages[0] + {name: "troupe, http/1.1"}' "$HERE/out" >>"$rows"
+    over_http --http2 --clients "$clients" --seconds "$LENGTH" --json >"$HERE/out" 2>>"$HERE/words"
+    jq -c '.stages[0] + {name: "troupe, http/2"}' "$HERE/out" >>"$rows"
 }
 
 show() {
@@ -107,9 +109,9 @@ show() {
     cat <<'END'
 
 Records of 512 bytes, three processes per system, one disk. Each client waits for its answer before it sends again.
-The clients of a system share 8 connections, except "troupe, http" (one connection each). Troupe's links use mutual
-TLS; the others use clear text. troupe, etcd and rabbitmq answer after fdatasync on a majority, nats after a write
-without a sync.
+The clients of a system share 8 connections, except "troupe, http/1.1" (one connection each). etcd's use HTTP/2.
+Troupe's links use mutual TLS; all else is clear text. troupe, etcd and rabbitmq answer after fdatasync on a majority,
+nats after a write without a sync.
 END
 }
 

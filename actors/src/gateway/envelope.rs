@@ -42,7 +42,31 @@ pub enum Request {
     Checkup,
     /// Passes input to a shell on the node. Idempotent. Sent only once all nodes have release 0.3.
     WriteToShell { id: ShellId, input: ShellInput },
+    /// Passes the heartbeats of the sender's workers on to the leader.
+    WorkerHeartbeats(Vec<(NodeId, WorkerHeartbeat)>),
+    /// Like `WriteToShell`, for a worker that is linked to the receiver.
+    WriteToWorkerShell { worker: NodeId, id: ShellId, input: ShellInput },
 }
+
+/// See [`Request::Heartbeat`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerHeartbeat {
+    pub boot: BootId,
+    pub holdings: Vec<HeldAttempt>,
+    pub slots: u16,
+}
+
+/// A lease starts when the heartbeat was sent, not when this arrives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantedLease {
+    pub granted_millis: u64,
+    /// The leader's term.
+    pub term: u64,
+    /// The leader's clock, in microseconds since the leader started its job queue for this term.
+    pub clock_micros: u64,
+}
+
+pub type LeaseAnswer = Result<GrantedLease, Rejection>;
 
 impl Request {
     /// Returns the node that the request claims to come from. None for requests whose sender does not matter,
@@ -57,7 +81,9 @@ impl Request {
             | Self::Introduce { .. }
             | Self::Absences
             | Self::Checkup
-            | Self::WriteToShell { .. } => None,
+            | Self::WriteToShell { .. }
+            | Self::WorkerHeartbeats(_)
+            | Self::WriteToWorkerShell { .. } => None,
         }
     }
 }
@@ -75,17 +101,12 @@ pub(super) struct TicketedRequest {
 pub enum Answer {
     /// The request was carried out or started, or nothing was left to do.
     Done,
-    /// Grants a lease. The lease starts when the heartbeat was sent, not when this answer arrives.
-    Lease {
-        granted_millis: u64,
-        /// The leader's term.
-        term: u64,
-        /// The leader's clock, in microseconds since the leader started its job queue for this term.
-        clock_micros: u64,
-    },
+    Lease(GrantedLease),
     Absences(UnavailableNodes),
     Checkup(Box<Checkup>),
     ShellInput(InputResult),
+    /// One for each heartbeat, in the same order.
+    WorkerLeases(Vec<LeaseAnswer>),
 }
 
 /// Why a request was refused. Variants may only be appended, to keep the encoding stable.

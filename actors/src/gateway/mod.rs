@@ -21,7 +21,9 @@ use ractor::{ActorId, pg, rpc};
 use tokio::sync::{Semaphore, mpsc};
 use transport::{Dialer, Link};
 
-pub use envelope::{Answer, MAX_ENVELOPE_BYTES, Outcome, Rejection, Request};
+pub use envelope::{
+    Answer, GrantedLease, LeaseAnswer, MAX_ENVELOPE_BYTES, Outcome, Rejection, Request, WorkerHeartbeat,
+};
 
 use crate::replica::SharedReplica;
 use crate::supervisor::Child;
@@ -153,7 +155,9 @@ impl Gateway {
     /// must be idempotent.
     pub async fn call(&self, node: NodeId, request: Request) -> Result<Answer, CallError> {
         let timeout = self.inner.options.call_timeout;
-        let outcome = if node == self.inner.options.me {
+        // A worker's handler passes every request to its peer.
+        let me = self.inner.options.me;
+        let outcome = if node == me || self.inner.replica.state().is_worker(me) {
             let work = (self.inner.handler)(request);
             tokio::time::timeout(timeout, work).await.map_err(|_| CallError::TimedOut { node, timeout })?
         } else {
@@ -185,6 +189,10 @@ impl Gateway {
             Err(InboxCallError::Broken) => Err(CallError::Broken(node)),
             Err(InboxCallError::Envelope(why)) => Err(CallError::Envelope { node, why }),
         }
+    }
+
+    pub(crate) fn peer_of(&self, worker: NodeId) -> Option<NodeId> {
+        self.inner.replica.state().peer_of(worker)
     }
 
     /// Returns how many sessions and requests were refused because the peer claimed to be a different node

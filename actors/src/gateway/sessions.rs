@@ -316,7 +316,7 @@ impl SessionManager {
         let options = self.gateway.inner.options.clone();
         let state = self.gateway.inner.replica.state();
         let now = Instant::now();
-        for (id, node) in state.nodes.iter() {
+        for (id, node) in state.peers() {
             let should_dial = *id != options.me && options.name < node.name;
             let early = self.redial.get(id).is_some_and(|(at, _)| *at > now);
             if !should_dial

@@ -62,6 +62,10 @@ fn send_correction(
     node: NodeId,
     correction: Correction,
 ) {
+    // A worker follows its state, which its peer sends at once.
+    if queue.replica.state().is_worker(node) {
+        return;
+    }
     let (attempt, request) = match correction {
         Correction::Start(attempt, fence) => (attempt, Request::StartAttempt { attempt, fence }),
         Correction::Cancel(attempt, fence) => (attempt, Request::CancelAttempt { attempt, fence }),
@@ -82,7 +86,7 @@ fn send_correction(
 /// Compares each node's last heartbeat with the replicated state, and sends the missing starts and cancels.
 fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)>, in_flight: &mut InFlight) {
     let state = queue.replica.state();
-    for heartbeat in queue.leases.heartbeats() {
+    for heartbeat in queue.leases.heartbeats().iter().filter(|heartbeat| state.is_peer(heartbeat.node)) {
         for correction in heartbeat.corrections(&state) {
             send_correction(queue, calls, in_flight, heartbeat.node, correction);
         }

@@ -49,8 +49,11 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         }
         let state = queue.replica.state();
         // Prefer nodes that take jobs, because the other nodes may lack disk space or a key.
-        let fit = queue.leases.with_table(|table, now| table.candidates(&state, now));
-        let live: Vec<NodeId> = if fit.is_empty() { queue.leases.live() } else { fit }.into_iter().collect();
+        let peers = |nodes: std::collections::BTreeSet<NodeId>| {
+            Vec::from_iter(state.peers().map(|(id, _)| *id).filter(|id| nodes.contains(id)))
+        };
+        let fit = peers(queue.leases.with_table(|table, now| table.candidates(&state, now)));
+        let live = if fit.is_empty() { peers(queue.leases.live()) } else { fit };
         for action in plan_actions(&state, &live, &queue.options, &in_flight) {
             match action {
                 Action::Request { node, delivery, fence } => {

@@ -12,6 +12,7 @@ mod leases;
 mod missed_webhooks;
 mod notifier;
 mod outbox;
+mod pools;
 mod resealing;
 mod retention;
 mod retry;
@@ -27,7 +28,8 @@ use std::time::Duration;
 use domain::{BootId, HeldAttempt, NodeId, RenewError};
 use replication::ClusterStorage;
 
-use crate::gateway::{Answer, Gateway, Outcome, Rejection};
+use crate::gateway::{Answer, Gateway, GrantedLease, LeaseAnswer, Outcome, Rejection};
+use crate::providers::Providers;
 use crate::replica::SharedReplica;
 use expansion::isolation::Isolation;
 use leases::Leases;
@@ -59,6 +61,7 @@ pub struct Options {
     pub outbox: notify::Settings,
     /// Where the expressions of undecided jobs are evaluated: in child processes, or on a thread in tests.
     pub isolation: Isolation,
+    pub providers: Providers,
 }
 
 impl Default for Options {
@@ -75,6 +78,7 @@ impl Default for Options {
             missed_every: Duration::from_secs(300),
             outbox: notify::Settings::default(),
             isolation: Isolation::default(),
+            providers: Providers::default(),
         }
     }
 }
@@ -118,7 +122,7 @@ impl HeartbeatReceiver {
         boot: BootId,
         holdings: Vec<HeldAttempt>,
         slots: u16,
-    ) -> Outcome {
+    ) -> LeaseAnswer {
         let leases = self.current().ok_or(Rejection::NotLeader)?;
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
@@ -132,7 +136,7 @@ impl HeartbeatReceiver {
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
-        Ok(Answer::Lease {
+        Ok(GrantedLease {
             granted_millis: granted.as_millis() as u64,
             term: leases.term,
             clock_micros: leases.began.elapsed().as_micros() as u64,

@@ -12,7 +12,7 @@ use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
     HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases,
-    missed_webhooks, notifier, outbox, resealing, retention, statements, timer,
+    missed_webhooks, notifier, outbox, pools, resealing, retention, statements, timer,
 };
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
@@ -230,5 +230,6 @@ fn children(queue: &QueueContext) -> Vec<Child> {
         task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
         task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
         task("statements", |queue, stop| Box::pin(statements::run(queue, stop))),
+        task("pools", |queue, stop| Box::pin(pools::run(queue, stop))),
     ]
 }

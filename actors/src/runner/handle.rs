@@ -146,6 +146,12 @@ impl Runners {
             }
             held.pause(state.paused_runs.contains(&attempt.job.run));
         }
+        // The leader sends no orders to workers. A start that is refused now is tried again at the next heartbeat.
+        for (id, job) in state.held_jobs(node).take_while(|_| state.is_worker(node)) {
+            if !self.context.active_runners().contains_key(&job.attempt_id(id)) {
+                drop(self.send(SupervisorMessage::Start(job.attempt_id(id), job.fence)));
+            }
+        }
     }
 
     /// Cancels all attempts once this node's drain deadline is over.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::handle::Runners;
 use super::margin::ClockReading;
-use crate::gateway::{Answer, CallError, Gateway, Rejection, Request};
+use crate::gateway::{Answer, CallError, Gateway, GrantedLease, Rejection, Request};
 use crate::replica::{Leadership, ProposeError};
 
 /// Shortens the heartbeat interval by this factor after [`HeartbeatOutcome::RetrySoon`] or
@@ -154,7 +154,7 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
         _ = leadership.wait_for(|l| now(l) != Some(leader)) => return HeartbeatOutcome::RetrySoon,
     };
     match answer {
-        Ok(Answer::Lease { granted_millis, term, clock_micros }) => {
+        Ok(Answer::Lease(GrantedLease { granted_millis, term, clock_micros })) => {
             let leader = Duration::from_micros(clock_micros);
             context.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
             extend_lease(runners, sent, Duration::from_millis(granted_millis));

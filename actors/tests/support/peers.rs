@@ -70,12 +70,16 @@ fn answering() -> Handler {
             match request {
                 Request::StartAttempt { .. } => Err(Rejection::Unavailable),
                 Request::StartExpansion { .. } => std::future::pending().await,
-                Request::Heartbeat { holdings, .. } => {
-                    Ok(Answer::Lease { granted_millis: holdings.len() as u64, term: 9, clock_micros: 0 })
-                }
-                Request::Absences | Request::Checkup | Request::WriteToShell { .. } => {
-                    Err(Rejection::NotLeader)
-                }
+                Request::Heartbeat { holdings, .. } => Ok(Answer::Lease(actors::gateway::GrantedLease {
+                    granted_millis: holdings.len() as u64,
+                    term: 9,
+                    clock_micros: 0,
+                })),
+                Request::Absences
+                | Request::Checkup
+                | Request::WriteToShell { .. }
+                | Request::WriteToWorkerShell { .. }
+                | Request::WorkerHeartbeats(_) => Err(Rejection::NotLeader),
                 Request::Ping | Request::CancelAttempt { .. } | Request::Introduce { .. } => Ok(Answer::Done),
             }
         })

@@ -278,6 +278,10 @@ pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 
 /// Rejects JSON with too many values or objects, without parsing it.
 fn check_value_count(json: &[u8]) -> Result<(), Problem> {
+    // Each value takes at least a byte, so a short body cannot reach either limit.
+    if json.len() <= MAX_OBJECTS {
+        return Ok(());
+    }
     let (mut values, mut objects, mut in_text) = (0, 0, false);
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
@@ -297,6 +301,9 @@ fn check_value_count(json: &[u8]) -> Result<(), Problem> {
 }
 
 fn decode_segment(part: &str) -> Option<String> {
+    if part.is_ascii() && !part.contains('%') {
+        return Some(part.to_owned());
+    }
     let escaped = part.replace('+', "%2B");
     let pair = format!("x={escaped}").replace('&', "%26");
     let (_, value) = url::form_urlencoded::parse(pair.as_bytes()).next()?;

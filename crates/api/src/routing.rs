@@ -1,5 +1,6 @@
 //! Finds the operation for a method and a path.
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use warp::http::Method;
@@ -8,11 +9,23 @@ use crate::declaration::{Declaration, Operation as _, parameters};
 use crate::operations::{self, repos};
 use crate::request::PathValues;
 
-/// Every operation with the segments of its path template. Routing compares each request with all of them.
-static PATHS: LazyLock<Vec<(&Declaration, Vec<&str>)>> = LazyLock::new(|| {
-    let all = operations::ALL.iter().copied();
-    all.map(|operation| (operation, operation.path.trim_start_matches('/').split('/').collect())).collect()
+/// An operation with the segments of its path template.
+type Template = (&'static Declaration, Vec<&'static str>);
+
+/// The templates by their [`group_name`], so that a request is compared with only a few.
+static PATHS: LazyLock<HashMap<&str, Vec<Template>>> = LazyLock::new(|| {
+    let mut groups: HashMap<&str, Vec<Template>> = HashMap::new();
+    for operation in operations::ALL.iter().copied() {
+        let parts: Vec<_> = operation.path.trim_start_matches('/').split('/').collect();
+        groups.entry(group_name(parts.iter().copied())).or_default().push((operation, parts));
+    }
+    groups
 });
+
+/// Returns the first segment other than the version. No template has a parameter there.
+fn group_name<'a>(mut segments: impl Iterator<Item = &'a str>) -> &'a str {
+    segments.find(|segment| *segment != "v1").unwrap_or_default()
+}
 
 /// Why no operation was found.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,7 +50,8 @@ pub(crate) fn find(
     segments: &[String],
     is_repo: impl Fn(&str) -> bool,
 ) -> Result<(&'static Declaration, PathValues), RoutingError> {
-    let matching = PATHS.iter().filter_map(|(operation, parts)| {
+    let group = PATHS.get(group_name(segments.iter().map(String::as_str))).ok_or(RoutingError::Path)?;
+    let matching = group.iter().filter_map(|(operation, parts)| {
         let (fixed, path_values) = match_path(parts, segments)?;
         let names_repo = operation.path == repos::ListWorkflows::DECLARATION.path
             && is_repo_name(method, &segments[2..], &is_repo);
@@ -136,6 +150,11 @@ mod tests {
         );
         assert_eq!(found(Method::PATCH, "/healthz"), Err(RoutingError::Method(vec!["GET", "HEAD"])));
         assert!(found(Method::HEAD, "/v1/runs").is_ok());
+    }
+
+    #[test]
+    fn no_group_is_named_after_a_parameter() {
+        assert_eq!(PATHS.keys().find(|name| name.starts_with('{')), None);
     }
 
     #[test]

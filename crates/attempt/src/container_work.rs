@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use containers::{Executor, ListedContainer};
 use domain::limits::MAX_CONTENTS;
-use domain::{AttemptId, Fence, NodeContents, RepoId, Run, ShellId};
+use domain::{AttemptId, Fence, JobId, NodeContents, RepoId, Run, ShellId};
 use expansion::identity::Issuer;
+use expansion::job_secrets::JobSecrets;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -17,10 +18,12 @@ use tokio_util::sync::CancellationToken;
 use crate::disk::directories;
 use crate::disk::trash::Trash;
 use crate::github_app::App;
-use crate::inputs::tokens;
+use crate::inputs::{secrets, tokens};
 use crate::node::images::{self, PinnedImages};
 use crate::node::options::{Options, Preparation, PublishedActions, SecretSource};
+use crate::node::peer::{ForgeToken, PeerServices};
 use crate::node::services::NodeServices;
+use crate::node::toolkit;
 use crate::prepared::activity::Activity;
 use crate::prepared::engine_images::EngineImages;
 use crate::prepared::spares::Spares;
@@ -63,6 +66,7 @@ impl ContainerWork {
             published: OnceLock::new(),
             github_app: OnceLock::new(),
             issuer: OnceLock::new(),
+            peer: OnceLock::new(),
         }))
     }
 
@@ -94,6 +98,43 @@ impl ContainerWork {
         let first = self.0.secrets.set(secrets).is_ok();
         debug_assert!(first, "secrets come from one place");
         self
+    }
+
+    /// Makes this a worker's. Only the first call has an effect.
+    #[must_use]
+    pub fn with_peer(self, peer: Arc<dyn PeerServices>) -> Self {
+        self.0.peer.get_or_init(|| peer);
+        self
+    }
+}
+
+/// What a peer does for an attempt on a worker. The caller checks that it runs there.
+impl ContainerWork {
+    #[must_use]
+    pub fn secrets(&self, job: JobId) -> JobSecrets {
+        secrets::for_worker(&self.0, job)
+    }
+
+    pub async fn forge_token(&self, attempt: AttemptId) -> ForgeToken {
+        tokens::create_forge_token(&self.0, attempt).await
+    }
+
+    pub fn revoke_forge_token(&self, token: &str) {
+        self.0.github_app.get().inspect(|app| app.revoke(token));
+    }
+
+    pub async fn identity_token(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+        audience: Option<String>,
+    ) -> Result<String, String> {
+        toolkit::identity_token(&self.0, attempt, fence, audience).await.map_err(|error| error.to_string())
+    }
+
+    #[must_use]
+    pub fn limits(&self) -> job_services::Limits {
+        toolkit::limits(&self.0)
     }
 }
 
@@ -176,12 +217,13 @@ async fn tidy(node: &NodeServices, slots: u16) {
     if let Err(error) = node.executor.forget_slots(slots).await {
         tracing::warn!(%error, "cannot remove the networks of slots that no longer exist");
     }
+    let Some(known) = node.repositories().await else { return };
     let used = |repo: RepoId| {
         // Read the state on each call, so that it is newer than the mirror being checked. A run can outlive
         // its repository.
         let state = node.replica.state();
         let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
-        state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
+        known.contains(&repo) || state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
     };
     if let Some(sidecars) = node.executor.sidecars()
         && let Err(error) = sidecars.forget_volumes(&used).await
@@ -199,15 +241,9 @@ async fn contents(node: &NodeServices) -> Option<NodeContents> {
     let names = node.executor.images().await;
     let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
-    let (state, mirrors) = (node.replica.state(), node.mirrors.clone());
+    let (repos, mirrors) = (node.repositories().await?, node.mirrors.clone());
     let sources = spawn_blocking(move || {
-        state
-            .repos
-            .iter()
-            .map(|(id, _)| *id)
-            .filter(|id| mirrors.has_mirror(*id))
-            .take(MAX_CONTENTS)
-            .collect()
+        repos.into_iter().filter(|id| mirrors.has_mirror(*id)).take(MAX_CONTENTS).collect()
     });
     Some(NodeContents { images, sources: sources.await.ok()? })
 }

@@ -212,6 +212,23 @@ impl ClusterState {
             }
             C::CloseSession(_) => ("sign_out", String::new()),
             C::SetDrain(set) => (if set.drain { "node.drain" } else { "node.undrain" }, node(set.node)),
+            C::CreateWorkerToken(crate::CreateWorkerToken { token, grant }) => (
+                "token.create",
+                format!(
+                    "{} {} right=worker pool={} reusable={}",
+                    token.id, token.name, grant.pool, grant.is_reusable
+                ),
+            ),
+            C::PutPool(put) => (
+                "pool.put",
+                format!(
+                    "{} provider={} max={}",
+                    put.0.name(),
+                    put.0.provider.as_deref().unwrap_or_default(),
+                    put.0.max
+                ),
+            ),
+            C::RemovePool(remove) => ("pool.remove", remove.name.clone()),
             C::Join(join) => ("node.join", join.cluster_addr.clone()),
             C::RemoveMember(remove) => ("node.remove", remove.name.to_string()),
             C::PutPolicy(put) => {

@@ -5,7 +5,7 @@ use crate::{DeliveryId, NodeId, Right, Subject};
 /// Who may propose a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authority {
-    /// Only the named node. The command reports on that node itself.
+    /// Only the named node, or any peer if that is a worker. The command reports on that node itself.
     Node(NodeId),
     /// Only the node that was assigned to expand this delivery.
     Expander(DeliveryId),

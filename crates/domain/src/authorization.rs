@@ -85,7 +85,7 @@ impl ClusterState {
         }
         let member = asker.member.ok_or(Denial::NoMember)?;
         match authority {
-            Authority::Node(node) if node != member => Err(Denial::OfAnother(node)),
+            Authority::Node(node) if node != member && !self.is_worker(node) => Err(Denial::OfAnother(node)),
             Authority::Expander(delivery) if self.is_assigned_elsewhere(delivery, member) => {
                 Err(Denial::GivenToAnother(delivery))
             }

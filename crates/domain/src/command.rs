@@ -7,23 +7,25 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AcceptTrial, AddCopies, AddStatements, AdoptSettings, AnnounceContents, AnnounceKeys,
-    AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority, CancelDelivery,
-    CancelRun, CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken, CreateOwnToken,
-    CreateProvenanceKey, CreateToken, DecideJob, DeferDelivery, DeleteArtifact, DisableRepo, DropCopies,
-    EnableRepo, EndBackoff, EndReservation, EnterJob, ExpandDelivery, ExpireArtifacts, ExpireJobs,
-    FinishAttempt, ForgetLostOutput, ForgetRuns, FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt,
-    LoseNode, NoticeSent, OpenSession, PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment,
-    PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutPrefixSecret,
-    PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy, RaiseRelease,
-    RebuildJob, RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn, Release, ReleaseJob,
-    RemoveCaches, RemoveConnection, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
-    RemoveMember, RemovePerson, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule,
-    RemoveSecret, RemoveVariable, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials, ReplaceSegments,
-    ReportConnection, ReportContact, ReportNotification, ReportStatus, Rerun, RerunDebug, RerunFresh,
-    RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun, ReviewJob, RevokeOwnToken,
-    RevokeToken, RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat,
-    SubmitRun, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    AcceptDelivery, AcceptTrial, AddCopies, AddMachines, AddStatements, AdoptSettings, AnnounceContents,
+    AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority,
+    CancelDelivery, CancelRun, CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken,
+    CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob, DeferDelivery,
+    DeleteArtifact, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
+    ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns,
+    FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt, LinkWorker, LoseNode, NoticeSent, OpenSession,
+    PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment, PutEnvironmentSecret,
+    PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutPool, PutPrefixSecret, PutPrefixVariable,
+    PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy, RaiseRelease, RebuildJob,
+    RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn, Release, ReleaseJob, RemoveCaches,
+    RemoveConnection, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveMember,
+    RemovePerson, RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule,
+    RemoveSecret, RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials,
+    ReplaceSegments, ReportConnection, ReportContact, ReportNotification, ReportPool, ReportStatus, Rerun,
+    RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve, ResumeRun,
+    RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey, RotateProvenanceKey, SealLogs,
+    SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo,
+    UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -164,7 +166,8 @@ commands! {
             RemovePrefixVariable, RecordAction, RecordRefusedSignIn, RecordJobSecrets, ArchiveAudit, RerunFresh,
             AcceptTrial, RerunDebug, KeepAttempt, ReleaseJob, EnterJob, CreateIdentityKey, RotateIdentityKey,
             PutWorkflowPolicy, RemoveWorkflowPolicy, CreateProvenanceKey, RotateProvenanceKey, AddStatements,
-            ReplaceSegments, RebuildJob,
+            ReplaceSegments, RebuildJob, CreateWorkerToken, LinkWorker, RemoveWorker, PutPool, RemovePool, AddMachines,
+            RetireMachine, ForgetMachine, ReportPool,
         }
     }
 }

@@ -4,6 +4,7 @@
 mod queue;
 mod storage;
 mod teams;
+mod workers;
 
 use std::collections::BTreeMap;
 
@@ -51,6 +52,8 @@ pub fn check_state(state: &ClusterState) -> Check {
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;
     teams::people_and_links_are_consistent(state)?;
+    workers::workers_have_no_duties_of_peers(state)?;
+    workers::machines_match_workers(state)?;
     storage::copies_match_used_blobs(state)?;
     storage::output_belongs_to_attempts(state)?;
     storage::open_logs_have_a_follower(state)?;
@@ -294,7 +297,10 @@ pub fn pending_deliveries_are_those_not_expanded(state: &ClusterState) -> Check 
 pub fn member_names_are_unique(state: &ClusterState) -> Check {
     let mut owners = BTreeMap::new();
     let registered = state.nodes.iter().map(|(id, node)| (*id, &node.name));
-    for (id, name) in registered.chain(state.admitted.iter().map(|(id, node)| (*id, &node.name))) {
+    let workers = state.workers.iter().map(|(id, worker)| (*id, &worker.name));
+    for (id, name) in
+        registered.chain(workers).chain(state.admitted.iter().map(|(id, node)| (*id, &node.name)))
+    {
         if state.removed.contains(&id) {
             return violation("M-1", format!("node {id} was removed and is known as {name}"));
         }
@@ -308,7 +314,11 @@ pub fn member_names_are_unique(state: &ClusterState) -> Check {
 
 /// M-2: a removed node stays removed, and the record of a used join token never changes.
 pub fn removal_is_permanent(before: &ClusterState, after: &ClusterState) -> Check {
-    if let Some((id, _)) = before.removed.iter().find(|(id, _)| !after.removed.contains(id)) {
+    let is_full = after.removed_workers.len() == crate::limits::MAX_REMOVED_WORKERS;
+    let may_go = |id: NodeId, index| is_full && before.removed_workers.contains(&(index, id));
+    if let Some((id, _)) =
+        before.removed.iter().find(|(id, node)| !after.removed.contains(id) && !may_go(**id, node.index))
+    {
         return violation("M-2", format!("node {id} had been removed"));
     }
     for (id, token) in before.join_tokens.iter().filter(|(_, token)| token.used.is_some()) {

@@ -51,7 +51,7 @@ pub use leases::{
 };
 pub use model::*;
 pub use permissions::Permissions;
-pub use plan::{Plan, Planner};
+pub use plan::{Demand, Growth, Plan, Planner, PoolDemand, Scaler, machine_name};
 #[cfg(feature = "test-faults")]
 pub use planted_bugs::{plant as plant_bugs, plant_divergence};
 pub use query::JobCounts;

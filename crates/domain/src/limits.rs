@@ -80,6 +80,12 @@ pub const EXPIRED_TOKEN_RETENTION_MILLIS: u64 = 24 * 3600 * 1000;
 pub const MAX_JOIN_TOKEN_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 /// Used join tokens count towards this limit too.
 pub const MAX_JOIN_TOKENS: usize = 1000;
+/// Longest lifetime of a reusable token for workers.
+pub const MAX_REUSABLE_TOKEN_MILLIS: u64 = 366 * 24 * 3600 * 1000;
+pub const MAX_WORKERS: usize = 10_000;
+/// The state remembers the names of this many removed workers.
+pub const MAX_REMOVED_WORKERS: usize = 100_000;
+pub const MAX_POOLS: usize = 100;
 /// Maximum length of a joining node's cluster address.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 /// Maximum size of an event's uncompressed `payload` field.

@@ -37,7 +37,7 @@ impl<'a> ReplicaPolicy<'a> {
     /// Asks for `wanted` copies, or for fewer if there are fewer nodes.
     #[must_use]
     pub fn new(state: &'a ClusterState, wanted: u8) -> Self {
-        let live = || state.nodes.iter().filter(|(_, node)| !node.lost);
+        let live = || state.peers().filter(|(_, node)| !node.lost);
         let staying = live().filter(|(_, node)| !node.drain).take(wanted.into()).count();
         Self { state, live: live().take(wanted.into()).count(), staying }
     }
@@ -60,7 +60,7 @@ impl<'a> ReplicaPolicy<'a> {
     #[must_use]
     pub fn candidates(&self, digest: &Digest, places: &[CopyLocation]) -> Vec<NodeId> {
         let any_helps = !self.survives_node_loss(places);
-        let nodes = self.state.nodes.iter().filter(|(_, node)| !node.lost && (any_helps || !node.drain));
+        let nodes = self.state.peers().filter(|(_, node)| !node.lost && (any_helps || !node.drain));
         let mut free: Vec<_> = nodes.filter(|(id, _)| !places.contains(&CopyLocation::Node(**id))).collect();
         free.sort_by_cached_key(|(id, node)| self.rank(digest, **id, node, places));
         free.into_iter().map(|(id, _)| *id).collect()
@@ -103,12 +103,17 @@ impl ClusterState {
         self.nodes.get(&id).filter(|node| !node.lost).map(|node| (id, node))
     }
 
-    /// Picks the node that keeps live copies of the logs written on `first`. Takes the next node in id order,
-    /// and prefers nodes that are not draining and are in another zone.
+    /// Picks the node that keeps live copies of the logs written on `first`. Takes a worker's own peer or the
+    /// next peer in id order, and prefers nodes that are not draining and are in another zone.
     pub(crate) fn log_follower(&self, first: NodeId) -> Option<NodeId> {
         let own = self.nodes.get(&first)?;
-        let before = std::iter::once_with(|| self.nodes.range(..first)).flatten();
-        let ring = self.nodes.range((Bound::Excluded(first), Bound::Unbounded)).chain(before);
+        let before = std::iter::once_with(|| self.peer_index.range(..first)).flatten();
+        let ring = self.peer_index.range((Bound::Excluded(first), Bound::Unbounded)).chain(before);
+        let linked = self.workers.get(&first).and_then(|worker| worker.peer.as_ref());
+        let ring = linked
+            .into_iter()
+            .chain(ring.map(|(id, ())| id))
+            .filter_map(|id| Some((id, self.nodes.get(id)?)));
         let near = ring.filter(|(_, node)| !node.lost).take(MAX_FOLLOWER_CANDIDATES);
         let mut best = None;
         for (id, node) in near {

@@ -16,6 +16,9 @@ impl ClusterState {
             node.labels.share(&other.labels);
         }
         self.nodes.insert(id, node);
+        if !self.is_worker(id) {
+            self.peer_index.insert(id, ());
+        }
     }
 
     /// Inserts or replaces a run. Shares equal fields with the preceding run.

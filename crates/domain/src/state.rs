@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use siphasher::sip::SipHasher13;
 
-use crate::{ClusterId, JobId, Release, RunIndex, Table, Tally, Timestamp, TokenIndex};
+use crate::{ClusterId, JobId, NodeId, Release, RunIndex, Table, Tally, Timestamp, TokenIndex};
 
 /// A job's key in the stored queue. Sorts by priority, then puts retried jobs first, then sorts by age and
 /// id.
@@ -61,7 +61,7 @@ macro_rules! tables {
             outbox: Notice($crate::RunId => $crate::PendingStatus),
             /// Tokens with which nodes may join. Remembered for a day after they expire.
             join_tokens: JoinToken($crate::TokenId => $crate::JoinToken),
-            /// Nodes that joined with a token and were not removed.
+            /// Peers that joined with a token and were not removed.
             admitted: Admission($crate::NodeId => $crate::Admission),
             /// Nodes that were removed for good.
             removed: Removed($crate::NodeId => $crate::RemovedNode),
@@ -233,6 +233,13 @@ macro_rules! tables {
             rebuild_origins: RebuildOrigin($crate::RunId => $crate::AttemptId),
             /// The same runs, by that attempt.
             rebuilds: Rebuild(($crate::AttemptId, $crate::RunId) => $crate::Rebuild),
+            /// Workers that have joined and were not removed.
+            workers: Worker($crate::NodeId => $crate::Worker),
+            /// The workers in `removed`, oldest first.
+            removed_workers: RemovedWorker(($crate::LogIndex, $crate::NodeId) => ()),
+            /// Pools that follow the demand, by name.
+            pools: Pool(::std::string::String => $crate::Pool),
+            machines: Machine($crate::NodeName => $crate::PoolMachine),
         }
     };
 }
@@ -260,6 +267,9 @@ macro_rules! cluster_state {
             pub token_index: TokenIndex,
             #[serde(skip)]
             pub run_index: RunIndex,
+            /// The nodes that are not workers.
+            #[serde(skip)]
+            pub peer_index: Table<NodeId, ()>,
             $($(#[$doc])* pub $table: Table<$key, $value>,)*
         }
 

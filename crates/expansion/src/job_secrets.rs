@@ -6,11 +6,12 @@ use domain::{
     CloneCredential, ClusterState, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed,
     SecretLimits,
 };
+use serde::{Deserialize, Serialize};
 
 use secrets::{CLUSTER_SCOPE, OpenError, Purpose, Vault};
 
 /// Why a secret is unavailable to a job. The message never contains the secret's value.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SecretError {
     #[error("failed to open the secret {name} of {repo}: {source}")]
     Sealed {
@@ -26,7 +27,7 @@ pub enum SecretError {
 /// Maps each secret's name to its decrypted value, or to the error that prevented decryption.
 pub type SecretValues = BTreeMap<String, Result<String, SecretError>>;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct JobSecrets {
     /// Secrets of the repository and of the prefixes of its name.
     pub repository: SecretValues,

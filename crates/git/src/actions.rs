@@ -259,7 +259,7 @@ impl Mirrors {
         };
         let credentials_tag = match repository.url.credentials() {
             Credentials::Nobody => "",
-            Credentials::Basic(..) | Credentials::Key(_) => "as given",
+            Credentials::Basic(..) | Credentials::Key(_) | Credentials::Relayed(_) => "as given",
         };
         let name = Sha256::digest(format!("{trust} {} {credentials_tag}", repository.url.redacted()));
         self.root.join(ACTIONS).join(&hex::encode(name)[..40])

@@ -7,6 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use domain::names;
 use url::Url;
 
+use crate::relay::RelayAccess;
+
 /// A URL that git may fetch from, with its credentials. It has a host, and its scheme is `https`, `http`,
 /// `ssh` or `git`. `Display` and `Debug` leave out the credentials.
 #[derive(Clone, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub enum Credentials {
     Basic(String, String),
     /// A private key as `ssh-keygen` writes it, for SSH.
     Key(String),
+    /// Those that a peer has stored. This node is a worker, and never sees them.
+    Relayed(RelayAccess),
 }
 
 impl Credentials {
@@ -37,7 +41,7 @@ impl Credentials {
                 let sent = STANDARD.encode(format!("{user}:{password}"));
                 words.replace(&sent, "***").replace(password, "***")
             }
-            Self::Basic(..) | Self::Nobody | Self::Key(_) => words.to_owned(),
+            Self::Basic(..) | Self::Nobody | Self::Key(_) | Self::Relayed(_) => words.to_owned(),
         }
     }
 }
@@ -147,7 +151,7 @@ impl CloneUrl {
     pub fn embedded_token(&self) -> Option<String> {
         match &self.credentials {
             Credentials::Basic(user, password) => Some(format!("{user}:{password}")),
-            Credentials::Nobody | Credentials::Key(_) => None,
+            Credentials::Nobody | Credentials::Key(_) | Credentials::Relayed(_) => None,
         }
     }
 
@@ -245,6 +249,10 @@ impl CloneUrl {
         Self { credentials: other.credentials.clone(), ..self }
     }
 
+    pub(super) fn through(self, relay: RelayAccess) -> Self {
+        Self { credentials: Credentials::Relayed(relay), ..self }
+    }
+
     pub(super) fn without_credentials(self) -> Self {
         Self { credentials: Credentials::Nobody, ..self }
     }
@@ -294,7 +302,7 @@ fn expand_short_ssh(text: &str) -> Option<String> {
     (address.contains('@') && !address.contains('/')).then(|| format!("ssh://{address}/{path}"))
 }
 
-fn percent_decode(text: &str) -> String {
+pub(super) fn percent_decode(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut at = 0;

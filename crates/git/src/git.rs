@@ -11,7 +11,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
+use super::relay::MAX_RELAY_TRIES;
 use super::remote::Remote;
+use super::tunnel::Tunnel;
 
 /// Limit for git's standard output. Commits and workflow files are smaller.
 const MAX_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
@@ -122,7 +124,15 @@ impl<'a> Git<'a> {
 
     /// Runs `git ARGS` and returns its standard output.
     pub(super) async fn run<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<Vec<u8>, Error> {
-        Ok(self.run_accepting(args, &[0]).await?.1)
+        let tunnel = self.remote.and_then(|remote| remote.tunnel.as_ref());
+        let mut tries = 1..MAX_RELAY_TRIES;
+        loop {
+            match self.run_accepting(args, &[0]).await {
+                Err(Error::Failed { .. })
+                    if tunnel.is_some_and(Tunnel::has_broken) && tries.next().is_some() => {}
+                ended => return Ok(ended?.1),
+            }
+        }
     }
 
     /// Runs a git command that uses exit code 1 to mean "no". Returns whether it exited with 0, and its

@@ -22,12 +22,15 @@ mod merge;
 mod mirror;
 mod overlay;
 mod refs;
+mod relay;
+mod relay_server;
 mod remote;
 mod spare;
 mod staging;
 mod submodule_checkout;
 mod submodules;
 mod trial;
+mod tunnel;
 
 pub use actions::ActionRepository;
 pub use changes::MAX_CHANGED_PATHS;
@@ -41,6 +44,7 @@ pub use mirror::{
     MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, Mirrors, ResolvedRef, Source,
     is_commit_id,
 };
+pub use relay::{Relay, RelayRequest, RelayStream, RelayedObject};
 pub use spare::Spare;
 pub use staging::Sparse;
 pub use submodule_checkout::Submodules;

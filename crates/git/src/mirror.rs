@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::clone_url::Credentials;
 use super::git::Git;
+use super::relay::{Relay, RelayAccess};
 use super::remote;
 use super::{ActionRepository, CloneUrl, Error, check_ref, lfs};
 use egress::Trust;
@@ -60,6 +61,7 @@ pub struct Mirrors {
     pub(super) root: PathBuf,
     pub(super) fetch_timeout: Duration,
     vault: Vault,
+    pub(super) relay: Option<Arc<dyn Relay>>,
     // One lock per mirror, so that only one task fetches into it at a time. A repository's submodule mirrors
     // share one lock. Tasks that had to wait usually find their commit already fetched.
     locks: Arc<Mutex<HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>>>,
@@ -72,7 +74,14 @@ impl Mirrors {
     /// command.
     #[must_use]
     pub fn new(root: PathBuf, fetch_timeout: Duration) -> Self {
-        Self { root, fetch_timeout, vault: Vault::default(), locks: Arc::default(), fetched: Arc::default() }
+        Self {
+            root,
+            fetch_timeout,
+            vault: Vault::default(),
+            relay: None,
+            locks: Arc::default(),
+            fetched: Arc::default(),
+        }
     }
 
     /// Sets the vault that decrypts repository credentials.
@@ -93,6 +102,9 @@ impl Mirrors {
     /// scheme. The message never shows credentials.
     pub fn clone_url(&self, repo: &Repo) -> Result<CloneUrl, String> {
         let url = CloneUrl::parse(&repo.clone_url).map_err(|error| format!("the clone URL: {error}"))?;
+        if let Some(relay) = self.relay.clone().filter(|_| repo.access.clone != CloneCredential::Nobody) {
+            return Ok(url.through(RelayAccess { relay, repo: repo.name.clone() }));
+        }
         let open = |sealed: &Sealed| {
             let opened = self.vault.open(repo.sealing_name(), Purpose::Fetching, &sealed.0);
             opened.map_err(|error| format!("the credentials of {}: {error}", repo.name))

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::clone_url::Credentials;
+use super::tunnel::Tunnel;
 use super::{CloneUrl, Error, remove_old_files};
 use egress::{Trust, resolve};
 
@@ -32,6 +33,7 @@ pub(super) struct Remote {
     /// Extra environment variables for the git process.
     pub(super) env: Vec<(String, String)>,
     pub(super) credentials: Credentials,
+    pub(super) tunnel: Option<Tunnel>,
     // The private key's file, deleted with this value.
     _key: Option<NamedTempFile>,
 }
@@ -45,15 +47,23 @@ impl Remote {
         root: &Path,
         mirror: &Path,
     ) -> Result<Self, Error> {
-        let found = resolve(url.host(), url.port(), trust).await;
-        let found = found.map_err(|source| Error::Refused { url: url.redacted(), source })?;
         let mut remote = Self {
             url: url.redacted(),
             config: Vec::new(),
             env: Vec::new(),
             credentials: url.credentials().clone(),
+            tunnel: None,
             _key: None,
         };
+        if let Credentials::Relayed(access) = url.credentials() {
+            let tunnel = Tunnel::open(access.clone(), access.request(&remote.url, None), url.is_http()).await;
+            let tunnel =
+                tunnel.map_err(|source| Error::Io { action: "fetch through a peer".to_owned(), source })?;
+            remote.config.push((format!("url.{}.insteadOf", tunnel.url), remote.url.clone()));
+            return Ok(Self { tunnel: Some(tunnel), ..remote });
+        }
+        let found = resolve(url.host(), url.port(), trust).await;
+        let found = found.map_err(|source| Error::Refused { url: url.redacted(), source })?;
         match url.url().scheme() {
             "ssh" => {
                 let known = match trust {
@@ -94,7 +104,7 @@ impl Remote {
         let io = |source| Error::Io { action: "make the file of the SSH key".to_owned(), source };
         let key = match url.credentials() {
             Credentials::Key(key) => Some(key_file(root, key).map_err(io)?),
-            Credentials::Nobody | Credentials::Basic(..) => None,
+            Credentials::Nobody | Credentials::Basic(..) | Credentials::Relayed(_) => None,
         };
         let identity = key.as_ref().map_or_else(|| "none".to_owned(), |file| option_path(file.path()));
         let address = found.first().map(|address| address.ip().to_string()).unwrap_or_default();
@@ -177,7 +187,7 @@ fn option_path(path: &Path) -> String {
 }
 
 /// Quotes an argument for the shell that runs `GIT_SSH_COMMAND`.
-fn shell_quote(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use domain::WebhookFormat;
 use egress::{Refused, Trust};
 use hmac::{Hmac, KeyInit, Mac};
-use reqwest::{Response, StatusCode, Url};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use sha2::Sha256;
 
 use crate::message::Message;
@@ -60,6 +60,36 @@ pub(crate) fn signature(mut key: Hmac<Sha256>, id: &str, timestamp: &str, body: 
     format!("v1,{}", STANDARD.encode(key.finalize().into_bytes()))
 }
 
+fn with_signed_body(request: RequestBuilder, key: Hmac<Sha256>, id: &str, body: String) -> RequestBuilder {
+    let timestamp = chrono::Utc::now().timestamp().to_string();
+    request
+        .header("content-type", "application/json")
+        .header("user-agent", concat!("troupe/", env!("CARGO_PKG_VERSION")))
+        .header("webhook-id", id)
+        .header("webhook-timestamp", &timestamp)
+        .header("webhook-signature", signature(key, id, &timestamp, &body))
+        .body(body)
+}
+
+/// Posts JSON to a server of the administrator's, signed like a notification.
+///
+/// # Errors
+/// Says why there is no answer, without the URL.
+pub async fn post_signed(
+    url: &str,
+    secret: &str,
+    id: &str,
+    body: String,
+    timeout: Duration,
+) -> Result<Response, String> {
+    let key = parse_signing_key(secret).map_err(|_| "give it a secret from `openssl rand -base64 32`")?;
+    http::check_ip_literal(url).await.map_err(|refused| refused.to_string())?;
+    let client =
+        tokio::task::spawn_blocking(move || http::client(timeout)).await.map_err(|join| join.to_string())?;
+    let unsent = |error: reqwest::Error| http::root_cause(&error.without_url());
+    with_signed_body(client.map_err(unsent)?.post(url), key, id, body).send().await.map_err(unsent)
+}
+
 pub(crate) async fn send(
     message: &Message,
     url: &str,
@@ -82,7 +112,6 @@ pub(crate) async fn send(
     // Building the client blocks, because it reads the system's TLS certificates.
     let client = tokio::task::spawn_blocking(move || http::client_for(trust, timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
-    let (body, timestamp) = (chat::body(message, format), chrono::Utc::now().timestamp().to_string());
     let request = match format {
         WebhookFormat::Matrix => {
             let (room, token) = parse_url(url).and_then(split_matrix_url).map_err(Failure::temporary)?;
@@ -91,13 +120,10 @@ pub(crate) async fn send(
         }
         _ => client.post(url),
     };
-    let request = request
-        .header("content-type", "application/json")
-        .header("user-agent", concat!("troupe/", env!("CARGO_PKG_VERSION")))
-        .header("webhook-id", &message.id)
-        .header("webhook-timestamp", &timestamp)
-        .header("webhook-signature", signature(key, &message.id, &timestamp, &body));
-    let answer = request.body(body).send().await.map_err(unsent)?;
+    let answer = with_signed_body(request, key, &message.id, chat::body(message, format))
+        .send()
+        .await
+        .map_err(unsent)?;
     if answer.status().is_success() { Ok(()) } else { Err(failure_from_response(answer, url, secret).await) }
 }
 

@@ -27,11 +27,7 @@ impl BulkService for ClusterStorage {
                 // The actors answer this before it gets here.
                 BulkRequest::Shell { .. } => Err(io::ErrorKind::NotFound.into()),
             };
-            served.map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => FetchError::NotFound,
-                io::ErrorKind::StorageFull => FetchError::DiskFull,
-                _ => FetchError::Broken(error.to_string()),
-            })
+            Ok(served?)
         }
         .boxed()
     }

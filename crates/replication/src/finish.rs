@@ -1,14 +1,18 @@
 //! Replicates an attempt's log, artifacts and caches before its result is reported.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::time::Duration;
 
-use domain::{AttemptReport, Blob, Command, FinishAttempt, Progress, ReplicaPolicy};
+use domain::{
+    AttemptReport, Blob, Command, CopyLocation, Digest, FinishAttempt, NodeId, Progress, ReplicaPolicy,
+};
 use futures::{StreamExt, stream};
 use metrics::counter;
 use tokio::time::Instant;
 
 use crate::ClusterStorage;
+use crate::bulk::BulkRequest;
 use crate::metrics::FINISHED_WITHOUT_COPIES;
 use crate::replicate::{MAX_CONCURRENT_COPIES, ReplicationResult};
 
@@ -20,22 +24,49 @@ impl ClusterStorage {
     /// the result, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, end: AttemptReport) -> Command {
         let Some(mut blobs) = self.output_blobs(&end) else { return Command::Report(end) };
-        let deadline = Instant::now() + self.copy_timeout();
-        let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
+        let mut failures = BTreeSet::new();
         let log = self.seal_own_log(end.attempt).await.unwrap_or_else(|error| {
             failures.insert(format!("cannot seal the log: {error}"));
             None
         });
         blobs.extend(log.map(|log| log.blob));
-        let mut all = stream::iter(blobs)
-            .map(|blob| self.replicate_until(blob, deadline))
-            .buffer_unordered(MAX_CONCURRENT_COPIES);
-        while let Some(spread) = all.next().await {
-            copies.extend(spread.created);
+        let mut copies = Vec::new();
+        if !self.is_worker() {
+            for (_, spread) in self.replicate_in_time(blobs).await {
+                copies.extend(spread.created);
+                failures.extend(spread.failures);
+            }
+        }
+        let warning = self.warn_of_missing_copies(&end, failures);
+        FinishAttempt { report: Box::new(end), log, copies, warning }.into()
+    }
+
+    /// Fetches a blob from a worker, even if the cluster has it. A worker that only knows a digest must not get the
+    /// blob attached to its job, and so be allowed to read it.
+    pub async fn take_from_worker(&self, worker: NodeId, blob: Blob) -> io::Result<()> {
+        let bytes =
+            self.parts.peers.fetch(worker, BulkRequest::Range { blob, start: 0, end: blob.size }).await?;
+        self.parts.blobs.receive(blob, bytes).await
+    }
+
+    /// Replicates blobs that this node has taken. Returns all their copies, and why some are missing.
+    pub async fn replicate_taken(
+        &self,
+        blobs: BTreeSet<Blob>,
+    ) -> (Vec<(Digest, CopyLocation)>, BTreeSet<String>) {
+        let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
+        for (blob, spread) in self.replicate_in_time(blobs).await {
+            copies.extend(spread.created.into_iter().chain([(blob.digest, self.local_place())]));
             failures.extend(spread.failures);
         }
-        let warning = if failures.is_empty() { String::new() } else { self.warn(&end, failures) };
-        FinishAttempt { report: Box::new(end), log, copies, warning }.into()
+        (copies, failures)
+    }
+
+    async fn replicate_in_time(&self, blobs: BTreeSet<Blob>) -> Vec<(Blob, ReplicationResult)> {
+        let deadline = Instant::now() + self.copy_timeout();
+        let all =
+            stream::iter(blobs).map(|blob| async move { (blob, self.replicate_until(blob, deadline).await) });
+        all.buffer_unordered(MAX_CONCURRENT_COPIES).collect().await
     }
 
     /// Returns the blobs of an attempt's artifacts and caches. None if the report need not wait for
@@ -43,6 +74,10 @@ impl ClusterStorage {
     fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
+        // A worker cannot seal a log later, so it sends it even if the attempt was declared lost.
+        if self.is_worker() {
+            return Some(BTreeSet::new());
+        }
         let attempt = state
             .attempts
             .get(&end.attempt)
@@ -87,7 +122,12 @@ impl ClusterStorage {
         last
     }
 
-    fn warn(&self, end: &AttemptReport, failures: BTreeSet<String>) -> String {
+    /// Returns the warning for the run. Empty without failures.
+    #[must_use]
+    pub fn warn_of_missing_copies(&self, end: &AttemptReport, failures: BTreeSet<String>) -> String {
+        if failures.is_empty() {
+            return String::new();
+        }
         let why = Vec::from_iter(failures).join("; ");
         tracing::warn!(attempt = %end.attempt, why, "an attempt ends before its output has all copies");
         counter!(FINISHED_WITHOUT_COPIES).increment(1);

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use domain::{CacheEntry, Command, PutArtifact, Refusal, Reply, RepoId};
+use domain::{Blob, CacheEntry, Command, PutArtifact, Refusal, Reply, RepoId};
 use raft_store::ProposeError;
 
 use crate::ClusterStorage;
 
 /// How long an index update waits for the cluster to have a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// Delay before a failed proposal is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -18,8 +19,8 @@ pub enum IndexError {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(LEADER_TIMEOUT.as_millis() as u64))]
-    TimedOut,
+    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(.0.as_millis() as u64))]
+    TimedOut(Duration),
 }
 
 impl ClusterStorage {
@@ -27,7 +28,7 @@ impl ClusterStorage {
     pub async fn add_artifact(&self, artifact: PutArtifact) -> Result<(), IndexError> {
         let blobs = artifact.pack.blobs();
         self.propose_and_apply(artifact.into()).await?;
-        blobs.into_iter().for_each(|blob| self.activity.fresh.add(blob));
+        blobs.into_iter().for_each(|blob| self.copy_soon(blob));
         Ok(())
     }
 
@@ -40,8 +41,14 @@ impl ClusterStorage {
     ) -> Result<(), IndexError> {
         let blob = entry.blob();
         self.propose_and_apply(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
-        self.activity.fresh.add(blob);
+        self.copy_soon(blob);
         Ok(())
+    }
+
+    fn copy_soon(&self, blob: Blob) {
+        if !self.is_worker() {
+            self.activity.fresh.add(blob);
+        }
     }
 
     /// Proposes a command and waits until this node has applied it. Retries if the leader changes, so the
@@ -55,7 +62,9 @@ impl ClusterStorage {
             }
             Ok(retry_without_leader(|| replica.current()).await?)
         };
-        tokio::time::timeout(LEADER_TIMEOUT, change).await.unwrap_or(Err(IndexError::TimedOut))
+        // A worker's proposal includes the upload, which may take long. Its lease limits a wait for a leader.
+        let limit = if self.is_worker() { UPLOAD_TIMEOUT } else { LEADER_TIMEOUT };
+        tokio::time::timeout(limit, change).await.unwrap_or(Err(IndexError::TimedOut(limit)))
     }
 }
 

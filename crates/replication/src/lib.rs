@@ -162,12 +162,19 @@ impl ClusterStorage {
         *lock(&self.activity.surveyed)
     }
 
+    /// A worker makes no copies. Its peer takes each blob before it proposes the command that names it.
+    fn is_worker(&self) -> bool {
+        self.parts.replica.state().is_worker(self.parts.node)
+    }
+
     fn local_place(&self) -> CopyLocation {
         CopyLocation::Node(self.parts.node)
     }
 
     fn suspect(&self, place: CopyLocation) {
-        lock(&self.activity.failures).insert(place, Instant::now());
+        let mut failures = lock(&self.activity.failures);
+        failures.retain(|_, at| at.elapsed() < SUSPECT_DURATION);
+        failures.insert(place, Instant::now());
     }
 
     fn is_suspect(&self, place: CopyLocation) -> bool {

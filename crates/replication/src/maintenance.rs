@@ -51,7 +51,11 @@ impl ClusterStorage {
     async fn survey_regularly(&self) -> Infallible {
         let nodes = || {
             let state = self.parts.replica.state();
-            (state.nodes.content_hash(), state.settings.content_hash(), state.release)
+            (
+                Vec::from_iter(state.peers().map(|(_, peer)| peer.clone())),
+                state.settings.content_hash(),
+                state.release,
+            )
         };
         loop {
             let before = nodes();

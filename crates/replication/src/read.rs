@@ -69,10 +69,19 @@ impl ClusterStorage {
                 state.legacy_blobs().filter(|(created, node)| *created == blob && state.nodes.contains(node));
             places.extend(created.map(|(_, node)| CopyLocation::Node(node)));
         }
+        if self.is_worker() {
+            // Any peer reads for a worker, also from the bucket. Those with a copy are faster.
+            let mut peers = Vec::from_iter(state.peers().map(|(id, _)| CopyLocation::Node(*id)));
+            let own = state.peer_of(self.parts.node).map(CopyLocation::Node);
+            peers.sort_by_cached_key(|peer| {
+                (!state.is_live(*peer), self.is_suspect(*peer), !places.contains(peer), Some(*peer) != own)
+            });
+            return peers.into();
+        }
         if places.is_empty() {
             // Ask every node: after a reseed or restore, any of them may have inherited a removed node's
             // disk.
-            places.extend(state.nodes.iter().map(|(id, _)| CopyLocation::Node(*id)));
+            places.extend(state.peers().map(|(id, _)| CopyLocation::Node(*id)));
         }
         places.retain(|place| *place != self.local_place());
         places.sort_by_cached_key(|place| (!state.is_live(*place), self.is_suspect(*place), *place));

@@ -65,8 +65,7 @@ impl ClusterStorage {
         }
         for (id, _) in state.open_logs.iter().filter(|(id, _)| !state.logs.contains(id)) {
             let ended = state.attempts.get(id).filter(|attempt| attempt.outcome.is_some());
-            health.unsealed_logs +=
-                u64::from(ended.is_some_and(|attempt| state.nodes.contains(&attempt.node)));
+            health.unsealed_logs += u64::from(ended.is_some_and(|attempt| state.is_peer(attempt.node)));
         }
         health
     }

@@ -94,7 +94,7 @@ pub enum KeyFileError {
 pub struct NoKey;
 
 /// Why a secret cannot be opened. The message never shows the secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 pub enum OpenError {
     #[error(
         "sealed with a key that this node does not have; give all nodes the same secrets.key_file, \

@@ -21,6 +21,12 @@ impl Dialer {
         Self { identity }
     }
 
+    /// Returns the name in this node's certificate.
+    #[must_use]
+    pub fn name(&self) -> &PeerName {
+        self.identity.name()
+    }
+
     /// Opens a link to `addr` (`host:port`). If `expect` is set, the peer's certificate must have that name.
     ///
     /// In TLS 1.3 the client finishes its handshake before the server checks the client's certificate. So if

@@ -61,6 +61,7 @@ impl Expiry {
 
 #[derive(Debug, Clone)]
 struct LoadedCertificate {
+    is_worker: bool,
     server: Arc<ServerConfig>,
     /// TLS settings for joining machines, which have no client certificate yet.
     strangers: Arc<ServerConfig>,
@@ -69,7 +70,7 @@ struct LoadedCertificate {
     stamp: FileStamp,
     /// The fingerprint of the CA certificate that issued this node's certificate.
     ca_fingerprint: [u8; 32],
-    clients: [Arc<ClientConfig>; 3],
+    clients: [Arc<ClientConfig>; 4],
 }
 
 impl Identity {
@@ -93,6 +94,11 @@ impl Identity {
     #[must_use]
     pub fn name(&self) -> &PeerName {
         &self.name
+    }
+
+    #[must_use]
+    pub fn is_worker(&self) -> bool {
+        self.loaded().is_worker
     }
 
     /// Reads the files again after a renewal. New links use the new certificate; open links stay.
@@ -183,7 +189,10 @@ fn load(
     let chain = certificates(&files.cert)?;
     let leaf = chain.first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     let own = check_validity(&files.cert, leaf)?;
-    let name = PeerName::from_certificate(leaf)
+    let worker = PeerName::from_worker_certificate(leaf);
+    let is_worker = worker.is_some();
+    let name = worker
+        .or_else(|| PeerName::from_certificate(leaf))
         .ok_or_else(|| bad_file(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
     let mut roots = RootCertStore::empty();
     let authorities = certificates(&files.ca)?;
@@ -199,13 +208,21 @@ fn load(
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
         .build()
         .map_err(|e| bad_file(&files.ca, e))?;
-    check_chain(files, &chain, &roots, &provider, &*verifier)?;
+    check_as_client(files, &chain, &roots, &provider)?;
+    if !is_worker {
+        check_as_server(files, &chain, &roots, &provider)?;
+    }
     check_key(files, &chain, &key, &provider)?;
     let authority = issuing_ca(files, &chain, &authorities, &provider)?;
     let builder = TlsConfigBuilder { files, supported_versions, chain, key, roots, provider };
-    let clients =
-        [builder.client(Protocol::Raft)?, builder.client(Protocol::Actors)?, builder.client(Protocol::Bulk)?];
+    let clients = [
+        builder.client(Protocol::Raft)?,
+        builder.client(Protocol::Actors)?,
+        builder.client(Protocol::Bulk)?,
+        builder.client(Protocol::Worker)?,
+    ];
     let loaded = LoadedCertificate {
+        is_worker,
         server: builder.server(verifier)?,
         strangers: builder.join_server(&authority)?,
         expiry: Expiry { own, ca },
@@ -283,7 +300,7 @@ fn issuing_ca(
     for authority in authorities {
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone()).map_err(|e| bad_file(&files.ca, e))?;
-        match check_as_server(files, chain, &Arc::new(roots), provider) {
+        match check_as_client(files, chain, &Arc::new(roots), provider) {
             Ok(()) => return Ok(authority.clone()),
             Err(error) => found = Err(error),
         }
@@ -291,18 +308,20 @@ fn issuing_ca(
     found
 }
 
-/// Verifies the node's own certificate as a peer would, both as a client and as a server certificate.
-fn check_chain(
+/// Verifies the node's own certificate as a peer would that accepts its link.
+fn check_as_client(
     files: &Files,
     chain: &[CertificateDer<'static>],
     roots: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
-    as_client: &dyn ClientCertVerifier,
 ) -> Result<(), Error> {
     let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
     let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
-    as_client.verify_client_cert(leaf, rest, UnixTime::now()).map_err(|e| refused(e.to_string()))?;
-    check_as_server(files, chain, roots, provider)
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider)).build();
+    let verified =
+        verifier.map_err(|e| bad_file(&files.ca, e))?.verify_client_cert(leaf, rest, UnixTime::now());
+    verified.map(drop).map_err(|e| refused(e.to_string()))
 }
 
 fn check_as_server(

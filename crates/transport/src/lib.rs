@@ -1,6 +1,6 @@
-//! Links between nodes: one cluster port, mutual TLS only, and three protocols selected by ALPN.
+//! Links between nodes: one cluster port, mutual TLS only, and four protocols selected by ALPN.
 //!
-//! A fourth protocol is kept separate: machines without a certificate use it to ask for one ([`join`]). The
+//! A fifth protocol is kept separate: machines without a certificate use it to ask for one ([`join`]). The
 //! crate also holds the cluster's certificate authority, and loads the certificate for HTTPS.
 
 pub mod ca;
@@ -34,7 +34,7 @@ pub use stream::{LinkGuard, LinkStream};
 pub struct Link {
     /// On the accepting side, counts against the port's link limit until it is dropped.
     pub stream: LinkStream,
-    /// The node name in the peer's certificate.
+    /// The node name in the other side's certificate. A worker's has its id instead.
     pub peer: PeerName,
     pub remote: SocketAddr,
     /// The protocol version negotiated in the TLS handshake.

@@ -7,6 +7,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The DNS suffix in certificates: `NAME.node.troupe`.
 const SUFFIX: &str = ".node.troupe";
+const WORKER_SUFFIX: &str = ".worker.troupe";
 
 /// A name of 1 to 63 characters of `[a-z0-9-]`, without `-` at either end.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,10 +33,22 @@ impl PeerName {
 
     /// Extracts the node name from a certificate. Returns None unless the certificate has exactly one.
     pub(crate) fn from_certificate(der: &[u8]) -> Option<Self> {
+        Self::before_suffix(der, SUFFIX)
+    }
+
+    pub(crate) fn worker_dns(&self) -> String {
+        format!("{}{WORKER_SUFFIX}", self.0)
+    }
+
+    pub(crate) fn from_worker_certificate(der: &[u8]) -> Option<Self> {
+        Self::before_suffix(der, WORKER_SUFFIX)
+    }
+
+    fn before_suffix(der: &[u8], suffix: &str) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let names = certificate.subject_alternative_name().ok()??;
         let mut found = names.value.general_names.iter().filter_map(|name| match name {
-            GeneralName::DNSName(dns) => dns.strip_suffix(SUFFIX),
+            GeneralName::DNSName(dns) => dns.strip_suffix(suffix),
             _ => None,
         });
         let name = found.next()?.parse().ok()?;

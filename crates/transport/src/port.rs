@@ -22,11 +22,14 @@ use crate::{Error, Identity, Link, Protocol};
 
 mod handshake;
 
+/// Workers have their own limit, so that they cannot crowd out the links of peers.
+const MAX_WORKER_LINKS: usize = 30_000;
+
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// The maximum number of concurrent TLS handshakes. Further connections are closed at once.
     pub handshakes: usize,
-    /// The maximum number of open incoming links, across all protocols. Further links are closed after their
+    /// The maximum number of open incoming links from peers. Further links are closed after their
     /// handshake.
     pub links: usize,
     /// How many accepted links may be queued for each protocol's receiver. Further links are closed.
@@ -92,7 +95,7 @@ pub struct Port {
 
 #[derive(Debug)]
 struct Receivers {
-    links: [Option<mpsc::Receiver<Link>>; 3],
+    links: [Option<mpsc::Receiver<Link>>; 4],
     strangers: Option<mpsc::Receiver<JoinConnection>>,
 }
 
@@ -102,8 +105,9 @@ struct PortState {
     limits: Limits,
     handshakes: Arc<Semaphore>,
     links: Arc<Semaphore>,
+    worker_links: Arc<Semaphore>,
     counts: Counts,
-    senders: [mpsc::Sender<Link>; 3],
+    senders: [mpsc::Sender<Link>; 4],
     strangers: Arc<Semaphore>,
     join_sender: mpsc::Sender<JoinConnection>,
 }
@@ -113,20 +117,24 @@ impl Port {
     pub async fn bind(addr: &str, identity: Identity, limits: Limits) -> Result<Self, Error> {
         let listener =
             TcpListener::bind(addr).await.map_err(|source| Error::Bind { addr: addr.to_owned(), source })?;
-        let [raft, actors, bulk] = Protocol::ALL.map(|_| mpsc::channel(limits.waiting));
+        let waiting = |protocol| if protocol == Protocol::Worker { MAX_WORKER_LINKS } else { limits.waiting };
+        let [raft, actors, bulk, workers] = Protocol::ALL.map(|protocol| mpsc::channel(waiting(protocol)));
         let joining = mpsc::channel(limits.strangers.max(1));
         let shared = PortState {
             identity,
             limits,
             handshakes: Arc::new(Semaphore::new(limits.handshakes)),
             links: Arc::new(Semaphore::new(limits.links)),
+            worker_links: Arc::new(Semaphore::new(MAX_WORKER_LINKS)),
             counts: Counts::default(),
-            senders: [raft.0, actors.0, bulk.0],
+            senders: [raft.0, actors.0, bulk.0, workers.0],
             strangers: Arc::new(Semaphore::new(limits.strangers)),
             join_sender: joining.0,
         };
-        let receivers =
-            Receivers { links: [Some(raft.1), Some(actors.1), Some(bulk.1)], strangers: Some(joining.1) };
+        let receivers = Receivers {
+            links: [Some(raft.1), Some(actors.1), Some(bulk.1), Some(workers.1)],
+            strangers: Some(joining.1),
+        };
         Ok(Self { listener, shared: Arc::new(shared), receivers: Mutex::new(receivers) })
     }
 

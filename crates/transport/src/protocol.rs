@@ -22,17 +22,19 @@ pub enum Protocol {
     Actors,
     /// HTTP/2 for log tails and blobs.
     Bulk,
+    /// Everything between a worker and a peer. A worker's certificate is valid for no other protocol.
+    Worker,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 3] = [Self::Raft, Self::Actors, Self::Bulk];
+    pub const ALL: [Protocol; 4] = [Self::Raft, Self::Actors, Self::Bulk, Self::Worker];
 
     /// Returns the versions that this build speaks. Each release must also speak the previous release's
     /// version, so that rolling upgrades work. Any change to the encoding needs a new version.
     #[must_use]
     pub const fn versions(self) -> Versions {
         match self {
-            Self::Raft | Self::Actors | Self::Bulk => Versions { min: 1, max: 1 },
+            Self::Raft | Self::Actors | Self::Bulk | Self::Worker => Versions { min: 1, max: 1 },
         }
     }
 
@@ -41,6 +43,7 @@ impl Protocol {
             Self::Raft => "troupe-raft",
             Self::Actors => "troupe-actors",
             Self::Bulk => "troupe-bulk",
+            Self::Worker => "troupe-worker",
         }
     }
 
@@ -49,6 +52,7 @@ impl Protocol {
             Self::Raft => 0,
             Self::Actors => 1,
             Self::Bulk => 2,
+            Self::Worker => 3,
         }
     }
 }
@@ -77,10 +81,14 @@ impl fmt::Display for Versions {
 }
 
 /// The version range of each link protocol, indexed by `Protocol::index`.
-pub(crate) type SupportedVersions = [Versions; 3];
+pub(crate) type SupportedVersions = [Versions; 4];
 
-pub(crate) const SUPPORTED_VERSIONS: SupportedVersions =
-    [Protocol::Raft.versions(), Protocol::Actors.versions(), Protocol::Bulk.versions()];
+pub(crate) const SUPPORTED_VERSIONS: SupportedVersions = [
+    Protocol::Raft.versions(),
+    Protocol::Actors.versions(),
+    Protocol::Bulk.versions(),
+    Protocol::Worker.versions(),
+];
 
 /// Returns a protocol's ALPN names, newest version first.
 pub(crate) fn names(protocol: &str, versions: Versions) -> Vec<Vec<u8>> {

@@ -8,7 +8,7 @@ use api::dto::NodeView;
 use api::health::Condition;
 use api::query::Queries;
 use common::size;
-use domain::{AttemptId, Node, NodeId};
+use domain::{AttemptId, Node, NodeId, Right, Subject};
 use maud::{Markup, html};
 
 use crate::actions;
@@ -38,6 +38,7 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
         @else if node.drain { (Status::Held.pill_with("Draining")) }
         @else { (Status::Succeeded.pill_with("Ready")) }
         @if leader(visit) == Some(id) { " " (Status::Running.pill_with("Leader")) }
+        @if visit.queries().is_worker(id) { " " (tags(["worker"].into_iter())) }
     }
 }
 
@@ -52,7 +53,27 @@ fn reservations(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, 
     )
 }
 
-pub(super) fn list(visit: &Visit) -> Page {
+/// Renders nothing unless a pool follows the demand.
+async fn pools(visit: &Visit) -> Result<Markup, Problem> {
+    let queries = visit.queries();
+    if queries.pools().next().is_none() || !queries.has_right(Right::Read, Subject::Cluster) {
+        return Ok(html! {});
+    }
+    let absences = visit.api.unavailable_nodes().await;
+    let rows = html! {
+        @for pool in queries.scan(move |queries| queries.pool_views(&absences)).await? {
+            tr {
+                @for cell in pool.clone().into_row() { td { (cell) } }
+                td { @if let Some((at, why)) = pool.failed_at.zip(pool.failure) { (visit.time(at)) ": " (why) } }
+            }
+        }
+    };
+    let columns = ["Name", "Nodes", "Starting", "Wanted", "Unmet jobs", "Limits", "Provider", "Last failure"];
+    Ok(card("Pools", table("Demand for pools", &columns, "", rows)))
+}
+
+pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
+    let pools = pools(visit).await?;
     let (queries, conditions) = (visit.queries(), visit.api.health.conditions());
     let rows = html! {
         @for (id, node) in by_name(&queries) {
@@ -70,9 +91,10 @@ pub(super) fn list(visit: &Visit) -> Page {
         ["Name", "State", "Slots", "CPUs reserved", "Memory reserved", "Pool", "Labels", "Taints", "Version"];
     let body = html! {
         div.heading { h1 { "Nodes" } }
+        (pools)
         div.card { (table("Nodes", &columns, "No node has registered yet.", rows)) }
     };
-    Page::new(Section::Nodes, "Nodes", body).live()
+    Ok(Page::new(Section::Nodes, "Nodes", body).live())
 }
 
 pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
@@ -95,7 +117,9 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
             (fact("Labels", tags(node.labels.iter()))) (fact("Version", &node.version))
             (fact("Registered", visit.time(node.registered_at.0)))
             @if let Some(until) = node.drain_until { (fact("Drain deadline", visit.time(until.0))) }
-            (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
+            (fact("HTTP address", &node.http_addr))
+            @if let Some(peer) = &view.linked_to { (fact("Linked to", html! { a.name href={ "/nodes/" (peer) } { (peer) } })) }
+            @else { (fact("Cluster address", &node.cluster_addr)) }
         }
         (card("Placement", placement_facts(&view)))
         (attempts(visit, &queries, "Running attempts", &running))

@@ -1,6 +1,7 @@
 //! The paths of the pages, and their handlers.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
 
 use api::request::Request;
 use api::{Answer, Api, Code};
@@ -94,7 +95,7 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),
-    ("nodes", page!(|visit, _| nodes::list(visit))),
+    ("nodes", page!(|visit, _| nodes::list(visit).await?)),
     ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
     ("account", page!(|visit, _| account::page(visit).await?)),
     ("account/login", page!(|visit, _| terminal::dialog(visit, Fields::STORED)?)),
@@ -141,8 +142,9 @@ fn all_routes() -> impl Iterator<Item = (Access, &'static str, &'static Handler)
 /// Returns whether the request's first path segment belongs to the web pages. The API handles all other
 /// requests.
 pub fn serves(request: &Request) -> bool {
-    let root = request.segments.first().map(String::as_str);
-    all_routes().any(|(_, pattern, _)| pattern.split('/').next() == root)
+    static ROOTS: LazyLock<BTreeSet<&str>> =
+        LazyLock::new(|| all_routes().filter_map(|(_, pattern, _)| pattern.split('/').next()).collect());
+    request.segments.first().is_some_and(|root| ROOTS.contains(root.as_str()))
 }
 
 /// Returns the page for a path that neither the pages nor the API have.

@@ -167,14 +167,14 @@ impl Visit {
         let (scheme, port) = if self.api.http.is_tls() { ("https", ":443") } else { ("http", ":80") };
         let host = self.request.header("host").unwrap_or_default();
         let is_here = |addr: &str| addr.strip_suffix(port).unwrap_or(addr).eq_ignore_ascii_case(host);
-        if !queries.nodes().any(|(_, node)| is_here(&node.http_addr)) {
+        if !queries.peers().any(|(_, node)| is_here(&node.http_addr)) {
             return Vec::new();
         }
         // Skip addresses that a Content-Security-Policy cannot express, such as IPv6 addresses.
         let is_plain =
             |addr: &str| addr.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:".contains(&byte));
         // Include lost nodes, but last: they may be back by the time the browser needs them.
-        let nodes = [false, true].map(|lost| queries.nodes().filter(move |(_, node)| node.lost == lost));
+        let nodes = [false, true].map(|lost| queries.peers().filter(move |(_, node)| node.lost == lost));
         let addrs = nodes.into_iter().flatten().map(|(_, node)| &node.http_addr);
         let others = addrs.filter(|addr| !is_here(addr) && is_plain(addr));
         others.take(MAX_PEERS).map(|addr| format!("{scheme}://{addr}")).collect()

@@ -225,13 +225,16 @@ impl Failure {
                 | ServerError::Https(_)
                 | ServerError::HttpsIncomplete
                 | ServerError::ManagedKeysMissing
+                | ServerError::WrongRole(_)
+                | ServerError::NotJoined
+                | ServerError::Config(_)
                 | ServerError::Mail(_)
                 | ServerError::WrongCertificate { .. }
                 | ServerError::CaKey(_),
             )
-            | Self::Join(JoinError::Address { .. } | JoinError::Name(_)) => 2,
+            | Self::Join(JoinError::Address { .. } | JoinError::Name(_) | JoinError::WrongRole(_)) => 2,
             Self::NodeStillRunning { .. } => EXIT_REFUSED,
-            Self::Server(ServerError::Removed { .. }) => EXIT_REMOVED,
+            Self::Server(ServerError::Removed { .. } | ServerError::WorkerRemoved) => EXIT_REMOVED,
             Self::Join(JoinError::Request(JoinRequestError::Unavailable(_))) => EXIT_UNAVAILABLE,
             Self::Join(
                 JoinError::Request(JoinRequestError::Refused(_))

@@ -6,14 +6,22 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use common::Backoff;
 use raft_store::disk::LocalDisk;
 use raft_store::{
     ClusterKeys, JoinCredentials, JoinError, JoinTicket, JoiningNode, joined_cluster, mark_joined,
 };
+use workers::Uplink;
 
-use crate::config::Config;
-use crate::server;
+use super::output;
+use crate::config::{Config, Role};
+use crate::server::{self, Worker};
+
+/// About two minutes in all.
+const WORKER_RETRIES: u32 = 16;
+const WORKER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -37,11 +45,13 @@ pub enum Error {
     Links(#[from] transport::Error),
     #[error(transparent)]
     DataDir(#[from] server::Error),
+    #[error("this token admits a {0}; set node.role = \"{0}\", or use `troupe join`")]
+    WrongRole(&'static str),
     #[error("cannot {action} {}: {source}", path.display())]
     File { action: &'static str, path: PathBuf, source: io::Error },
 }
 
-type StoreKeys<'a> = &'a dyn Fn(&ClusterKeys) -> Result<(), Error>;
+type StoreKeys<'a> = &'a (dyn Fn(&ClusterKeys) -> Result<(), Error> + Sync);
 
 /// Joins the cluster, unless this machine has already joined. Resumes an interrupted join. With `store_keys`, also
 /// asks for the cluster's keys.
@@ -61,21 +71,57 @@ pub async fn join(
         ensure_not_a_node(config)?;
     }
     let name: transport::PeerName = config.node.name.parse()?;
-    let cluster_addr = advertised_address(config)?;
+    if ticket.is_for_workers != (config.node.role == Role::Worker) {
+        return Err(Error::WrongRole(if ticket.is_for_workers { "worker" } else { "peer" }));
+    }
+    let cluster_addr = if ticket.is_for_workers { String::new() } else { advertised_address(config)? };
     let csr_pem = pending.request(&name)?;
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
     let name = config.node.name.parse().map_err(server::Error::from)?;
-    let papers = ticket
-        .join(&JoiningNode { node, name, cluster_addr, csr_pem, wants_keys: store_keys.is_some() })
-        .await?;
+    let wants_keys = store_keys.is_some() && !ticket.is_for_workers;
+    let newcomer = JoiningNode { node, name, cluster_addr, csr_pem, wants_keys };
+    let papers = ask(ticket, &newcomer).await?;
     // Write the joined marker first. It stops this machine from bootstrapping its own cluster, even if the
     // remaining steps are interrupted.
     mark_joined(data, papers.cluster).map_err(file_error("write the joined mark in", data))?;
     if let Some((store, keys)) = store_keys.zip(papers.keys.as_ref()) {
         store(keys)?;
     }
+    if ticket.is_for_workers {
+        write_atomically(&Uplink::peers_file(data), &ticket.addrs.join("\n"), 0o644)?;
+        write_atomically(&Worker::request_file(config), &newcomer.csr_pem, 0o644)?;
+    }
     pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");
+    Ok(())
+}
+
+/// Workers often come many at a time, and with nobody there to try again.
+async fn ask(ticket: &JoinTicket, newcomer: &JoiningNode) -> Result<JoinCredentials, JoinError> {
+    let mut retries = 0..if ticket.is_for_workers { WORKER_RETRIES } else { 0 };
+    loop {
+        match (ticket.join(newcomer).await, retries.next()) {
+            (Err(JoinError::Unavailable(why)), Some(retry)) => {
+                output::notice(&format!("no peer admits this worker now; trying again: {why}"));
+                tokio::time::sleep(WORKER_BACKOFF.delay(retry).mul_f64(0.5 + rand::random::<f64>())).await;
+            }
+            (answer, _) => return answer,
+        }
+    }
+}
+
+/// Lets a removed worker join again. It has nothing that the cluster could miss.
+pub(super) async fn forget_removed_worker(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
+    let data = &config.node.data_dir;
+    if !Worker::was_removed(config, &ticket.addrs).await {
+        return Ok(());
+    }
+    let _lock = server::lock_data_dir(data)?;
+    raft_store::forget_join(data).map_err(file_error("remove the old id in", data))?;
+    for path in [&config.cluster.cert, &config.cluster.key, &config.cluster.ca] {
+        fs::remove_file(path).map_err(file_error("remove", path))?;
+    }
+    output::notice("this worker was removed from its cluster, so it joins as a new node");
     Ok(())
 }
 

@@ -36,7 +36,7 @@ mod hints;
 mod identity;
 mod interrupts;
 mod jobs;
-mod join;
+pub mod join;
 mod lint;
 mod live_view;
 mod local_run;
@@ -50,6 +50,7 @@ mod pagination;
 mod people;
 mod plan;
 mod policy_file;
+mod pools;
 mod queue;
 mod rebuild;
 mod recover;
@@ -151,8 +152,8 @@ enum Command {
     Init(setup::Args),
     /// Make this machine a node of a cluster, and start it.
     Join {
-        /// Token from `troupe init`, or from `troupe token create NAME --right join`; set TROUPE_JOIN instead to keep
-        /// it out of the process list.
+        /// Token from `troupe init`, or from `troupe token create NAME --right join` or `--right worker`; set
+        /// TROUPE_JOIN instead to keep it out of the process list.
         #[arg(value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
         ticket: raft_store::JoinTicket,
         #[command(flatten)]
@@ -268,6 +269,9 @@ enum RemoteCommand {
     /// Limit the events, actions and permissions of workflows.
     #[command(subcommand)]
     Policy(workflow_policies::Command),
+    /// Show the demand for pools, and let them grow and shrink with it.
+    #[command(subcommand)]
+    Pool(pools::Command),
     /// Show, rotate or export the keys that sign the identity tokens of jobs.
     #[command(subcommand)]
     Identity(identity::Command),
@@ -430,6 +434,7 @@ async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Resu
         RemoteCommand::Secret(command) => secrets::run(client, command, json).await,
         RemoteCommand::Variable(command) => variables::run(client, command, json).await,
         RemoteCommand::Environment(command) => environments::run(client, command, json).await,
+        RemoteCommand::Pool(command) => pools::run(client, command, json).await,
         RemoteCommand::Policy(command) => workflow_policies::run(client, command, json).await,
         RemoteCommand::Identity(command) => identity::run(client, command, json).await,
         RemoteCommand::Cache(command) => caches::run(client, command, json).await,

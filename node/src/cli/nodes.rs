@@ -13,8 +13,9 @@ use api::operations::nodes::{GetCluster, GetNode, ListActors, ListNodes};
 
 /// Maximum number of repositories to name in one row.
 const MAX_LISTED_REPOS: usize = 5;
-const COLUMNS: [&str; 11] =
-    ["name", "id", "state", "jobs", "cpus", "memory", "labels", "address", "version", "pool", "taints"];
+const COLUMNS: [&str; 12] = [
+    "name", "id", "state", "jobs", "cpus", "memory", "labels", "address", "version", "pool", "taints", "role",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -44,6 +45,7 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
     }
     let node = answer.parse()?;
     let details = [
+        ("linked to", node.linked_to.clone().unwrap_or_default()),
         ("takes no work", node.obstacles.join("\n")),
         ("disk", format!("{} reserved", node.reserved_disk())),
         ("devices", node.device_lines().join("\n")),
@@ -102,6 +104,7 @@ fn row(node: NodeView) -> Vec<String> {
         node.version.clone(),
         table::or_dash(Some(&node.pool)),
         table::or_dash(Some(&node.taints.join(","))),
+        if node.worker { "worker" } else { "peer" }.to_owned(),
     ]
 }
 

@@ -39,6 +39,8 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
         expires_in_seconds: None,
         repos: None,
         ad_hoc: false,
+        pool: None,
+        reusable: false,
     };
     let token = client.call_with(&CreateToken {}, &request).await?.parse()?;
     let ticket = token.token.parse().map_err(|why| Error::DataDir {

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use tokio::signal::unix::{SignalKind, signal};
+use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{Failure, join};
-use crate::config::Config;
-use crate::server::Server;
+use crate::config::{Config, Role};
+use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
 use crate::{logging, open_files, telemetry};
 
 /// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
@@ -15,13 +16,30 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
     logging::start(&config.log)?;
     open_files::fit_connection_limit(&mut config.http);
     if let Some(ticket) = ticket {
+        join::forget_removed_worker(&config, ticket).await?;
         join::join(&config, ticket, None).await?;
     }
     let handle = telemetry::start_metrics()?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hangup = signal(SignalKind::hangup())?;
-    let mut server = Server::start(&config).await?;
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let hangup = signal(SignalKind::hangup())?;
+    if config.node.role == Role::Peer {
+        let server = Box::pin(Server::start(&config)).await?;
+        return Box::pin(supervise(server, &config, handle, [terminate, interrupt, hangup])).await;
+    }
+    let worker = tokio::select! {
+        worker = Box::pin(Worker::start(&config, Path::new(OWN_PROGRAM))) => worker?,
+        _ = terminate.recv() => return Ok(()),
+        _ = interrupt.recv() => return Ok(()),
+    };
+    Box::pin(supervise(worker, &config, handle, [terminate, interrupt, hangup])).await
+}
+
+async fn supervise(
+    mut server: impl RunningNode,
+    config: &Config,
+    handle: PrometheusHandle,
+    [mut terminate, mut interrupt, mut hangup]: [Signal; 3],
+) -> Result<(), Failure> {
     if let Err(error) = server.serve_metrics(&config.metrics.listen, handle).await {
         server.stop().await;
         return Err(error.into());
@@ -44,7 +62,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
         }
     }
     tracing::info!(error = failed.as_ref().map(tracing::field::display), "stopping");
-    if let Some(crate::server::Error::Removed { .. }) = failed {
+    if let Some(Error::Removed { .. } | Error::WorkerRemoved) = failed {
         server.end_attempts().await;
     }
     server.stop().await;

@@ -118,7 +118,7 @@ impl JobArgs {
     }
 }
 
-fn parse_size(text: &str) -> Result<u32, &'static str> {
+pub(super) fn parse_size(text: &str) -> Result<u32, &'static str> {
     workflow::parse_mebibytes(text).ok_or("expected a whole number of MiB, or a value such as 500Mi or 20Gi")
 }
 

@@ -17,11 +17,11 @@ pub enum Command {
     Create {
         /// Name that says what the token is for.
         name: String,
-        /// What the token allows; `join` lets one node join the cluster, once.
+        /// What the token allows; `join` lets one peer join the cluster, and `worker` one worker.
         #[arg(long, value_enum, default_value = "read")]
         right: TokenRight,
         /// Time until the token expires: seconds, or a value such as 30m, 12h or 90d [default: never; with
-        /// `join` 1h, and at most 7d; with --own 90d, and at most 366d].
+        /// `join` or `worker` 1h, and at most 7d; with --reusable 365d; with --own 90d, and at most 366d].
         #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u64>)]
         expires_in: Option<u64>,
         /// Limit the token to this repository, or to all that match a prefix such as 'acme/*'; can be repeated
@@ -31,6 +31,12 @@ pub enum Command {
         /// Limit the token to ad hoc jobs, in addition to the repositories of --repo.
         #[arg(long)]
         ad_hoc: bool,
+        /// Pool of the workers that join with the token [default: default].
+        #[arg(long, conflicts_with = "own")]
+        pool: Option<String>,
+        /// Let any number of workers join; the cluster removes them once they are gone.
+        #[arg(long, conflicts_with = "own")]
+        reusable: bool,
         /// Create a token that acts as you, and never allows more than your roles.
         #[arg(long)]
         own: bool,
@@ -64,7 +70,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 
 async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Create { name, right, expires_in, repos, ad_hoc, own } => {
+        Command::Create { name, right, expires_in, repos, ad_hoc, pool, reusable, own } => {
             let repos = (!repos.is_empty()).then_some(repos);
             let answer = if own {
                 let body = NewOwnToken {
@@ -77,7 +83,8 @@ async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 };
                 client.call_with(&CreateOwnToken {}, &body).await?
             } else {
-                let body = NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc };
+                let body =
+                    NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc, pool, reusable };
                 client.call_with(&CreateToken {}, &body).await?
             };
             if json {
@@ -92,7 +99,9 @@ async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                         duration::format(seconds.saturating_mul(1000))
                     ));
                 }
-                if right == TokenRight::Join {
+                if right == TokenRight::Worker {
+                    output::notice("on the new machine, run `troupe join TOKEN`");
+                } else if right == TokenRight::Join {
                     output::notice(
                         "on the new machine, run `troupe join TOKEN`; in a cluster that was set up by hand, `troupe node \
                          --config node.toml --join TOKEN`",
@@ -128,11 +137,13 @@ fn row(token: TokenView) -> Vec<String> {
         Some(end) => format!("in {}", duration::format(end - now)),
     };
     let right = match &token.used_by {
-        Some(node) => format!("join (used by {node})"),
+        Some(node) => format!("{} (used by {node})", token.right.as_str()),
+        None if token.reusable => "worker (reusable)".to_owned(),
         None if token.is_browser => format!("{} (browser)", token.right.as_str()),
         None => token.right.as_str().to_owned(),
     };
     let limits = table::or_dash(Some(&describe_grant(&token.repos.unwrap_or_default(), token.ad_hoc)));
+    let limits = token.pool.map_or(limits, |pool| format!("pool {pool}"));
     vec![token.id, token.name, right, times::age(Some(token.created_at)), expires, limits]
 }
 

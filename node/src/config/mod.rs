@@ -2,12 +2,14 @@
 //! validated before the node starts.
 
 mod mail;
+mod pools;
 mod properties;
 mod reference;
 mod registry;
 mod sections;
 mod shared;
 mod storage;
+mod worker;
 
 use std::path::{Path, PathBuf};
 
@@ -19,11 +21,12 @@ use serde::{Deserialize, Serialize};
 
 pub use api::config::{Http, Queue};
 pub use mail::Mail;
+pub use pools::{Pools, Provider};
 pub use properties::{Devices, Scalar};
 pub use reference::reference;
 pub use sections::{
     Actions, Caches, Cluster, Executor, GithubApp, Identity, Leases, Log, LogFormat, Metrics, Node, OnStop,
-    Raft, Runner, Secrets,
+    Raft, Role, Runner, Secrets,
 };
 pub(crate) use shared::setting;
 pub use storage::{Artifacts, Storage};
@@ -64,6 +67,8 @@ pub struct Config {
     pub caches: Caches,
     /// Limits of the queue. Use the same on all nodes.
     pub queue: Queue,
+    /// How elastic pools get their machines.
+    pub pools: Pools,
     /// Metrics for Prometheus.
     pub metrics: Metrics,
     /// The node's own log, on stderr.
@@ -202,6 +207,8 @@ impl Config {
                 "at most four fifths of leases.leader_ms, so that the node gives up first",
             );
         }
+        self.pools.check()?;
+        self.check_worker()?;
         self.node.check_traits()
     }
 

@@ -15,6 +15,9 @@ pub struct Node {
     /// Name of the node, unique in the cluster and the same as in its certificate: 1 to 63 characters of a-z,
     /// 0-9 and -.
     pub name: String,
+    /// "peer" or "worker". A worker only runs jobs: it never votes, and has no log, no state and none of the cluster's
+    /// keys. `troupe join` sets it from the token.
+    pub role: Role,
     /// Directory for the log, the cluster state, mirrors and attempts. Only one process can use it at a time.
     pub data_dir: PathBuf,
     /// Labels that jobs can ask for with `runs-on`.
@@ -28,7 +31,8 @@ pub struct Node {
     pub disk_mib: u32,
     /// Maximum number of attempts at the same time, 0 to 1024; 0 means that this node runs no jobs.
     pub slots: u16,
-    /// Name of the node's pool. The queue policy sets for each pool whether jobs are packed or spread.
+    /// Name of the node's pool. The queue policy sets for each pool whether jobs are packed or spread. A worker
+    /// is in the pool of its token.
     pub pool: String,
     /// Taints of the node, such as `["gpu"]`. The node takes only jobs that tolerate all of its taints.
     pub taints: Vec<String>,
@@ -41,10 +45,18 @@ pub struct Node {
     pub devices: BTreeMap<String, Devices>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    Peer,
+    Worker,
+}
+
 impl Default for Node {
     fn default() -> Self {
         Self {
             name: "node-1".to_owned(),
+            role: Role::Peer,
             data_dir: PathBuf::from("data"),
             labels: vec!["linux".to_owned()],
             cpu_millis: 0,

@@ -2,10 +2,16 @@
 
 mod accept;
 mod access_log;
+mod activity;
+mod bodies;
+mod forward;
+mod protocols;
 mod request_id;
+mod slots;
 pub(crate) mod tls;
 
-pub use accept::serve;
+pub use accept::{Destination, serve, serve_links};
+pub use forward::Forwarder;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +20,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use tracing::Instrument as _;
 use warp::Filter;
-use warp::http::{HeaderMap, HeaderValue, Method, Request as HttpRequest, StatusCode, header};
+use warp::http::{HeaderMap, HeaderName, HeaderValue, Method, Request as HttpRequest, StatusCode, header};
 use warp::path::FullPath;
 use warp::reply::Response;
 
@@ -26,28 +32,29 @@ use api::{Api, Problem};
 #[derive(Clone)]
 pub struct Routes {
     api: Arc<Api>,
+    metrics: Arc<RequestMetrics>,
     has_access_log: bool,
 }
 
 impl Routes {
     #[must_use]
     pub fn new(api: Api, log: &crate::config::Log) -> Self {
-        Self { api: Arc::new(api), has_access_log: log.access }
+        Self { api: Arc::new(api), metrics: Arc::new(RequestMetrics::new()), has_access_log: log.access }
     }
 
     /// Builds the tower service that handles the requests of one connection.
-    pub fn service(
+    fn service(
         &self,
         peer: SocketAddr,
     ) -> impl tower_service::Service<
-        HttpRequest<hyper::body::Incoming>,
+        HttpRequest<bodies::RequestBody>,
         Response = Response,
         Error = std::convert::Infallible,
         Future: Send,
     > + Clone
     + Send
-    + 'static {
-        let Self { api, has_access_log } = self.clone();
+    + use<> {
+        let Self { api, metrics, has_access_log } = self.clone();
         let query = warp::query::raw().or(warp::any().map(String::new)).unify();
         let filter = warp::any()
             .and(warp::method())
@@ -56,11 +63,12 @@ impl Routes {
             .and(warp::header::headers_cloned())
             .and(warp::body::stream())
             .then(move |method: Method, path: FullPath, query: String, headers: HeaderMap, body| {
-                let (api, started) = (api.clone(), Instant::now());
+                let (api, metrics, started) = (api.clone(), metrics.clone(), Instant::now());
                 let id = request_id::take_or_generate(&headers);
                 let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
                 let request = Request::new(method.clone(), own_path, &query, headers, boxed(body))
                     .map(|request| request.with_peer(peer.ip(), &api.http.proxies));
+                // Each layer of warp and hyper would copy this large future if it were not boxed.
                 async move {
                     // Use an error-level span, so that warnings still carry the id when `log.level` is
                     // "warn".
@@ -68,15 +76,26 @@ impl Routes {
                     let mut response = route(&api, request).instrument(span).await;
                     add_headers(&api, &id, response.headers_mut());
                     let (status, duration) = (response.status(), started.elapsed());
-                    record_metrics(status, duration);
+                    metrics.record(status, duration);
                     if has_access_log {
                         let (method, path) = (&method, path.as_str());
                         AccessEntry { request_id: &id, peer, method, path, status, duration }.write();
                     }
                     response
                 }
+                .boxed()
             });
         warp::service(filter)
+    }
+
+    /// Answers an HTTP/2 request for which the connection limits have no room.
+    fn refuse_over_limit(&self, headers: &HeaderMap) -> Response {
+        metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1);
+        let why = "too many requests are open (http.max_connections, http.max_connections_per_address); \
+                   try again later";
+        let mut response = Problem::new(api::Code::Unavailable, why).into_response();
+        add_headers(&self.api, &request_id::take_or_generate(headers), response.headers_mut());
+        response
     }
 }
 
@@ -103,17 +122,38 @@ async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
 
 fn add_headers(api: &Api, request_id: &str, headers: &mut HeaderMap) {
     if let Ok(id) = HeaderValue::from_str(request_id) {
-        headers.insert(request_id::HEADER, id);
+        headers.insert(const { HeaderName::from_static(request_id::HEADER) }, id);
     }
-    headers.insert("x-troupe-index", HeaderValue::from(*api.store.applied().borrow()));
+    headers.insert(
+        const { HeaderName::from_static("x-troupe-index") },
+        HeaderValue::from(*api.store.applied().borrow()),
+    );
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if api.http.is_tls() {
         headers.insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
     }
 }
 
-fn record_metrics(status: StatusCode, duration: Duration) {
-    let class = format!("{}xx", status.as_u16() / 100);
-    metrics::counter!(crate::telemetry::HTTP_REQUESTS, "class" => class).increment(1);
-    metrics::histogram!(crate::telemetry::HTTP_SECONDS).record(duration.as_secs_f64());
+/// Handles that save looking up the metrics for each request.
+struct RequestMetrics {
+    by_class: [(u16, metrics::Counter); 4],
+    seconds: metrics::Histogram,
+}
+
+impl RequestMetrics {
+    fn new() -> Self {
+        let counter =
+            |class| metrics::counter!(crate::telemetry::HTTP_REQUESTS, "class" => format!("{class}xx"));
+        Self {
+            by_class: [2, 3, 4, 5].map(|class| (class, counter(class))),
+            seconds: metrics::histogram!(crate::telemetry::HTTP_SECONDS),
+        }
+    }
+
+    fn record(&self, status: StatusCode, duration: Duration) {
+        if let Some((_, requests)) = self.by_class.iter().find(|(class, _)| *class == status.as_u16() / 100) {
+            requests.increment(1);
+        }
+        self.seconds.record(duration.as_secs_f64());
+    }
 }

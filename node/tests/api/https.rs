@@ -29,6 +29,7 @@ async fn health(node: &Alone, ca: &Path) -> reqwest::Result<String> {
     let url = node.url("/healthz").replace("http://127.0.0.1", "https://cluster.troupe");
     let response = client.build()?.get(url).send().await?;
     assert_eq!(response.headers()["strict-transport-security"], "max-age=31536000");
+    assert_eq!(response.version(), reqwest::Version::HTTP_2);
     response.text().await
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
-use node::config::Config;
-use node::server::Server;
+use node::config::{Config, Role};
+use node::server::{RunningNode as _, Server, Worker};
 use raft_store::Store;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
@@ -30,6 +30,8 @@ pub fn sign_bytes(secret: &str, body: &[u8]) -> String {
 pub struct Alone {
     pub http: reqwest::Client,
     server: Server,
+    config: Config,
+    worker: Option<Worker>,
     pub token: String,
     dir: tempfile::TempDir,
 }
@@ -44,7 +46,49 @@ impl Alone {
         Self::launch(|config| config.cluster.bootstrap_expect = 3).await
     }
 
+    /// With `TROUPE_TEST_WORKER` set, a worker gets the node's slots. scripts/test-long.sh runs the tests of jobs that way.
     pub async fn with(change: impl FnOnce(&mut Config)) -> Self {
+        match std::env::var_os("TROUPE_TEST_WORKER") {
+            Some(_) => Box::pin(Self::with_worker(change)).await,
+            None => Box::pin(Self::peer(change)).await,
+        }
+    }
+
+    /// A peer that admits workers. One of them gets its slots, if it has any.
+    pub async fn with_worker(change: impl FnOnce(&mut Config)) -> Self {
+        let mut slots = 0;
+        let mut node = Self::peer(|config| {
+            config.cluster.ca_key = config.cluster.ca.with_file_name("ca-key.pem");
+            change(config);
+            slots = std::mem::take(&mut config.node.slots);
+        })
+        .await;
+        if slots > 0 {
+            node.worker = Some(Box::pin(node.add_worker("worker", |config| config.node.slots = slots)).await);
+        }
+        node
+    }
+
+    pub async fn add_worker(&self, name: &str, change: impl FnOnce(&mut Config)) -> Worker {
+        let (mut config, dir) = (self.config.clone(), self.dir.path().join(name));
+        let Config { node, cluster, secrets, github_app, http, .. } = &mut config;
+        [cluster.ca, cluster.cert, cluster.key] =
+            ["ca.pem", "node.pem", "node-key.pem"].map(|file| dir.join(file));
+        (node.name, node.role, node.data_dir, http.listen) =
+            (name.to_owned(), Role::Worker, dir, "127.0.0.1:0".to_owned());
+        (cluster.ca_key, *secrets, *github_app) = Default::default();
+        change(&mut config);
+        let token = serde_json::json!({ "name": name, "right": "worker", "pool": config.node.pool });
+        let ticket = self.post("/v1/tokens", token).await.1["token"].as_str().unwrap().parse().unwrap();
+        Box::pin(node::cli::join::join(&config, &ticket, None)).await.unwrap();
+        let worker = Box::pin(Worker::start(&config, env!("CARGO_BIN_EXE_troupe").as_ref())).await.unwrap();
+        let has_announced =
+            |_: &u64| !self.store().state().node_properties(worker.node).attributes.is_empty();
+        self.store().applied().wait_for(has_announced).await.unwrap();
+        worker
+    }
+
+    async fn peer(change: impl FnOnce(&mut Config)) -> Self {
         let mut node = Box::pin(Self::launch(change)).await;
         let mut applied = node.server.store.applied();
         let store = node.server.store.clone();
@@ -92,7 +136,7 @@ impl Alone {
         let server = Server::start_with(&config, env!("CARGO_BIN_EXE_troupe").as_ref()).await.unwrap();
         // The server may close an idle connection just when the next request is sent, so do not keep any.
         let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
-        Self { http, server, token: String::new(), dir }
+        Self { http, server, config, worker: None, token: String::new(), dir }
     }
 
     /// Options with which a bench connects to the cluster port, with a certificate of its own.
@@ -171,8 +215,9 @@ impl Alone {
         self.server.reload_files();
     }
 
+    /// Belongs to the node that runs the jobs.
     pub fn data_dir(&self) -> std::path::PathBuf {
-        self.dir.path().join("data")
+        self.dir.path().join(if self.worker.is_some() { "worker" } else { "data" })
     }
 
     pub async fn add_repo(&self, name: &str) {
@@ -263,11 +308,14 @@ impl Alone {
     }
 
     pub async fn stop(self) {
+        if let Some(worker) = self.worker {
+            worker.stop().await;
+        }
         self.server.stop().await;
     }
 }
 
-async fn read(response: Response) -> (StatusCode, Value) {
+pub async fn read(response: Response) -> (StatusCode, Value) {
     let status = response.status();
     (status, response.json().await.unwrap_or(Value::Null))
 }

@@ -4,7 +4,7 @@
 //! Written data is durable only after [`DiskFile::sync`]. Creating, renaming or removing a file is durable
 //! only after [`Disk::sync_dir`] on its directory.
 
-pub(crate) mod atomic_file;
+pub mod atomic_file;
 mod local;
 
 use std::fmt::Debug;

@@ -82,7 +82,7 @@ pub struct JoiningNode {
     /// The id stored in the node's data directory.
     pub node: NodeId,
     pub name: NodeName,
-    /// The address of the node's cluster port, as `host:port`.
+    /// The address of the node's cluster port, as `host:port`. Empty for a worker.
     pub cluster_addr: String,
     /// The certificate signing request. A repeated join must send the same request.
     pub csr_pem: String,
@@ -134,6 +134,11 @@ impl JoinTicket {
 }
 
 impl Store {
+    /// Signs the request with which a worker has joined once more. Returns its certificate and the CA's.
+    pub async fn renew_certificate(&self, worker: NodeId, csr_pem: &str) -> Result<(String, String), String> {
+        self.membership().obtain_certificate(worker, csr_pem).await
+    }
+
     /// Starts serving join requests. If `signer` is None, certificates are signed by another member that has
     /// the CA's key.
     pub fn accept_joins(
@@ -194,9 +199,11 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     };
     let token_hash = hash(&join_request.secret);
     // Check the token before proposing, so that requests with unknown tokens cannot grow the log.
-    if !is_known_token(store, &token_hash)
-        && (store.linearizable().await.is_err() || !is_known_token(store, &token_hash))
-    {
+    let mut is_worker = store.state().admits_workers(&token_hash);
+    if is_worker.is_none() && store.linearizable().await.is_ok() {
+        is_worker = store.state().admits_workers(&token_hash);
+    }
+    let Some(is_worker) = is_worker else {
         return match store.leadership().borrow().leader {
             Some(_) => JoinReply::Refused(
                 "unknown token: it was revoked, expired more than a day ago, or belongs to another \
@@ -205,6 +212,17 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
             ),
             None => JoinReply::TryAgain("this member has no leader at the moment".to_owned()),
         };
+    };
+    if is_worker && (*join_request.wants_keys || !join_request.cluster_addr.is_empty()) {
+        return JoinReply::Refused("this token admits only workers".to_owned());
+    }
+    // Raft knows a founding peer before the state does.
+    if is_worker
+        && store.known_members().iter().any(|peer| peer.id == join_request.node || peer.name == name.as_str())
+    {
+        return JoinReply::Refused(format!(
+            "a peer has the name {name} or this id; give this worker another name with --name"
+        ));
     }
     // Validate the certificate request first. Otherwise the cluster would admit a node that can never get a
     // certificate.
@@ -252,10 +270,6 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     }
 }
 
-fn is_known_token(store: &Store, hash: &[u8; 32]) -> bool {
-    store.state().join_tokens.iter().any(|(_, token)| token.hash == *hash)
-}
-
 /// Formats a refusal, with a hint on how to resolve it where one is known.
 fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
     let what = match refusal {
@@ -265,7 +279,8 @@ fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
             );
         }
         Refusal::WrongState { what, .. } if what.starts_with("join token") => {
-            "`troupe token create NAME --right join` makes a new one".to_owned()
+            "`troupe token create NAME --right join` makes a new one, and `--right worker` one for a worker"
+                .to_owned()
         }
         Refusal::WrongState { .. } => "empty this node's data directory, so that it is a new node".to_owned(),
         _ => return refusal.to_string(),
@@ -310,19 +325,24 @@ impl Members {
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
         let request: [u8; 32] = Sha256::digest(csr_pem).into();
         let (mut applied, view) = (self.view.index(), &self.view);
-        let admitted = || view.current().state.admitted.get(&node).cloned();
-        let observed = applied.wait_for(|_| admitted().is_some_and(|admission| admission.request == request));
-        if tokio::time::timeout(APPLY_TIMEOUT, observed).await.is_err() {
+        // A worker's certificate has its id, so it is of no use to a later worker of the same name.
+        let admitted = || {
+            let state = &view.current().state;
+            let peer = state.admitted.get(&node).filter(|peer| peer.request == request);
+            let worker = state.workers.get(&node).filter(|worker| worker.request == request);
+            worker.map(|_| (node.to_string(), true)).or(peer.map(|peer| (peer.name.to_string(), false)))
+        };
+        if tokio::time::timeout(APPLY_TIMEOUT, applied.wait_for(|_| admitted().is_some())).await.is_err() {
             return Err(refused(format!("node {node} was not admitted with this request")));
         }
-        let admission = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
-        let name = admission
-            .name
-            .as_str()
-            .parse()
-            .map_err(|e: transport::InvalidPeerName| refused(e.to_string()))?;
-        let certificate =
-            signer.sign(csr_pem, &name, CERTIFICATE_DAYS).map_err(|e| refused(e.to_string()))?;
+        let (name, is_worker) = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
+        let name = name.parse().map_err(|e: transport::InvalidPeerName| refused(e.to_string()))?;
+        let signed = if is_worker {
+            signer.sign_worker(csr_pem, &name)
+        } else {
+            signer.sign(csr_pem, &name, CERTIFICATE_DAYS)
+        };
+        let certificate = signed.map_err(|e| refused(e.to_string()))?;
         Ok((certificate, signer.bundle().to_owned()))
     }
 }

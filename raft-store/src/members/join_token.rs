@@ -6,6 +6,7 @@ use std::str::FromStr;
 use sha2::{Digest, Sha256};
 
 const PREFIX: &str = "troupe-join";
+const WORKER_PREFIX: &str = "troupe-worker";
 /// The maximum length of a token's text.
 const MAX_BYTES: usize = 2048;
 /// The maximum number of member addresses in a token.
@@ -20,6 +21,8 @@ pub struct JoinTicket {
     pub fingerprint: [u8; 32],
     /// The cluster addresses (`host:port`) of 1 to 5 members.
     pub addrs: Vec<String>,
+    /// Tells the joining machine what to become. The cluster goes by its own record of the token.
+    pub is_for_workers: bool,
 }
 
 /// Debug output must not contain the secret.
@@ -37,7 +40,17 @@ impl JoinTicket {
     /// Creates a token for a secret. Only the first 5 addresses are used.
     #[must_use]
     pub fn new(secret: [u8; 32], fingerprint: [u8; 32], addrs: impl IntoIterator<Item = String>) -> Self {
-        Self { secret: hex(&secret), fingerprint, addrs: addrs.into_iter().take(MAX_ADDRS).collect() }
+        Self {
+            secret: hex(&secret),
+            fingerprint,
+            addrs: addrs.into_iter().take(MAX_ADDRS).collect(),
+            is_for_workers: false,
+        }
+    }
+
+    #[must_use]
+    pub fn for_workers(self) -> Self {
+        Self { is_for_workers: true, ..self }
     }
 
     /// Returns the SHA-256 of the secret. The cluster stores only this hash.
@@ -77,7 +90,8 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
 
 impl fmt::Display for JoinTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}.{}.{}.{}", self.secret, hex(&self.fingerprint), self.addrs.join(","))
+        let prefix = if self.is_for_workers { WORKER_PREFIX } else { PREFIX };
+        write!(f, "{prefix}.{}.{}.{}", self.secret, hex(&self.fingerprint), self.addrs.join(","))
     }
 }
 
@@ -88,9 +102,11 @@ impl FromStr for JoinTicket {
             return Err(InvalidJoinTicket("it is too long"));
         }
         let mut parts = text.trim().splitn(4, '.');
-        if parts.next() != Some(PREFIX) {
-            return Err(InvalidJoinTicket("it does not begin with troupe-join"));
-        }
+        let is_for_workers = match parts.next() {
+            Some(PREFIX) => false,
+            Some(WORKER_PREFIX) => true,
+            _ => return Err(InvalidJoinTicket("it does not begin with troupe-join or troupe-worker")),
+        };
         let secret = parts.next().filter(|part| unhex(part).is_some());
         let secret = secret.ok_or(InvalidJoinTicket("its secret is not 64 hexadecimal digits"))?.to_owned();
         let fingerprint = parts
@@ -105,7 +121,7 @@ impl FromStr for JoinTicket {
         if addrs.len() > MAX_ADDRS || !addrs.iter().all(is_addr) {
             return Err(InvalidJoinTicket("it does not end with one to five addresses HOST:PORT"));
         }
-        Ok(Self { secret, fingerprint, addrs })
+        Ok(Self { secret, fingerprint, addrs, is_for_workers })
     }
 }
 

@@ -44,6 +44,12 @@ pub fn joined_cluster(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     JoinedCluster::read(&LocalDisk, data_dir).map(|joined| joined.0)
 }
 
+/// Removes a removed worker's id and its mark. A peer's log must never get another id. Blocking.
+pub fn forget_join(data_dir: &Path) -> io::Result<()> {
+    let files = [data_dir.join(crate::identity::FILE), file(data_dir)];
+    files.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_file)
+}
+
 fn file(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }

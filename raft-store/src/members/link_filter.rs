@@ -79,7 +79,7 @@ async fn recheck_membership(store: Store, link: Link) -> Option<Link> {
 impl Members {
     fn is_member_name(&self, peer: &PeerName) -> bool {
         let state = &self.view.current().state;
-        let in_state = |name: NodeName| state.find_member(&name).is_some();
+        let in_state = |name: NodeName| state.find_peer(&name).is_some();
         if peer.as_str().parse().is_ok_and(in_state) {
             return true;
         }

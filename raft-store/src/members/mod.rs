@@ -37,7 +37,7 @@ pub use join::{ClusterKeys, JoinCredentials, JoinError, JoiningNode, KeySource};
 pub(crate) use join_token::hash;
 pub use join_token::{InvalidJoinTicket, JoinTicket};
 pub(crate) use joined::JoinedCluster;
-pub use joined::{joined_cluster, mark_joined};
+pub use joined::{forget_join, joined_cluster, mark_joined};
 pub(crate) use manager::run as manage;
 pub use messages::{Member, MembersError, Role};
 pub(crate) use messages::{MembersReply, MembersRequest};
@@ -147,7 +147,7 @@ impl Members {
             settled: is_settled(&metrics.committed_membership_config, membership),
             admitted: self.admitted(&peers.keys().copied().collect()),
             announced_addresses: self.announced_addresses(),
-            removed: state.removed.iter().map(|(id, _)| id.0).filter(|id| peers.contains_key(id)).collect(),
+            removed: peers.keys().copied().filter(|id| state.removed.contains(&NodeId(*id))).collect(),
             peers,
         };
         Some((observed, *membership.log_id()))

@@ -90,6 +90,21 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("crates/teams", &["connections", "domain", "expansion", "forge", "notify", "raft-store", "secrets"]),
     ("crates/transport", &[]),
     ("crates/web", &["api", "codec", "domain", "storage", "workflow"]),
+    (
+        "crates/workers",
+        &[
+            "actors",
+            "attempt",
+            "codec",
+            "domain",
+            "expansion",
+            "git",
+            "raft-store",
+            "replication",
+            "storage",
+            "transport",
+        ],
+    ),
     ("crates/workflow", &["domain"]),
     ("raft-store", &["codec", "domain", "transport"]),
     (
@@ -140,6 +155,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "teams",
             "transport",
             "web",
+            "workers",
             "workflow",
         ],
     ),
@@ -158,7 +174,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// The first build compiles all of them that this system needs. Raise the limit only for a good reason.
-const MAX_PACKAGES: usize = 568;
+const MAX_PACKAGES: usize = 569;
 
 /// Crates that depend on no other, and that every crate may use.
 const SHARED: &[&str] = &["common", "fixtures"];

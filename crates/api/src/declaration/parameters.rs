@@ -149,6 +149,11 @@ pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
         values: Values::Text { pattern: "^.+$", example: "group:acme" },
     },
     Parameter {
+        name: "pool",
+        description: "Name of the pool.",
+        values: Values::Text { pattern: "^[a-z0-9._-]+$", example: "default" },
+    },
+    Parameter {
         name: "repos",
         description: "Name of a repository, or a prefix followed by `*`.",
         values: Values::Text { pattern: "^.+$", example: "team/*" },

@@ -21,7 +21,7 @@ pub struct NodeView {
     pub name: String,
     /// Address of its HTTP API, `host:port`.
     pub http_addr: String,
-    /// Address of its cluster port, `host:port`.
+    /// Address of its cluster port, `host:port`; empty for a worker.
     pub cluster_addr: String,
     /// Labels that jobs can ask for in `runs-on`.
     pub labels: Vec<String>,
@@ -70,6 +70,12 @@ pub struct NodeView {
     /// Number of devices in use by jobs, by kind.
     #[serde(default)]
     pub busy_devices: BTreeMap<String, u32>,
+    /// True if the node only runs jobs; false for a peer.
+    #[serde(default)]
+    pub worker: bool,
+    /// Name of the peer that a worker has linked to last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub linked_to: Option<String>,
 }
 
 impl NodeView {
@@ -99,6 +105,8 @@ impl NodeView {
             reserved_disk_mib: used.disk_mib as u32,
             devices: by_name(&traits.devices, |ids| ids.iter().map(ToString::to_string).collect()),
             busy_devices: by_name(&used.devices, |count| *count as u32),
+            worker: state.is_worker(id),
+            linked_to: state.peer_of(id).and_then(|peer| state.last_name_of(peer)).map(ToString::to_string),
         }
     }
 }
@@ -206,12 +214,14 @@ pub enum TokenRight {
     Admin,
     /// Let one node join the cluster, once; no use of the API.
     Join,
+    /// Let one worker join the cluster, or many if the token is reusable; no use of the API.
+    Worker,
 }
 
 impl TokenRight {
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        self.api_right().map_or("join", Right::as_str)
+        self.api_right().map_or(if self == Self::Worker { "worker" } else { "join" }, Right::as_str)
     }
 
     /// Returns the token's API right, or `None` for a join token.
@@ -221,7 +231,7 @@ impl TokenRight {
             Self::Read => Some(Right::Read),
             Self::Submit => Some(Right::Submit),
             Self::Admin => Some(Right::Admin),
-            Self::Join => None,
+            Self::Join | Self::Worker => None,
         }
     }
 }
@@ -257,6 +267,28 @@ pub struct NewToken {
     /// True to limit the token to ad hoc jobs, in addition to `repos`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ad_hoc: bool,
+    /// Pool of the workers that join with the token; only with the right `worker`. Default: `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// True to admit any number of workers, for up to 366 days; only with the right `worker`. The cluster removes such
+    /// workers once they are gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reusable: bool,
+}
+
+impl NewToken {
+    #[must_use]
+    pub fn new(name: String, right: TokenRight) -> Self {
+        Self {
+            name,
+            right,
+            expires_in_seconds: None,
+            repos: None,
+            ad_hoc: false,
+            pool: None,
+            reusable: false,
+        }
+    }
 }
 
 /// A new token. This answer is the only one that contains its secret.
@@ -307,6 +339,12 @@ pub struct TokenView {
     /// ID of the node that joined with this token; only for a join token that was used.
     #[schemars(extend("pattern" = NODE_ID))]
     pub used_by: Option<String>,
+    /// Pool of the workers that join with this token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// True if any number of workers can join with this token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reusable: bool,
     /// Names and prefixes of the repositories to which the token is limited; null if it has its right for the
     /// whole cluster.
     #[serde(default)]
@@ -329,6 +367,8 @@ impl TokenView {
             created_at: token.created_at.0,
             expires_at: token.expires_at.map(|at| at.0),
             used_by: None,
+            pool: None,
+            reusable: false,
             repos: token.grant.as_ref().map(|grant| grant.repos.clone()),
             ad_hoc: token.grant.as_ref().is_some_and(|grant| grant.ad_hoc),
             is_browser: token.is_sign_in(),
@@ -340,7 +380,9 @@ impl TokenView {
         Self {
             id: id.to_string(),
             name: token.name.clone(),
-            right: TokenRight::Join,
+            right: if token.worker.is_some() { TokenRight::Worker } else { TokenRight::Join },
+            pool: token.worker.as_ref().map(|grant| grant.pool.clone()),
+            reusable: token.worker.as_ref().is_some_and(|grant| grant.is_reusable),
             created_at: token.created_at.0,
             expires_at: Some(token.expires_at.0),
             used_by: token.used.as_ref().map(|used| used.node.to_string()),

@@ -20,6 +20,7 @@ pub mod names;
 mod notifications;
 mod people;
 mod policy;
+mod pools;
 mod queue;
 mod reasons;
 mod rebuilds;
@@ -69,6 +70,7 @@ pub use people::{
 pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };
+pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolView};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use rebuilds::{RebuildResult, RebuildView};
 pub use repos::{

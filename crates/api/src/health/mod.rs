@@ -11,6 +11,7 @@ pub mod obstacles;
 mod tests;
 mod verdict;
 mod work_checks;
+mod worker_checks;
 
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
@@ -21,7 +22,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 19] = [
+const CHECKS: [(&str, Check); 21] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -33,6 +34,8 @@ const CHECKS: [(&str, Check); 19] = [
     ("lag", node_checks::lag),
     ("certificates", node_checks::certificates),
     ("settings", node_checks::settings),
+    ("workers", worker_checks::workers),
+    ("pools", worker_checks::pools),
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),
     ("statuses", work_checks::statuses),

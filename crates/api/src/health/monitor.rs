@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use actors::checkup::Checkup;
+use actors::checkup::{Checkup, WorkerTroubles};
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
 use domain::{LogIndex, NodeId, Release, Timestamp};
@@ -39,11 +39,12 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    pub fn checkup(&self) -> Checkup {
+    pub fn checkup(&self, workers: WorkerTroubles) -> Checkup {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
         Checkup {
+            workers,
             obstacles: self.fitness.obstacles(),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -102,6 +103,16 @@ impl History {
 pub struct Condition {
     pub is_unreachable: bool,
     pub obstacles: Vec<Obstacle>,
+}
+
+impl MemberFacts {
+    fn condition_of_worker(&self, id: NodeId) -> Condition {
+        let troubles = self.checkup.iter().map(|checkup| &checkup.workers);
+        let is_unreachable =
+            !self.answers || troubles.clone().any(|troubles| troubles.unlinked.contains(&id));
+        let own = troubles.flat_map(|troubles| &troubles.obstacles).filter(|(of, _)| *of == id);
+        Condition { is_unreachable, obstacles: own.map(|(_, obstacle)| obstacle.clone()).collect() }
+    }
 }
 
 /// Runs the cluster's health checks. Clones share the latest report.
@@ -173,6 +184,12 @@ impl Monitor {
         let conditions = state.nodes.iter().map(|(id, node)| {
             if *id == self.own.node {
                 return (*id, Condition { is_unreachable: false, obstacles: self.obstacles() });
+            }
+            if let Some(peer) = state.peer_of(*id) {
+                return (
+                    *id,
+                    members.get(&peer).map(|peer| peer.condition_of_worker(*id)).unwrap_or_default(),
+                );
             }
             let member = members.get(id);
             // A missing gateway session is not enough: a node that has just registered has no session yet.

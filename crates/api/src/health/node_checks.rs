@@ -23,7 +23,7 @@ fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
 }
 
 /// Builds a single finding that names all of `nodes`. Returns `None` if `nodes` is empty.
-fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
+pub(super) fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
     (!nodes.is_empty()).then(|| finding(join_names(nodes)).with_nodes(nodes))
 }
 

@@ -13,19 +13,23 @@ use tokio::sync::watch;
 /// How often to ask the executor for the firewall's status. The executor reapplies the rules much less often.
 const FIREWALL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns a `Fitness` that reports the node's obstacles, and a task that keeps its firewall rules in place.
+/// Returns a peer's obstacles, apart from its firewall.
+pub fn of_peer(node: NodeId, store: Store, vault: Vault) -> Fitness {
+    Fitness::new(move || {
+        let disk = (store.space() != Space::Enough).then_some(Obstacle::DiskFull);
+        let key = actors::keys::missing_key(&store.state(), node, &vault.key_ids()).map(Obstacle::MissingKey);
+        disk.into_iter().chain(key).collect()
+    })
+}
+
+/// Adds the firewall to a node's `other` obstacles. Also returns the task that keeps its rules in place.
 pub fn watch(
-    node: NodeId,
-    store: Store,
-    vault: Vault,
+    other: Fitness,
     executor: Option<Arc<dyn Executor>>,
 ) -> (Fitness, impl Future<Output = ()> + Send + use<>) {
     let (sender, firewall) = watch::channel(None);
-    let fitness = Fitness::new(move || {
-        let disk = (store.space() != Space::Enough).then_some(Obstacle::DiskFull);
-        let key = actors::keys::missing_key(&store.state(), node, &vault.key_ids()).map(Obstacle::MissingKey);
-        [disk, key, firewall.borrow().clone()].into_iter().flatten().collect()
-    });
+    let fitness =
+        Fitness::new(move || other.obstacles().into_iter().chain(firewall.borrow().clone()).collect());
     let guard = async move {
         let Some(executor) = executor else { return };
         loop {

@@ -61,6 +61,8 @@ async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<Created
     let person = call.person()?;
     let NewOwnToken { name, right, expires_in_seconds, repos, ad_hoc, secret_sha256 } = call.body().await?;
     let input = NewToken {
+        pool: None,
+        reusable: false,
         name,
         right,
         expires_in_seconds: expires_in_seconds.or(Some(DEFAULT_SECONDS)),

@@ -31,7 +31,7 @@ async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, 
 }
 
 operation! {
-    /// Remove a member permanently
+    /// Remove a member or a worker permanently
     ///
     /// The member's id is never used again; its name is free at once. Its running jobs are retried on other
     /// nodes. If the node is running, it stops. The request is refused if no safe majority would be left.
@@ -47,7 +47,14 @@ operation! {
 }
 
 async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
-    let member = find_member(call, call.request.path_values.get("member")).await?;
+    let (text, state) = (call.request.path_values.get("member"), call.api.store.state());
+    let id = text.parse().ok().and_then(|name| state.find_member(&name)).or(text.parse().ok());
+    if let Some((node, worker)) = id.and_then(|id| Some((id, state.workers.get(&id)?))) {
+        let storage = storage::at_risk(call, node).await?;
+        call.commit(domain::RemoveMember { node, name: worker.name.clone() }.into()).await?;
+        return Ok(MemberRemoved { removed: node.to_string(), name: worker.name.to_string(), storage });
+    }
+    let member = find_member(call, text).await?;
     let storage = storage::at_risk(call, member.id).await?;
     call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await?;
     Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })

@@ -25,6 +25,7 @@ pub mod nodes;
 pub mod notifications;
 pub mod people;
 pub mod policy;
+pub mod pools;
 pub mod probes;
 pub mod queue;
 pub mod rebuilds;
@@ -67,6 +68,10 @@ pub(crate) const ALL: &[&Declaration] = &[
     nodes::ListActors::DECLARATION,
     nodes::GetNode::DECLARATION,
     nodes::DrainNode::DECLARATION,
+    pools::ListPools::DECLARATION,
+    pools::GetPool::DECLARATION,
+    pools::PutPool::DECLARATION,
+    pools::RemovePool::DECLARATION,
     tokens::ListTokens::DECLARATION,
     tokens::CreateToken::DECLARATION,
     sessions::CreateSignInLink::DECLARATION,

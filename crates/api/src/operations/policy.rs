@@ -59,8 +59,16 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
 /// Warns about names that match nothing and may be misspelled. They are not errors, because the repository or
 /// node may be added later.
 fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
-    let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
-    let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_properties(*id).pool).collect();
+    let labels: BTreeSet<_> = queries
+        .nodes()
+        .flat_map(|(_, node)| node.labels.iter())
+        .chain(queries.pools().flat_map(|pool| pool.labels.iter()))
+        .collect();
+    let pools: BTreeSet<_> = queries
+        .nodes()
+        .map(|(id, _)| &queries.node_properties(*id).pool)
+        .chain(queries.pools().map(|pool| pool.name()))
+        .collect();
     let mut warnings = Vec::new();
     for name in policy.repos.keys().filter(|name| queries.find_repo(name).is_none()) {
         warnings.push(format!("repos: no repository is named \"{name}\""));
@@ -90,7 +98,10 @@ fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
 /// Warns about job sizes that no current node is large enough for.
 fn oversized_machines(queries: &Queries, policy: &Policy) -> Vec<String> {
     let fits = |machine: &Machine| {
-        let mut all = queries.nodes().map(|(_, node)| node.capacity.resources);
+        let mut all = queries
+            .nodes()
+            .map(|(_, node)| node.capacity.resources)
+            .chain(queries.pools().map(|pool| pool.capacity.resources));
         all.any(|has| {
             machine.cpu_millis <= Some(has.cpu_millis) && machine.memory_mib <= Some(has.memory_mib)
         })

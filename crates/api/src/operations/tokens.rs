@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Command, Grant, TokenId};
+use domain::{Command, CreateWorkerToken, DEFAULT_POOL, Grant, TokenId, WorkerGrant};
 use expansion::clock::now;
 use raft_store::{JoinTicket, Role};
 
@@ -16,6 +16,7 @@ use crate::problem::Problem;
 
 /// Default lifetime of a join token.
 const JOIN_TOKEN_SECONDS: u64 = 3600;
+const REUSABLE_TOKEN_SECONDS: u64 = 365 * 24 * 3600;
 
 operation! {
     /// List the service tokens and join tokens, without their secrets
@@ -34,7 +35,8 @@ operation! {
     /// Create a token
     ///
     /// A token with the right `join` gives no access to the API. It lets one node join the cluster: `troupe
-    /// node --join TOKEN`. A token with `repos` or `ad_hoc` sees nothing else: other repositories and their
+    /// node --join TOKEN`. The right `worker` does the same for a worker.
+    /// A token with `repos` or `ad_hoc` sees nothing else: other repositories and their
     /// runs look as if they did not exist, and operations on the cluster itself answer 403.
     CreateToken: POST "/v1/tokens",
     access: Admin,
@@ -46,7 +48,7 @@ operation! {
 
 async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, Problem> {
     let input: NewToken = call.body().await?;
-    if input.right == TokenRight::Join {
+    if input.right.api_right().is_none() {
         return create_join(call, input).await;
     }
     let (command, created) = new_api_token(call, input)?;
@@ -57,6 +59,12 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
 fn check(input: &NewToken) -> Result<(), Problem> {
     if input.expires_in_seconds == Some(0) {
         return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
+    }
+    if input.right != TokenRight::Worker && (input.pool.is_some() || input.reusable) {
+        return Err(Problem::invalid(
+            "right",
+            "only a token with the right worker has a pool, or is reusable",
+        ));
     }
     // Names are shown in lists of tokens, which may be printed to a terminal.
     if input.name.contains(char::is_control) {
@@ -97,7 +105,11 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
             "a join token cannot be limited to repositories or ad hoc jobs",
         ));
     }
-    let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
+    let seconds = input.expires_in_seconds.unwrap_or(if input.reusable {
+        REUSABLE_TOKEN_SECONDS
+    } else {
+        JOIN_TOKEN_SECONDS
+    });
     // A node that joins contacts one of these addresses. The leader comes first.
     let members = call.api.store.members().await;
     let addrs =
@@ -106,7 +118,16 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let (name, hash) = (input.name, ticket.hash());
-    call.commit(Command::from(domain::CreateJoinToken { id, name, hash, expires_at })).await?;
+    let token = domain::CreateJoinToken { id, name, hash, expires_at };
+    let grant = WorkerGrant {
+        pool: input.pool.unwrap_or_else(|| DEFAULT_POOL.to_owned()),
+        is_reusable: input.reusable,
+    };
+    let (command, ticket) = match input.right {
+        TokenRight::Worker => (CreateWorkerToken { token, grant }.into(), ticket.for_workers()),
+        _ => (token.into(), ticket),
+    };
+    call.commit(command).await?;
     Ok(CreatedToken { id: id.to_string(), token: ticket.to_string(), warnings: Vec::new() })
 }
 

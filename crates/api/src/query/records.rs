@@ -57,6 +57,18 @@ impl Queries {
         self.state.nodes.iter()
     }
 
+    pub fn peers(&self) -> impl Iterator<Item = (&NodeId, &Node)> {
+        self.state.peers()
+    }
+
+    pub fn is_worker(&self, node: NodeId) -> bool {
+        self.state.is_worker(node)
+    }
+
+    pub fn pools(&self) -> impl Iterator<Item = &domain::PoolSettings> {
+        self.state.pools.iter().map(|(_, pool)| &*pool.settings)
+    }
+
     pub fn node_named(&self, name: &str) -> Result<(NodeId, &Node), Problem> {
         let found = self.nodes().find(|(_, node)| node.name.as_str() == name);
         found.map(|(id, node)| (*id, node)).ok_or_else(|| Problem::not_found("node", &name))

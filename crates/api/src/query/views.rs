@@ -17,9 +17,9 @@ use storage::artifacts::catalog::ListedArtifact;
 use super::Queries;
 use crate::dto::{
     AttemptView, CacheView, ClusterView, Contacts, DeliveryView, EnvironmentView, EventView, JobView,
-    LostOutputView, NodeStorageView, NodeView, PlanView, QueuePolicy, QueueView, RepoView, RuleView,
-    RunArtifactView, RunView, SecretLimitsView, SecretNames, StorageView, TokenView, TurnView, VariableView,
-    WhyView,
+    LostOutputView, NodeStorageView, NodeView, PlanView, PoolView, QueuePolicy, QueueView, RepoView,
+    RuleView, RunArtifactView, RunView, SecretLimitsView, SecretNames, StorageView, TokenView, TurnView,
+    VariableView, WhyView,
 };
 use crate::health::Condition;
 use crate::page::{Page, PageRequest};
@@ -54,6 +54,12 @@ impl Queries {
 
     pub fn node_view(&self, id: NodeId, node: &Node, condition: Option<&Condition>) -> NodeView {
         NodeView::from_state(&self.state, id, node, condition)
+    }
+
+    /// Cost: O(queue + nodes).
+    pub fn pool_views(&self, absences: &domain::UnavailableNodes) -> Vec<PoolView> {
+        let pools = self.state.demand(absences, expansion::clock::now()).pools;
+        pools.into_iter().map(|(name, demand)| PoolView::from_state(&self.state, name, demand)).collect()
     }
 
     pub(crate) fn storage_view(&self, storage: &ClusterStorage) -> StorageView {

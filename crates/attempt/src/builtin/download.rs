@@ -36,7 +36,7 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     let merge = parse_bool("merge-multiple", inputs.get("merge-multiple"))?;
     let (layout, container_files) = layout_for_paths(ctx, inputs.get("path")).await?;
     let to = layout.destination(inputs.get("path")).map_err(|e| e.to_string())?;
-    let all = match other_run(ctx, &inputs)? {
+    let all = match other_run(ctx, &inputs).await? {
         Some(run) => catalog::run_artifacts(&ctx.node.replica.state(), run, std::iter::empty()),
         None => rebuild_inputs(ctx).into_iter().chain(list_downloadable(ctx)).collect(),
     };
@@ -80,7 +80,7 @@ fn is_empty_or_equals(ctx: &StepContext, inputs: &ActionInputs, input: &str, var
 
 /// Returns the run that `run-id` names, or `None` for the current run. As on GitHub, `run-id` is ignored
 /// without the `github-token` input. Unlike on GitHub, that input may be empty.
-fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<RunId>, String> {
+async fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<RunId>, String> {
     let may_read_all = ctx.event.may_use(Resource::OtherArtifacts);
     if !inputs.has("github-token") {
         return Ok(None);
@@ -92,6 +92,9 @@ fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<RunId>, 
         return Err(
             "run-id: a run for a fork or for Dependabot can download only its own artifacts".to_owned()
         );
+    }
+    if let Some(peer) = ctx.node.peer.get().filter(|_| may_read_all) {
+        peer.include_run(ctx.attempt, inputs.get("run-id").to_owned()).await?;
     }
     let (state, named) = (ctx.node.replica.state(), inputs.get("run-id"));
     // The event payload identifies a rerun by the id of the original run.

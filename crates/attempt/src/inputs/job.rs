@@ -12,7 +12,7 @@ use domain::{
 };
 use expansion::contexts::identity_claims;
 use expansion::contexts::{self, JobFacts, environment};
-use expansion::job_secrets::{JobSecrets, SecretError};
+use expansion::job_secrets::SecretError;
 use job_services::Access;
 use storage::artifacts::SharedDirectory;
 use storage::logs::FilterSettings;
@@ -126,10 +126,7 @@ impl JobInputs {
         let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
         let [event_path, temp] =
             directories.shared_mounts().map(|mount| node.path_in_job(&mount.from, &mount.to));
-        let gets_secrets =
-            spec.expressions && !is_builder && !state.is_rebuild_without_secrets(own_attempt.job.run);
-        let secrets_repo = repo.as_ref().filter(|_| gets_secrets).map(|(id, _)| *id);
-        let mut job_secrets = open_secrets(node, &state, secrets_repo, own_attempt.job, &run.event);
+        let mut job_secrets = tokens.secrets;
         let has_forge_token = tokens.forge.is_some();
         if let Some(token) = tokens.forge {
             // A stored secret of this name takes precedence.
@@ -403,23 +400,8 @@ fn excluded_notice(name: &String) -> String {
     format!("secret {name} is left out: it is limited to other refs, events or workflows")
 }
 
-/// Returns whether the secret `ACTIONS_STEP_DEBUG` turns debug logging on, as on GitHub.
 fn is_debug_enabled(secrets: &BTreeMap<String, String>) -> bool {
-    secrets.get("ACTIONS_STEP_DEBUG").is_some_and(|value| value == "true")
-}
-
-/// Decrypts the secrets that a job may use. This is the only place where stored secrets enter a job.
-fn open_secrets(
-    node: &NodeServices,
-    state: &ClusterState,
-    repo: Option<RepoId>,
-    job: JobId,
-    event: &Event,
-) -> JobSecrets {
-    match (node.secrets.get(), repo) {
-        (Some(secrets), Some(repo)) if event.may_use(Resource::Secrets) => secrets(state, repo, job, event),
-        _ => JobSecrets::default(),
-    }
+    secrets.get(super::secrets::STEP_DEBUG).is_some_and(|value| value == "true")
 }
 
 #[cfg(test)]

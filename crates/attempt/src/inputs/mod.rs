@@ -6,6 +6,7 @@ pub(crate) mod job;
 mod mentions;
 pub(crate) mod permissions;
 pub(crate) mod plan;
+pub(crate) mod secrets;
 mod setup;
 pub(crate) mod size;
 pub(crate) mod tokens;

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use domain::AttemptId;
 use expansion::contexts::urls;
+use expansion::job_secrets::JobSecrets;
 use forge::app::Permissions;
 use job_services::Access;
 use storage::traced::blocking;
@@ -14,16 +15,15 @@ use super::permissions::JobPermissions;
 use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;
 use crate::github_app::App;
+use crate::node::peer::ForgeToken;
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
-
-/// The token created for one job, or the reason why creating it failed. `None` if this cluster gets no forge
-/// tokens for the repository.
-pub(crate) type ForgeToken = Option<Result<String, String>>;
 
 pub(crate) struct Tokens {
     pub(crate) forge: ForgeToken,
     pub(crate) toolkit: Option<Access>,
+    /// Never stored.
+    pub(crate) secrets: JobSecrets,
 }
 
 async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
@@ -34,25 +34,41 @@ async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
 /// Returns the tokens stored in the attempt's directory `root`. Creates the forge token on first use.
 pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
     let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
-    let (forge, toolkit) = tokio::join!(forge_token(node, attempt, root), toolkit);
-    Ok(Tokens { forge: forge?, toolkit: toolkit? })
+    let (forge, toolkit, secrets) =
+        tokio::join!(forge_token(node, attempt, root), toolkit, super::secrets::obtain(node, attempt));
+    Ok(Tokens { forge: forge?, toolkit: toolkit?, secrets: secrets.map_err(io::Error::other)? })
 }
 
 async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<ForgeToken> {
     if let Some(stored_token) = read_stored_token(root).await? {
         return Ok(stored_token);
     }
-    let Some((app, repository, wanted)) = token_request(node, attempt) else { return Ok(None) };
-    let token = app.create_token(&repository, &wanted).await.transpose();
+    let token = match node.peer.get() {
+        Some(peer) if node.replica.state().repo_of(attempt.job.run).is_some() => {
+            peer.forge_token(attempt).await.map_err(io::Error::other)?
+        }
+        _ if token_request(node, attempt).is_none() => return Ok(None),
+        _ => create_forge_token(node, attempt).await,
+    };
     let (root, copy) = (root.to_owned(), token.clone());
     blocking(move || stored::write(&root, stored::TOKEN, &copy)).await?;
     Ok(token)
 }
 
+pub(crate) async fn create_forge_token(node: &NodeServices, attempt: AttemptId) -> ForgeToken {
+    let (app, repository, wanted) = token_request(node, attempt)?;
+    app.create_token(&repository, &wanted).await.transpose()
+}
+
 /// Revokes the forge token stored in the attempt's directory `root`, if there is one.
 pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
-    if let (Some(app), Ok(Some(Some(Ok(token))))) = (node.github_app.get(), read_stored_token(root).await) {
+    let Ok(Some(Some(Ok(token)))) = read_stored_token(root).await else { return };
+    if let Some(app) = node.github_app.get() {
         app.revoke(&token);
+    } else if let Some(peer) = node.peer.get()
+        && let Err(why) = peer.revoke_forge_token(token).await
+    {
+        tracing::info!(why, "cannot revoke the token of a job; it will expire");
     }
 }
 

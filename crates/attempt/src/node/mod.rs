@@ -4,5 +4,6 @@ pub(crate) mod devices;
 pub(crate) mod images;
 pub(crate) mod materials;
 pub(crate) mod options;
+pub(crate) mod peer;
 pub(crate) mod services;
 pub(crate) mod toolkit;

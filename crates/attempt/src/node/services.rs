@@ -9,7 +9,7 @@ use containers::{ContainerId, ContainerRole, Device, Executor, ListedContainer, 
 use domain::settings::{
     ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, CACHES_REPOSITORY_MIB, PUBLIC_URL,
 };
-use domain::{AttemptId, Event, Fence, JobId, Resource};
+use domain::{AttemptId, Event, Fence, JobId, RepoId, Resource};
 use expansion::contexts::environment::WORKSPACE;
 use expansion::identity::Issuer;
 use git::Mirrors;
@@ -22,6 +22,7 @@ use storage::logs::LogStore;
 use super::devices::DeviceError;
 use super::images::PinnedImages;
 use super::options::{Options, PublishedActions, SecretSource};
+use super::peer::PeerServices;
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::disk::trash::Trash;
 use crate::github_app::App;
@@ -51,11 +52,21 @@ pub(crate) struct NodeServices {
     pub(crate) published: OnceLock<PublishedActions>,
     pub(crate) github_app: OnceLock<App>,
     pub(crate) issuer: OnceLock<Issuer>,
+    /// Set on a worker.
+    pub(crate) peer: OnceLock<Arc<dyn PeerServices>>,
 }
 
 impl NodeServices {
     pub(crate) fn issuer(&self) -> &Issuer {
         self.issuer.get_or_init(Issuer::default)
+    }
+
+    /// Returns the ids of all repositories. None if this is a worker, and its peer does not answer.
+    pub(crate) async fn repositories(&self) -> Option<BTreeSet<RepoId>> {
+        match self.peer.get() {
+            Some(peer) => peer.repositories().await.ok(),
+            None => Some(self.replica.state().repos.iter().map(|(id, _)| *id).collect()),
+        }
     }
 
     pub(crate) fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {

@@ -40,12 +40,7 @@ pub(crate) fn start(
         None if directories.init_has_started() => return Ok(None),
         None => create_access(&directories, choose_address(node))?,
     };
-    let limits = Limits {
-        artifact: node.artifact_limits(),
-        artifacts_quota: node.artifacts_quota(),
-        cache_bytes: node.options.cache.bytes,
-        caches_quota: node.caches_quota(),
-    };
+    let limits = limits(node);
     let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
     let identity = identity_source(Arc::clone(node), attempt, fence);
     let materials = ServedMaterials::new(node.material_log(attempt));
@@ -53,17 +48,37 @@ pub(crate) fn start(
     Server::start(job, &mounted_directory(&directories).join(TOOLKIT_SOCKET)).map(Some)
 }
 
-/// Checks each request anew, because a policy may have changed since the job started.
+pub(crate) fn limits(node: &NodeServices) -> Limits {
+    Limits {
+        artifact: node.artifact_limits(),
+        artifacts_quota: node.artifacts_quota(),
+        cache_bytes: node.options.cache.bytes,
+        caches_quota: node.caches_quota(),
+    }
+}
+
 fn identity_source(node: Arc<NodeServices>, attempt: AttemptId, fence: Fence) -> IdentitySource {
     Box::new(move |audience| {
         let node = Arc::clone(&node);
-        Box::pin(async move {
-            let (state, issuer) = (node.replica.state(), node.issuer());
-            let permissions = JobPermissions::of(&state, attempt.job);
-            permissions.check_identity(&state, attempt.job, issuer).map_err(IdentityError::Refused)?;
-            issuer.issue(&node.replica, attempt, fence, audience).await.map_err(IdentityError::Unavailable)
-        })
+        Box::pin(async move { identity_token(&node, attempt, fence, audience).await })
     })
+}
+
+/// Checks each request anew, because a policy may have changed since the job started.
+pub(crate) async fn identity_token(
+    node: &NodeServices,
+    attempt: AttemptId,
+    fence: Fence,
+    audience: Option<String>,
+) -> Result<String, IdentityError> {
+    let (state, issuer) = (node.replica.state(), node.issuer());
+    let permissions = JobPermissions::of(&state, attempt.job);
+    permissions.check_identity(&state, attempt.job, issuer).map_err(IdentityError::Refused)?;
+    let token = match node.peer.get() {
+        Some(peer) => peer.identity_token(attempt, audience).await,
+        None => issuer.issue(&node.replica, attempt, fence, audience).await,
+    };
+    token.map_err(IdentityError::Unavailable)
 }
 
 /// Chooses the services' loopback address. Jobs that run as plain processes share the machine's network, so

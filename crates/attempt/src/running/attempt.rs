@@ -61,7 +61,7 @@ pub(super) fn container_lease(task: &Task) -> Lease {
 }
 
 /// Writes the names of a job's secrets to the audit log, before the job starts. An attempt that a restarted node
-/// takes over has its record already, and must not wait for a leader.
+/// takes over has its record already, and must not wait for a leader. For a worker, the peer writes it.
 async fn record_secrets(
     node: &NodeServices,
     attempt: AttemptId,
@@ -69,7 +69,7 @@ async fn record_secrets(
 ) -> Result<(), AttemptResult> {
     let state = node.replica.state();
     let is_new = state.jobs.get(&attempt.job).is_some_and(|job| job.state == JobState::Placed);
-    if names.is_empty() || !is_new || state.release < Release::THIRD {
+    if names.is_empty() || !is_new || state.release < Release::THIRD || node.peer.get().is_some() {
         return Ok(());
     }
     let record = RecordJobSecrets { node: node.options.node, attempt, names: names.to_vec() };
@@ -95,7 +95,9 @@ impl RunningAttempt {
         });
         let variables =
             stored.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(disk_error)?;
-        let token = tokens::obtain(&node, attempt, &directories.root).await.map_err(disk_error)?;
+        let token = tokens::obtain(&node, attempt, &directories.root).await.map_err(|error| {
+            AttemptResult::new(Outcome::Lost, format!("cannot get the job's tokens and secrets: {error}"))
+        })?;
         let input = (Arc::clone(&node), task.slot, directories.clone());
         // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.
         let read = spawn_blocking(move || {

@@ -190,7 +190,7 @@ impl ClusterState {
         self.runs.get(&run).and_then(|run| run.repo)
     }
 
-    pub(super) fn uploads(&self, run: RunId) -> impl Iterator<Item = (&ArtifactKey, &ArtifactEntry)> {
+    pub fn uploads(&self, run: RunId) -> impl Iterator<Item = (&ArtifactKey, &ArtifactEntry)> {
         let first = AttemptId { job: JobId { run, index: 0 }, number: 0 };
         self.artifacts.range((first, shared_str(""))..).take_while(move |(key, _)| key.0.job.run == run)
     }

@@ -64,7 +64,10 @@ impl ClusterState {
         self.cluster = Some(cluster);
         let registered = self.nodes.iter().map(|(id, node)| (*id, node.name.clone()));
         let admitted = self.admitted.iter().map(|(id, node)| (*id, node.name.clone()));
-        let mut gone: Vec<_> = registered.chain(admitted).collect();
+        let workers = self.workers.iter().map(|(id, worker)| (*id, worker.name.clone()));
+        let mut gone: Vec<_> = registered.chain(admitted).chain(workers).collect();
+        // The old cluster may still run, if this is a copy from a backup.
+        self.machines = crate::Table::default();
         gone.extend(others.iter().cloned());
         let mut context = ApplyContext {
             state: self,

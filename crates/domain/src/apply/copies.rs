@@ -113,7 +113,7 @@ impl ClusterState {
             self.add_copy(&blob.digest, CopyLocation::Node(node));
         } else {
             let places =
-                if self.removed.contains(&node) { [].into() } else { [CopyLocation::Node(node)].into() };
+                if self.keeps_no_copies(node) { [].into() } else { [CopyLocation::Node(node)].into() };
             self.copies
                 .insert(blob.digest, Copies { size: blob.size, places, uses: 1, forgotten: false.into() });
         }
@@ -134,14 +134,18 @@ impl ClusterState {
         }
     }
 
-    /// Records a copy. Does nothing if the blob is unused or the location is a removed node.
+    /// Records a copy. Does nothing if the blob is unused or the location is a worker or a removed node.
     pub(super) fn add_copy(&mut self, digest: &Digest, place: CopyLocation) {
-        let was_removed = matches!(place, CopyLocation::Node(node) if self.removed.contains(&node));
+        let is_ignored = matches!(place, CopyLocation::Node(node) if self.keeps_no_copies(node));
         let known = self.copy_locations(digest);
-        if !was_removed && let Err(at) = known.binary_search(&place) {
+        if !is_ignored && let Err(at) = known.binary_search(&place) {
             let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
             self.copies.update(digest, |copies| (copies.places, *copies.forgotten) = (places, false));
         }
+    }
+
+    pub(crate) fn keeps_no_copies(&self, node: NodeId) -> bool {
+        self.removed.contains(&node) || self.is_worker(node)
     }
 
     pub(super) fn forget_copies_of(&mut self, node: NodeId) {

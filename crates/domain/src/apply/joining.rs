@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{
-    KEY_WINDOW_MILLIS, MAX_ADDRESS_BYTES, MAX_JOIN_TOKEN_MILLIS, MAX_JOIN_TOKENS, MAX_TOKEN_NAME_BYTES,
+    KEY_WINDOW_MILLIS, MAX_ADDRESS_BYTES, MAX_JOIN_TOKEN_MILLIS, MAX_JOIN_TOKENS, MAX_REUSABLE_TOKEN_MILLIS,
+    MAX_TOKEN_NAME_BYTES, MAX_WORKERS,
 };
 use crate::{
-    Admission, Authority, JoinToken, JoinUse, NodeId, NodeName, Refusal, Reply, Right, Subject, Timestamp,
-    TokenId,
+    Admission, Authority, ClusterState, JoinToken, JoinUse, MachineState, NodeId, NodeName, NodeProperties,
+    Refusal, Reply, Right, Subject, Timestamp, TokenId, Worker, WorkerGrant, WorkerKind, check_identifier,
 };
 
 /// Creates a token that lets one node join, once.
@@ -30,14 +31,43 @@ impl ApplyCommand for CreateJoinToken {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        self.create(context, None)
+    }
+}
+
+/// Creates a token that admits workers to one pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateWorkerToken {
+    pub token: CreateJoinToken,
+    pub grant: WorkerGrant,
+}
+
+impl ApplyCommand for CreateWorkerToken {
+    fn authority(&self) -> Authority {
+        self.token.authority()
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        check_identifier("pool", &self.grant.pool).map_err(|why| invalid("pool", why))?;
+        if context.state.pools.get(&self.grant.pool).is_some_and(|pool| pool.settings.provider.is_some()) {
+            return Err(invalid("pool", "its provider creates its workers; choose another pool"));
+        }
+        self.token.create(context, Some(self.grant.clone()))
+    }
+}
+
+impl CreateJoinToken {
+    fn create(&self, context: &mut ApplyContext<'_>, worker: Option<WorkerGrant>) -> ApplyResult {
         let Self { id, ref name, hash, expires_at } = *self;
         if name.is_empty() || name.len() > MAX_TOKEN_NAME_BYTES {
             return Err(invalid("name", format!("1 to {MAX_TOKEN_NAME_BYTES} bytes are allowed")));
         }
         let now = context.state.now;
         let lasts = expires_at.millis_since(now);
-        if lasts == 0 || lasts > MAX_JOIN_TOKEN_MILLIS {
-            let days = MAX_JOIN_TOKEN_MILLIS / 86_400_000;
+        let is_reusable = worker.as_ref().is_some_and(|grant| grant.is_reusable);
+        let longest = if is_reusable { MAX_REUSABLE_TOKEN_MILLIS } else { MAX_JOIN_TOKEN_MILLIS };
+        if lasts == 0 || lasts > longest {
+            let days = longest / 86_400_000;
             return Err(invalid("expires_in_seconds", format!("a join token lasts 1 second to {days} days")));
         }
         let tokens = &context.state.join_tokens;
@@ -49,7 +79,14 @@ impl ApplyCommand for CreateJoinToken {
             let why = format!("{MAX_JOIN_TOKENS} join tokens are there already; revoke some");
             return Err(invalid("join tokens", why));
         }
-        let token = JoinToken { name: name.to_owned(), hash, created_at: now, expires_at, used: None };
+        let token = JoinToken {
+            name: name.to_owned(),
+            hash,
+            created_at: now,
+            expires_at,
+            used: None,
+            worker: worker.into(),
+        };
         context.state.join_tokens.insert(id, token);
         Ok(Reply::Done)
     }
@@ -64,7 +101,7 @@ pub struct Join {
     pub node: NodeId,
     /// Must not belong to another node.
     pub name: NodeName,
-    /// Address of the cluster port, `host:port`.
+    /// Address of the cluster port, `host:port`. A worker has none.
     pub cluster_addr: String,
     /// SHA-256 of the node's certificate request.
     pub request: [u8; 32],
@@ -76,21 +113,26 @@ impl ApplyCommand for Join {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        if self.cluster_addr.is_empty() || self.cluster_addr.len() > MAX_ADDRESS_BYTES {
+        let state = &*context.state;
+        let is_worker = state.admits_workers(&self.token_hash) == Some(true);
+        if self.cluster_addr.is_empty() && !is_worker || self.cluster_addr.len() > MAX_ADDRESS_BYTES {
             return Err(invalid("cluster.advertise", format!("1 to {MAX_ADDRESS_BYTES} bytes are allowed")));
         }
-        let found = context.state.join_tokens.iter().find(|(_, token)| token.hash == self.token_hash);
-        let (id, token) = found.ok_or_else(|| not_found("join token", "of this secret"))?;
-        let id = *id;
+        let is_repeated = |known: &Worker| known.name == self.name && known.request == self.request;
+        if is_worker && state.workers.get(&self.node).is_some_and(is_repeated) {
+            return Ok(Reply::Done);
+        }
+        let found = state.join_tokens.iter().find(|(_, token)| token.hash == self.token_hash);
+        let Some((&id, token)) = found else { return context.admit_machine(self) };
         match &token.used {
             Some(used) if used.node == self.node && used.request == self.request => {
-                return match context.state.admitted.get(&self.node) {
+                return match state.admitted.get(&self.node) {
                     Some(admission) if admission.name == self.name => Ok(Reply::Done),
                     _ => Err(context.join_refusal(self).unwrap_or_else(|| already_used(id))),
                 };
             }
             Some(_) => return Err(already_used(id)),
-            None if token.expires_at <= context.state.now => {
+            None if token.expires_at <= state.now => {
                 return Err(wrong_state(format!("join token {id}"), "expired", "joining with it"));
             }
             None => {}
@@ -98,21 +140,75 @@ impl ApplyCommand for Join {
         if let Some(refusal) = context.join_refusal(self) {
             return Err(refusal);
         }
-        let at = context.state.now;
-        let used = JoinUse { node: self.node, request: self.request, at };
-        context.state.join_tokens.update(&id, |token| token.used = Some(used));
-        let admission = Admission {
-            name: self.name.clone(),
-            cluster_addr: self.cluster_addr.to_owned(),
-            request: self.request,
-            at,
-        };
-        context.state.admitted.insert(self.node, admission);
+        let Self { node, request, .. } = *self;
+        let at = state.now;
+        match token.worker.0.clone() {
+            Some(WorkerGrant { pool, is_reusable: true }) => {
+                return context.admit_worker(self, pool, WorkerKind::Ephemeral);
+            }
+            Some(WorkerGrant { pool, .. }) => {
+                drop(context.admit_worker(self, pool, WorkerKind::Permanent)?)
+            }
+            None => {
+                let (name, cluster_addr) = (self.name.clone(), self.cluster_addr.clone());
+                context.state.admitted.insert(node, Admission { name, cluster_addr, request, at });
+            }
+        }
+        context.state.join_tokens.update(&id, |token| token.used = Some(JoinUse { node, request, at }));
         Ok(Reply::Done)
     }
 }
 
+impl ClusterState {
+    /// Returns whether the token with this hash is for workers. None if it is unknown.
+    #[must_use]
+    pub fn admits_workers(&self, hash: &[u8; 32]) -> Option<bool> {
+        let token = self.join_tokens.iter().find(|(_, token)| token.hash == *hash);
+        let of_machine =
+            || self.machines.iter().any(|(_, machine)| machine.token_hash == *hash).then_some(true);
+        token.map(|(_, token)| token.worker.is_some()).or_else(of_machine)
+    }
+}
+
 impl ApplyContext<'_> {
+    fn admit_machine(&mut self, joining: &Join) -> ApplyResult {
+        let found = self.state.machines.iter().find(|(_, machine)| machine.token_hash == joining.token_hash);
+        let (name, machine) = found.ok_or_else(|| not_found("join token", "of this secret"))?;
+        if machine.state != MachineState::Starting {
+            return Err(invalid(
+                "the token",
+                format!("the machine {name} has joined already, or is being deleted"),
+            ));
+        }
+        if *name != joining.name {
+            return Err(invalid(
+                "node.name",
+                format!("this token is for the machine {name}; pass --name {name}"),
+            ));
+        }
+        self.join_refusal(joining).map_or(Ok(()), Err)?;
+        self.admit_worker(joining, machine.settings.name().clone(), WorkerKind::Elastic)?;
+        self.state
+            .machines
+            .update(&joining.name, |machine| machine.state = MachineState::Joined(joining.node));
+        Ok(Reply::Done)
+    }
+
+    fn admit_worker(&mut self, joining: &Join, pool: String, kind: WorkerKind) -> ApplyResult {
+        if self.state.workers.len() >= MAX_WORKERS {
+            return Err(invalid("another worker", format!("the cluster has {MAX_WORKERS}; remove some")));
+        }
+        // Otherwise it would be in the default pool until it has announced its properties.
+        self.state
+            .traits
+            .insert(joining.node, NodeProperties { pool: pool.clone(), ..Default::default() }.into());
+        let (name, request) = (joining.name.clone(), joining.request);
+        self.state
+            .workers
+            .insert(joining.node, Worker { name, pool, kind, request, peer: None, attempts: 0 });
+        Ok(Reply::Done)
+    }
+
     /// Removes tokens that expired more than a day ago.
     fn forget_old_join_tokens(&mut self) {
         let now = self.state.now;

@@ -39,7 +39,7 @@ impl ClusterState {
         let Some(attempt) = self.attempts.get(&id).filter(|attempt| attempt.outcome.is_some()) else {
             return;
         };
-        if by == attempt.node || !self.nodes.contains(&attempt.node) {
+        if by == attempt.node || !self.is_peer(attempt.node) {
             self.open_logs.remove(&id);
         }
         let known = self.logs.get(&id).copied();

@@ -48,10 +48,15 @@ impl ApplyContext<'_> {
         if self.state.nodes.contains(&id) {
             self.mark_node_lost(id, &format!("node {name} was removed"));
         }
-        self.state.forget_copies_of(id);
-        self.state.forget_uncopied_uploads();
-        self.state.close_logs_of(id);
-        self.forget_caches_of(id);
+        if self.state.is_worker(id) {
+            self.forget_worker(id);
+        } else {
+            self.state.forget_copies_of(id);
+            self.state.forget_uncopied_uploads();
+            self.state.close_logs_of(id);
+            self.forget_caches_of(id);
+            self.state.peer_index.remove(&id);
+        }
         if self.state.nodes.remove(&id).is_some() {
             self.node_changed(id, NodeChange::Removed);
         }
@@ -75,7 +80,9 @@ impl ClusterState {
     #[must_use]
     pub fn member_name(&self, id: NodeId) -> Option<&NodeName> {
         let registered = self.nodes.get(&id).map(|node| &node.name);
-        registered.or_else(|| self.admitted.get(&id).map(|admission| &admission.name))
+        registered
+            .or_else(|| Some(&self.admitted.get(&id)?.name))
+            .or_else(|| Some(&self.workers.get(&id)?.name))
     }
 
     /// Returns the name of a member, or of a node that was removed.
@@ -86,7 +93,13 @@ impl ClusterState {
 
     #[must_use]
     pub fn find_member(&self, name: &NodeName) -> Option<NodeId> {
-        let registered = self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
+        let worker = || self.workers.iter().find(|(_, worker)| worker.name == *name).map(|(id, _)| *id);
+        self.find_peer(name).or_else(worker)
+    }
+
+    #[must_use]
+    pub fn find_peer(&self, name: &NodeName) -> Option<NodeId> {
+        let registered = self.peers().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
         let admitted = || self.admitted.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
         registered.or_else(admitted)
     }

@@ -33,6 +33,12 @@ impl ApplyCommand for AnnounceTraits {
             ));
         }
         self.traits.check().map_err(|why| invalid("traits", why))?;
+        if let Some(worker) = state.workers.get(&self.node).filter(|worker| worker.pool != self.traits.pool) {
+            return Err(invalid(
+                "node.pool",
+                format!("this worker's token was for the pool {}", worker.pool),
+            ));
+        }
         state.traits.insert(self.node, Arc::clone(&self.traits));
         state.end_reservation_on(self.node);
         Ok(Reply::Done)

@@ -70,8 +70,10 @@ impl ApplyCommand for NodeRegistration {
         context.state.put_node(self.node, node);
         context.state.end_reservation_on(self.node);
         context.node_changed(self.node, NodeChange::Registered);
-        context.state.replace_log_followers();
-        context.effects.push(Effect::WakeExpansion);
+        if context.state.is_peer(self.node) {
+            context.state.replace_log_followers();
+            context.effects.push(Effect::WakeExpansion);
+        }
         Ok(Reply::Done)
     }
 }
@@ -108,6 +110,13 @@ impl ApplyCommand for SetDrain {
         }
         if life.is_some_and(|life| life != node.boot) {
             return Err(wrong_state(format!("node {id}"), "registered anew", "draining its earlier life"));
+        }
+        if !drain && life.is_none() && context.state.is_used_up(id) {
+            return Err(wrong_state(
+                format!("node {}", node.name),
+                "a machine for one job",
+                "giving it another",
+            ));
         }
         let before = node.clone();
         context.state.nodes.update(&id, |node| match life {
@@ -161,6 +170,9 @@ impl ApplyContext<'_> {
         self.state.end_reservation_on(id);
         for job in self.held_by(id) {
             self.lose_attempt(job, reason);
+        }
+        if self.state.is_worker(id) {
+            return;
         }
         self.state.replace_log_followers();
         let expanding =

@@ -161,5 +161,6 @@ impl ApplyContext<'_> {
             self.state.open_logs.insert(attempt, self.state.log_follower(node));
         }
         self.effects.push(Effect::StartAttempt { node, attempt, fence });
+        self.count_placement(node);
     }
 }

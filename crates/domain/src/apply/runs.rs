@@ -144,7 +144,7 @@ impl ApplyContext<'_> {
         for (index, job) in new.jobs.iter().enumerate() {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
-            let record = self.state.new_job_record(job, origin.repo);
+            let record = self.state.confine_fork(new.id, self.state.new_job_record(job, origin.repo));
             match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
                 Some(&(old, action)) => self.add_rerun_job(id, record, old, action),
                 None => self.add_job(id, record, JobChange::State),

@@ -48,11 +48,11 @@ impl ClusterState {
         self.secret_keys.get(&node).map_or(&[], |keys| keys)
     }
 
-    /// Returns the members that have not announced this key. Includes lost nodes, because they can come back,
+    /// Returns the peers that have not announced this key. Includes lost nodes, because they can come back,
     /// and nodes that have joined but not registered yet.
     #[must_use]
     pub fn nodes_without_key(&self, key: KeyId) -> BTreeSet<NodeId> {
-        let registered = self.nodes.iter().map(|(id, _)| *id);
+        let registered = self.peers().map(|(id, _)| *id);
         let members = registered.chain(self.admitted.iter().map(|(id, _)| *id));
         members.filter(|id| !self.keys_of(*id).contains(&key)).collect()
     }

@@ -111,7 +111,7 @@ impl ApplyContext<'_> {
             let contexts = self.state.contexts.get(&id).cloned().unwrap_or_else(|| shared_str(""));
             self.state.once_undecided.insert(id, (was, contexts));
         }
-        let made = self.state.new_job_record(first, repo);
+        let made = self.state.confine_fork(id.run, self.state.new_job_record(first, repo));
         self.state.jobs.update(&id, |job| {
             let kind = JobDefinition {
                 key: Arc::clone(&job.kind.key),
@@ -137,7 +137,7 @@ impl ApplyContext<'_> {
                 ..job.clone()
             };
             self.put_spec(new, job, &specs);
-            let record = self.state.new_job_record(&moved, repo);
+            let record = self.state.confine_fork(id.run, self.state.new_job_record(&moved, repo));
             self.add_job(new, record, JobChange::State);
             self.record_reason(new, &job.skipped);
         }

@@ -16,8 +16,8 @@ pub(super) fn copies_match_used_blobs(state: &ClusterState) -> Check {
         return violation("O-1", format!("listed {listed:?}, used {used:?}"));
     }
     let mut places = state.copies.iter().flat_map(|(_, copies)| copies.places.iter());
-    match places.find(|place| matches!(place, CopyLocation::Node(node) if state.removed.contains(node))) {
-        Some(place) => violation("O-1", format!("a copy is on the removed {place:?}")),
+    match places.find(|place| matches!(place, CopyLocation::Node(node) if state.keeps_no_copies(*node))) {
+        Some(place) => violation("O-1", format!("a copy is on {place:?}, which is a worker or was removed")),
         None => Ok(()),
     }
 }
@@ -58,7 +58,9 @@ pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
     {
         let second = state.open_logs.get(id).copied().flatten();
         let is_right = match second {
-            Some(second) => second != attempt.node && state.is_live(CopyLocation::Node(second)),
+            Some(second) => {
+                second != attempt.node && state.is_peer(second) && state.is_live(CopyLocation::Node(second))
+            }
             None => state.log_follower(attempt.node).is_none(),
         };
         if !is_right {

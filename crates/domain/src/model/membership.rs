@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LogIndex, NodeId, NodeName, Timestamp};
+use crate::{LogIndex, NodeId, NodeName, SinceFormat, Timestamp, WorkerGrant};
 
-/// A token that lets one node join, once. Only its holder knows the secret.
+/// A token that lets one node join, or any number of workers if it is reusable. Only its holder knows the secret.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JoinToken {
     /// What the token is for, as its creator described it.
@@ -15,6 +15,8 @@ pub struct JoinToken {
     pub expires_at: Timestamp,
     /// None until a node has joined with the token.
     pub used: Option<JoinUse>,
+    /// None if the token admits a peer.
+    pub worker: SinceFormat<3, Option<WorkerGrant>>,
 }
 
 /// Records which node used a join token, and when.

@@ -31,6 +31,7 @@ mod split_record;
 mod test_results;
 mod token;
 mod trigger;
+mod worker;
 mod workflow_summary;
 
 pub use action::*;
@@ -62,4 +63,5 @@ pub use spec::*;
 pub use test_results::*;
 pub use token::*;
 pub use trigger::*;
+pub use worker::{MachineState, Pool, PoolMachine, PoolSettings, Worker, WorkerGrant, WorkerKind};
 pub use workflow_summary::*;

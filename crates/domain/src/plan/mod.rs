@@ -1,6 +1,7 @@
 //! Decides which queued job goes to which node (docs/adr/0028-the-queue.md).
 
 mod choosing;
+mod demand;
 mod last_state;
 mod lines;
 mod locality;
@@ -8,15 +9,18 @@ mod node_set;
 mod nodes;
 mod preemption;
 mod round;
+mod scaler;
 mod shapes;
 mod turns;
 
 use std::collections::BTreeSet;
 
+pub use demand::{Demand, PoolDemand};
 use last_state::LastState;
 use lines::QueueIndex;
 use locality::LocalityIndex;
 use nodes::NodeIndex;
+pub use scaler::{Growth, Scaler, machine_name};
 use shapes::Shapes;
 
 use crate::{ClusterState, Command, NodeId, Place, Placement, Reserve, Timestamp};

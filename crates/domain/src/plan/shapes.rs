@@ -15,6 +15,18 @@ const MAX_UNUSED_SHAPES: usize = 256;
 pub(super) type ShapeId = usize;
 type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>, Option<Arc<[String]>>);
 
+/// Jobs with the same key fit on the same nodes.
+pub(super) fn shape_key(job: &JobDefinition) -> ShapeKey {
+    (
+        job.resources.cpu_millis,
+        job.resources.memory_mib,
+        job.sizing.has_fair_memory,
+        job.labels.clone(),
+        job.requirements.0.clone(),
+        job.closed_pools.0.clone(),
+    )
+}
+
 #[derive(Default)]
 pub(super) struct Shapes {
     ids: BTreeMap<ShapeKey, ShapeId>,
@@ -43,15 +55,7 @@ impl Shapes {
         if let Some((_, id)) = self.last.as_ref().filter(|(last, _)| Arc::ptr_eq(last, job)) {
             return *id;
         }
-        let key = (
-            job.resources.cpu_millis,
-            job.resources.memory_mib,
-            job.sizing.has_fair_memory,
-            job.labels.clone(),
-            job.requirements.0.clone(),
-            job.closed_pools.0.clone(),
-        );
-        let id = *self.ids.entry(key).or_insert_with(|| match self.vacant.pop() {
+        let id = *self.ids.entry(shape_key(job)).or_insert_with(|| match self.vacant.pop() {
             Some(id) => {
                 self.all[id] = Shape::new(job);
                 id

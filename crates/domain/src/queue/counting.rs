@@ -17,6 +17,8 @@ impl ClusterState {
         self.rebuild_tally(open);
         self.rebuild_token_index();
         self.rebuild_run_index();
+        self.peer_index =
+            self.nodes.iter().filter(|(id, _)| !self.is_worker(**id)).map(|(id, _)| (*id, ())).collect();
     }
 
     /// Rebuilds the counters after a change to the policy, or to which policy entries match a repository.

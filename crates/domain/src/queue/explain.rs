@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use super::{Amount, Mismatch, NodeProfile, ScopeUsage, Shortage, Turn, WaitReason};
 use crate::{
-    ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp, Unavailability,
-    UnavailableNodes,
+    ClusterState, Job, JobId, JobState, NewJob, NodeId, PoolSettings, RepoId, RunId, Timestamp,
+    Unavailability, UnavailableNodes,
 };
 
 /// Explains why jobs are waiting. Computes the nodes' free capacity once, and reuses it for all jobs.
@@ -117,6 +117,12 @@ impl<'a> WaitExplainer<'a> {
             let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
             self.limit(id, job, repo).or(node.map(|node| WaitReason::Reserved { node: node.name.clone() }))
         };
+        let suits = |pool: &&PoolSettings| NodeProfile::of_pool(pool).mismatch(job, &wanted).is_none();
+        if closest <= Mismatch::Draining
+            && let Some(pool) = self.state.pools.iter().map(|(_, pool)| &*pool.settings).find(suits)
+        {
+            return self.limit(id, job, repo).or(Some(WaitReason::NoWorker { pool: pool.name().clone() }));
+        }
         Some(match closest {
             Mismatch::Lost => WaitReason::NoNode,
             Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {

@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use super::{Amount, Expression, Shortage};
 use crate::{
-    ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties, Resources,
-    Unavailability,
+    Capacity, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties,
+    PoolSettings, Resources, Unavailability,
 };
 
 /// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
@@ -65,7 +65,7 @@ impl fmt::Display for Mismatch<'_> {
 /// Everything about a node that decides whether it suits a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeProfile {
-    name: NodeName,
+    name: Option<NodeName>,
     labels: Labels,
     lost: bool,
     drains: bool,
@@ -101,18 +101,27 @@ impl NodeProfile {
         Self::new(node, Arc::clone(state.node_properties(id)))
     }
 
+    /// Describes a worker that the pool does not have yet.
+    pub(crate) fn of_pool(pool: &PoolSettings) -> Self {
+        Self::unnamed(&pool.labels, pool.capacity, Arc::clone(&pool.properties))
+    }
+
     fn new(node: &Node, traits: Arc<NodeProperties>) -> Self {
+        let offer = Self::unnamed(&node.labels, node.capacity, traits);
+        Self { name: Some(node.name.clone()), lost: node.lost, drains: node.drains(), ..offer }
+    }
+
+    pub(crate) fn unnamed(labels: &Labels, capacity: Capacity, traits: Arc<NodeProperties>) -> Self {
         let total = Amount {
-            slots: node.capacity.slots.into(),
-            cpu_millis: node.capacity.resources.cpu_millis.into(),
-            memory_mib: node.capacity.resources.memory_mib.into(),
+            slots: capacity.slots.into(),
+            cpu_millis: capacity.resources.cpu_millis.into(),
+            memory_mib: capacity.resources.memory_mib.into(),
             disk_mib: traits.disk_mib.into(),
             devices: traits.devices.iter().map(|(kind, ids)| (kind.clone(), ids.len() as i64)).collect(),
             fair_parts: 0,
-            fair_extra_mib: (node.capacity.fair_memory_mib() - Resources::DEFAULT.memory_mib).into(),
+            fair_extra_mib: (capacity.fair_memory_mib() - Resources::DEFAULT.memory_mib).into(),
         };
-        let (name, labels) = (node.name.clone(), node.labels.clone());
-        Self { name, labels, lost: node.lost, drains: node.drains(), traits, total }
+        Self { name: None, labels: labels.clone(), lost: false, drains: false, traits, total }
     }
 
     /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
@@ -139,7 +148,7 @@ impl NodeProfile {
     /// an attribute, and a plain label `name` has the value `true`.
     fn has_value(&self, name: &str, test: &dyn Fn(&str) -> bool) -> bool {
         match name {
-            "name" => test(self.name.as_str()),
+            "name" => test(self.name.as_ref().map_or("", NodeName::as_str)),
             "pool" => test(&self.traits.pool),
             "cpus" => test(&(self.total.cpu_millis / 1000).to_string()),
             "memory_mib" => test(&self.total.memory_mib.to_string()),

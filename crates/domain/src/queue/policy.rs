@@ -166,6 +166,23 @@ impl Policy {
         Ok(())
     }
 
+    /// Returns a policy that gives these repositories the same sizes and images, and names no others.
+    #[must_use]
+    pub fn only_machines_of<'a>(&self, repos: impl Iterator<Item = &'a RepoName>) -> Self {
+        let (mut own, all) = (Self::default(), &*self.machines);
+        (own.machines.defaults, own.machines.labels) = (all.defaults.clone(), all.labels.clone());
+        for repo in repos {
+            own.machines.repos.extend(all.repos.get(repo).map(|machine| (repo.clone(), machine.clone())));
+            if let Some((group, machine)) =
+                self.group_of(repo).and_then(|(group, _)| all.groups.get_key_value(group))
+            {
+                own.groups.entry(group.clone()).or_default().repos.push(repo.to_string());
+                own.machines.groups.insert(group.clone(), machine.clone());
+            }
+        }
+        own
+    }
+
     /// Returns the pools that do not serve a repository, or ad hoc jobs. None if all pools do.
     pub(crate) fn closed_pools(&self, repo: Option<&RepoName>) -> Option<Arc<[String]>> {
         let serves = |patterns: &[String]| {

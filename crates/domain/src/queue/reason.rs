@@ -9,6 +9,8 @@ use crate::{Labels, NodeName, Resources};
 pub enum WaitReason {
     /// No node can receive jobs now.
     NoNode,
+    /// No node suits the job, but a new worker of this pool would.
+    NoWorker { pool: String },
     /// No live node has all the labels.
     NoLabels { wanted: Labels },
     /// Not even a lost node has all the labels, so this job of a workflow will fail.
@@ -40,7 +42,7 @@ impl WaitReason {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Self::NoNode => "no_node",
+            Self::NoNode | Self::NoWorker { .. } => "no_node",
             Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
             Self::NoMatch { .. } => "expression",
             Self::Tainted { .. } => "taint",
@@ -59,6 +61,9 @@ impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoNode => f.write_str("no node can be given jobs now"),
+            Self::NoWorker { pool } => {
+                write!(f, "it waits for a new worker of the pool {pool}; see `troupe pool show {pool}`")
+            }
             Self::NoLabels { wanted } => {
                 let labels = wanted.iter().collect::<Vec<_>>().join(", ");
                 write!(f, "no live node has the labels {labels} (node.labels in its configuration)")

@@ -96,9 +96,9 @@ pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
     Some(CacheAccess::new(state, run.repo?, &run.event, stated))
 }
 
-/// Returns the labels of all nodes in the cluster.
+/// Returns the labels of all nodes and pools in the cluster.
 pub fn cluster_labels(state: &ClusterState) -> BTreeSet<String> {
-    let all = BTreeSet::from_iter(state.nodes.iter().flat_map(|(_, node)| node.labels.iter()));
+    let all = BTreeSet::from_iter(state.offered_labels().flat_map(domain::Labels::iter));
     all.into_iter().map(str::to_owned).collect()
 }
 

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use pointer::Object;
-use server::{Link, MAX_BATCH_OBJECTS, Server};
+use server::{Link, MAX_BATCH_OBJECTS};
+pub(crate) use server::{Server, describe_error};
 use store::ObjectCache;
 use tokio_util::sync::CancellationToken;
 
@@ -166,7 +167,7 @@ async fn configured_url(mirror: &Path, commit: &str, timeout: Duration) -> Resul
 }
 
 /// Derives a repository's URL from its LFS server URL by removing `/info/lfs`.
-fn repository_url(server: &str) -> Option<CloneUrl> {
+pub(crate) fn repository_url(server: &str) -> Option<CloneUrl> {
     let server = server.trim_end_matches('/');
     CloneUrl::parse(server.strip_suffix("/info/lfs").unwrap_or(server)).ok()
 }

@@ -4,21 +4,25 @@
 //! node's address checks.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{Stream, StreamExt, TryStreamExt};
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::Mutex;
+use tokio_util::io::ReaderStream;
 
 use super::pointer::Object;
 use crate::CloneUrl;
 use crate::clone_url::Credentials;
+use crate::relay::{MAX_RELAY_TRIES, RelayAccess, RelayStream, RelayedObject};
 use egress::{Trust, resolve};
 
 /// Maximum number of objects in one batch API request.
@@ -33,7 +37,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A download is aborted after this long without data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) struct Server {
+pub(crate) struct Server {
     /// The repository's URL and credentials.
     url: CloneUrl,
     endpoint: Url,
@@ -42,7 +46,7 @@ pub(super) struct Server {
 }
 
 /// The URL and request headers for downloading one object.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Link {
     href: String,
     #[serde(default)]
@@ -98,7 +102,7 @@ impl Server {
     /// # Errors
     /// Fails if the repository's URL is not HTTP(S), or if `configured_url` is invalid, has a password or is
     /// on another server.
-    pub(super) fn new(url: &CloneUrl, configured_url: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn new(url: &CloneUrl, configured_url: Option<&str>) -> Result<Self, String> {
         if !url.is_http() {
             let why = "large files can only be fetched over http or https, but the repository's URL is";
             return Err(format!("{why} {}", url.redacted()));
@@ -130,6 +134,10 @@ impl Server {
     /// # Errors
     /// Fails if the request fails or the server lacks one of the objects.
     pub(super) async fn download_links(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
+        // Links may contain the credentials, so a worker gets none.
+        if let Credentials::Relayed(_) = self.url.credentials() {
+            return Ok(vec![Link::default(); objects.len()]);
+        }
         self.request_links(objects).await.map_err(|why| self.without_secret(&why))
     }
 
@@ -181,15 +189,69 @@ impl Server {
     /// # Errors
     /// Fails if the download or the write fails, or if the content does not match the pointer.
     pub(super) async fn download(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
-        self.write(link, object, to).await.map_err(|why| self.without_secret(&why))
+        if let Credentials::Relayed(access) = self.url.credentials() {
+            let mut tries = 1..MAX_RELAY_TRIES;
+            loop {
+                let written = self.download_through(access, object, to).await;
+                if written.is_ok() || tries.next().is_none() {
+                    return written;
+                }
+            }
+        }
+        let download = async {
+            let (answer, url) = self.follow_redirects(link).await?;
+            Self::write(answer.bytes_stream().map_err(|error| describe_error(&url, &error)), &url, object, to)
+                .await
+        };
+        download.await.map_err(|why| self.without_secret(&why))
     }
 
-    async fn write(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
-        let (mut answer, url) = self.follow_redirects(link).await?;
-        let named = |why: String| format!("object {} of {}: {why}", object.oid, redacted_url(&url));
+    async fn download_through(&self, access: &RelayAccess, object: &Object, to: &Path) -> Result<(), String> {
+        let failed = |error: io::Error| format!("cannot fetch through a peer: {error}");
+        let wanted =
+            RelayedObject { endpoint: self.endpoint.to_string(), oid: object.oid.clone(), size: object.size };
+        let peer = access.relay.open(access.request(&self.url.redacted(), Some(wanted))).await;
+        let (mut peer, mut why) = (BufReader::new(peer.map_err(failed)?), String::new());
+        peer.read_line(&mut why).await.map_err(failed)?;
+        if why != "\n" {
+            return Err(why);
+        }
+        Self::write(ReaderStream::with_capacity(peer, 64 * 1024).map_err(failed), &self.endpoint, object, to)
+            .await
+    }
+
+    /// Downloads an object for a worker, which checks it.
+    pub(crate) async fn relay(
+        &self,
+        wanted: &RelayedObject,
+        worker: &mut impl RelayStream,
+    ) -> io::Result<()> {
+        let answer = async {
+            let links = self.request_links(&[Object { oid: wanted.oid.clone(), size: wanted.size }]).await?;
+            self.follow_redirects(&links[0]).await
+        };
+        let mut answer = match answer.await {
+            Ok((answer, _)) => answer,
+            Err(why) => return worker.write_all(self.without_secret(&why).as_bytes()).await,
+        };
+        worker.write_all(b"\n").await?;
+        while let Some(chunk) = answer.chunk().await.map_err(|error| io::Error::other(error.without_url()))? {
+            worker.write_all(&chunk).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(
+        chunks: impl Stream<Item = Result<Bytes, String>>,
+        url: &Url,
+        object: &Object,
+        to: &Path,
+    ) -> Result<(), String> {
+        let mut chunks = std::pin::pin!(chunks);
+        let named = |why: String| format!("object {} of {}: {why}", object.oid, redacted_url(url));
         let mut file = tokio::fs::File::create(to).await.map_err(|error| named(error.to_string()))?;
         let (mut digest, mut size) = (Sha256::new(), 0);
-        while let Some(chunk) = answer.chunk().await.map_err(|error| describe_error(&url, &error))? {
+        while let Some(chunk) = chunks.try_next().await? {
             size += chunk.len() as u64;
             if size > object.size {
                 break;
@@ -259,7 +321,7 @@ impl Server {
 
     /// Returns the HTTP client for the URL's origin. The client connects only to addresses that passed the
     /// egress check.
-    async fn client(&self, url: &Url) -> Result<Client, String> {
+    pub(crate) async fn client(&self, url: &Url) -> Result<Client, String> {
         let host = url.host_str().unwrap_or_default();
         if !matches!(url.scheme(), "https" | "http") || host.is_empty() {
             return Err(format!("{} is not an http or https URL", redacted_url(url)));
@@ -309,7 +371,7 @@ fn redacted_url(url: &Url) -> String {
     url.into()
 }
 
-fn describe_error(url: &Url, error: &reqwest::Error) -> String {
+pub(crate) fn describe_error(url: &Url, error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;

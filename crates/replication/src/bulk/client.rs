@@ -4,29 +4,33 @@
 use std::io;
 use std::time::Duration;
 
-use async_stream::stream;
+use async_stream::try_stream;
 use bytes::Bytes;
 use domain::NodeId;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use raft_store::replica::SharedReplica;
 use storage::blobs::ByteStream;
-use transport::{Dialer, PeerName, Protocol};
+use transport::{Dialer, LinkStream, PeerName, Protocol};
 
-use super::{BulkRequest, Peers};
+use super::{BulkRequest, Peers, WORKER_PATH, WorkerLinks};
 
 /// Maximum HTTP/2 frame size. Each frame wakes the reader, which is costly at the default of 16 KiB.
 const FRAME_BYTES: u32 = 256 * 1024;
+/// Far above a stream's window, so that slow readers on a shared link do not stop the others.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
 /// Why a fetch from another node failed. The messages omit the node's name, which the caller adds.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("it is not a member of the cluster")]
     UnknownNode,
+    #[error("it is not linked to a peer now")]
+    NotLinked,
     #[error("it does not have the data")]
     NotFound,
     #[error("not enough disk space")]
@@ -47,11 +51,22 @@ impl From<FetchError> for io::Error {
     }
 }
 
+impl From<io::Error> for FetchError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::NotFound => Self::NotFound,
+            io::ErrorKind::StorageFull => Self::DiskFull,
+            _ => broken(error),
+        }
+    }
+}
+
 #[derive(Clone)]
 pub struct Client {
     dialer: Dialer,
     replica: SharedReplica,
     timeout: Duration,
+    workers: WorkerLinks,
 }
 
 impl std::fmt::Debug for Client {
@@ -70,75 +85,118 @@ impl Client {
     /// Creates a client. `timeout` applies separately to connecting and to waiting for the response to start.
     #[must_use]
     pub fn new(dialer: Dialer, replica: SharedReplica, timeout: Duration) -> Self {
-        Self { dialer, replica, timeout }
+        Self { dialer, replica, timeout, workers: WorkerLinks::default() }
+    }
+
+    /// Reaches the workers that are linked to this node without another link.
+    #[must_use]
+    pub fn with_workers(self, workers: WorkerLinks) -> Self {
+        Self { workers, ..self }
     }
 
     async fn request(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
-        let broken = FetchError::Broken;
-        let record = self.replica.state().nodes.get(&node).cloned().ok_or(FetchError::UnknownNode)?;
+        let state = self.replica.state();
+        let (to, prefix) = match state.peer_of(node) {
+            Some(peer) => (peer, format!("{WORKER_PATH}{node}")),
+            None => (node, String::new()),
+        };
+        let missing = if to == node { FetchError::UnknownNode } else { FetchError::NotLinked };
+        let record = state.nodes.get(&to).cloned().ok_or(missing)?;
+        drop(state);
         let peer: PeerName = record.name.as_str().parse().map_err(|_| FetchError::UnknownNode)?;
-        let link = self
-            .dialer
-            .dial(&record.cluster_addr, Protocol::Bulk, Some(&peer), self.timeout)
-            .await
-            .map_err(FetchError::Unreachable)?;
-        let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .max_frame_size(FRAME_BYTES)
-            .keep_alive_interval(self.timeout)
-            .keep_alive_timeout(self.timeout)
-            .keep_alive_while_idle(true)
-            .handshake(TokioIo::new(link.stream))
-            .await
-            .map_err(|e| broken(e.to_string()))?;
-        let mut connection = Box::pin(connection);
-        let request = Request::builder()
-            .method(wanted.method())
-            .uri(format!("http://node{}", wanted.path()))
-            .body(Empty::<Bytes>::new())
-            .map_err(|e| broken(e.to_string()))?;
-        let response = tokio::select! {
-            response = tokio::time::timeout(self.timeout, sender.send_request(request)) => {
-                response.map_err(|_| FetchError::TimedOut(self.timeout))?
-            }
-            ended = &mut connection => return Err(broken(format!("the connection ended: {ended:?}"))),
-        };
-        let response = response.map_err(|e| broken(e.to_string()))?;
-        match response.status() {
-            StatusCode::OK => {}
-            StatusCode::NOT_FOUND => return Err(FetchError::NotFound),
-            StatusCode::INSUFFICIENT_STORAGE => return Err(FetchError::DiskFull),
-            status => return Err(broken(format!("status {status}"))),
+        if to != node && peer == *self.dialer.name() {
+            return self.workers.fetch(node, wanted).await;
         }
-        let mut body = response.into_body();
-        // Reading the stream drives the connection. Dropping the stream closes it.
-        let bytes = stream! {
-            let _open = sender;
-            let mut over = false;
-            loop {
-                let frame = tokio::select! {
-                    biased;
-                    frame = body.frame() => frame,
-                    ended = &mut connection, if !over => {
-                        over = true;
-                        if let Err(error) = ended {
-                            tracing::debug!(%error, "bulk connection failed");
-                        }
-                        continue;
-                    }
-                };
-                match frame {
-                    None => break,
-                    Some(Ok(frame)) => if let Ok(data) = frame.into_data() {
-                        yield Ok(data);
-                    },
-                    Some(Err(error)) => {
-                        yield Err(io::Error::other(error));
-                        break;
-                    }
-                }
-            }
-        };
-        Ok(bytes.boxed())
+        let link = self.dialer.dial(&record.cluster_addr, Protocol::Bulk, Some(&peer), self.timeout).await;
+        fetch_below(link.map_err(FetchError::Unreachable)?.stream, &prefix, wanted, self.timeout).await
     }
+}
+
+pub(super) type Sender = http2::SendRequest<Empty<Bytes>>;
+
+/// The returned future must be polled for as long as the sender and its responses are in use.
+pub(super) async fn handshake(
+    link: LinkStream,
+    timeout: Duration,
+) -> Result<(Sender, BoxFuture<'static, hyper::Result<()>>), FetchError> {
+    let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .max_frame_size(FRAME_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .keep_alive_interval(timeout)
+        .keep_alive_timeout(timeout)
+        .keep_alive_while_idle(true)
+        .handshake(TokioIo::new(link))
+        .await
+        .map_err(broken)?;
+    Ok((sender, connection.boxed()))
+}
+
+pub(super) async fn send(
+    sender: &mut Sender,
+    prefix: &str,
+    wanted: BulkRequest,
+    timeout: Duration,
+) -> Result<ByteStream, FetchError> {
+    let request =
+        Request::builder().method(wanted.method()).uri(format!("http://node{prefix}{}", wanted.path()));
+    let response = sender.send_request(request.body(Empty::new()).map_err(broken)?);
+    let response = tokio::time::timeout(timeout, response)
+        .await
+        .map_err(|_| FetchError::TimedOut(timeout))?
+        .map_err(broken)?;
+    match response.status() {
+        StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(io::Error::other).boxed()),
+        StatusCode::NOT_FOUND => Err(FetchError::NotFound),
+        StatusCode::INSUFFICIENT_STORAGE => Err(FetchError::DiskFull),
+        StatusCode::BAD_GATEWAY => Err(FetchError::NotLinked),
+        status => Err(broken(format!("status {status}"))),
+    }
+}
+
+/// Uses a link for one request.
+pub async fn fetch_once(
+    link: LinkStream,
+    wanted: BulkRequest,
+    timeout: Duration,
+) -> Result<ByteStream, FetchError> {
+    fetch_below(link, "", wanted, timeout).await
+}
+
+async fn fetch_below(
+    link: LinkStream,
+    prefix: &str,
+    wanted: BulkRequest,
+    timeout: Duration,
+) -> Result<ByteStream, FetchError> {
+    let (mut sender, mut connection) = handshake(link, timeout).await?;
+    let mut body = tokio::select! {
+        body = send(&mut sender, prefix, wanted, timeout) => body?,
+        ended = &mut connection => return Err(broken(format!("the connection ended: {ended:?}"))),
+    };
+    // Reading the stream drives the connection. Dropping the stream closes it.
+    let bytes = try_stream! {
+        let _open = sender;
+        let mut over = false;
+        loop {
+            let piece = tokio::select! {
+                biased;
+                piece = body.next() => piece,
+                ended = &mut connection, if !over => {
+                    over = true;
+                    if let Err(error) = ended {
+                        tracing::debug!(%error, "bulk connection failed");
+                    }
+                    continue;
+                }
+            };
+            let Some(piece) = piece else { break };
+            yield piece?;
+        }
+    };
+    Ok(bytes.boxed())
+}
+
+fn broken(error: impl ToString) -> FetchError {
+    FetchError::Broken(error.to_string())
 }

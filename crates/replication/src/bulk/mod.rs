@@ -4,6 +4,7 @@
 
 mod client;
 mod server;
+mod worker_links;
 
 use domain::{AttemptId, Blob, Digest, NodeId, ShellId};
 use futures::future::BoxFuture;
@@ -11,15 +12,24 @@ use http::Method;
 use storage::blobs::ByteStream;
 
 use crate::logs::LogRequest;
-pub use client::{Client, FetchError};
+pub use client::{Client, FetchError, fetch_once};
 pub use server::serve;
+pub use worker_links::WorkerLinks;
 
 /// The response body of a [`BulkRequest::Copy`] once the copy is on disk. Any other body is an error message.
 pub(crate) const COPIED: &str = "copied";
 
+/// Begins the path of a request for a worker, before its id.
+const WORKER_PATH: &str = "/workers/";
+
 /// Serves this node's logs and blobs to other nodes.
 pub trait BulkService: Send + Sync + 'static {
     fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
+
+    /// Passes a request on to a worker that is linked to this node.
+    fn ask_worker(&self, _: NodeId, _: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+        Box::pin(std::future::ready(Err(FetchError::NotFound)))
+    }
 }
 
 /// Fetches logs and blobs from other nodes.

@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use storage::blobs::ByteStream;
 use transport::Link;
 
-use super::{BulkRequest, BulkService, FetchError};
+use super::{BulkRequest, BulkService, FetchError, WORKER_PATH};
 
 type Body = StreamBody<futures::stream::BoxStream<'static, io::Result<Frame<bytes::Bytes>>>>;
 
@@ -29,6 +29,8 @@ pub async fn serve(link: Link, shelf: Arc<dyn BulkService>, keep_alive: Duration
     });
     let served = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
+        // All readers of a worker's logs share one link.
+        .max_concurrent_streams(4096)
         .keep_alive_interval(keep_alive)
         .keep_alive_timeout(keep_alive)
         .serve_connection(TokioIo::new(link.stream), service)
@@ -39,16 +41,23 @@ pub async fn serve(link: Link, shelf: Arc<dyn BulkService>, keep_alive: Duration
 }
 
 async fn answer(shelf: &dyn BulkService, request: Request<Incoming>) -> Response<Body> {
-    let Some(wanted) = BulkRequest::parse(request.uri().path()) else {
+    let path = request.uri().path();
+    let for_worker = path.strip_prefix(WORKER_PATH).and_then(|rest| {
+        let (worker, path) = rest.split_at(rest.find('/')?);
+        Some((worker.parse().ok()?, path))
+    });
+    let Some(wanted) = BulkRequest::parse(for_worker.map_or(path, |(_, path)| path)) else {
         return reply(StatusCode::BAD_REQUEST, None);
     };
     if request.method() != wanted.method() {
         return reply(StatusCode::METHOD_NOT_ALLOWED, None);
     }
-    match shelf.serve(wanted).await {
+    match for_worker.map_or_else(|| shelf.serve(wanted), |(worker, _)| shelf.ask_worker(worker, wanted)).await
+    {
         Ok(bytes) => reply(StatusCode::OK, Some(bytes)),
         Err(FetchError::NotFound) => reply(StatusCode::NOT_FOUND, None),
         Err(FetchError::DiskFull) => reply(StatusCode::INSUFFICIENT_STORAGE, None),
+        Err(FetchError::NotLinked) => reply(StatusCode::BAD_GATEWAY, None),
         Err(error) => {
             tracing::warn!(%error, path = request.uri().path(), "cannot answer another node");
             reply(StatusCode::INTERNAL_SERVER_ERROR, None)

@@ -33,7 +33,7 @@ impl Holders {
         // Try the other nodes too. The state does not record earlier replica nodes, or which node inherited a
         // removed node's disk in a reseed or restore.
         if is_removed || !is_running && (sealed.is_some() || open.is_some()) {
-            let others = state.nodes.iter().map(|(node, _)| *node).filter(|node| !nodes.contains(node));
+            let others = state.peers().map(|(node, _)| *node).filter(|node| !nodes.contains(node));
             let mut others: Vec<_> =
                 others.filter(|node| is_live(node) || is_removed && sealed.is_none()).collect();
             others.sort_by_key(|node| *node != reader);

@@ -29,9 +29,6 @@ pub(super) type ActivePulls = Mutex<BTreeSet<AttemptId>>;
 
 impl ClusterStorage {
     pub(super) async fn pull_logs(&self, pulling: &ActivePulls) -> Infallible {
-        if !self.replicates_logs() {
-            return std::future::pending().await;
-        }
         let (mut pulls, mut seen) = (JoinSet::new(), None);
         loop {
             while let Some(ended) = pulls.try_join_next() {
@@ -48,6 +45,7 @@ impl ClusterStorage {
                 for ((first, job), ()) in state.held.iter() {
                     if let Some(attempt) = state.jobs.get(job).map(|record| record.attempt_id(*job))
                         && self.is_log_replica(&state, attempt)
+                        && (state.is_worker(*first) || self.replicates_logs())
                         && lock(pulling).insert(attempt)
                     {
                         pulls.spawn(Pull { storage: self.clone(), attempt, first: *first }.run());

@@ -164,7 +164,13 @@ impl ClusterStorage {
         history: &SweepHistory,
     ) -> BTreeMap<Key, LogTask> {
         let ended_here = |id: &AttemptId| {
-            state.attempts.get(id).is_some_and(|one| one.node == self.parts.node && one.outcome.is_some())
+            // The node that follows a worker's log also closes it.
+            let follows = || {
+                state.open_logs.get(id) == Some(&Some(self.parts.node))
+                    && !files.contains_key(&(*id, Kind::Copy))
+            };
+            let ended = state.attempts.get(id).filter(|one| one.outcome.is_some());
+            ended.is_some_and(|one| one.node == self.parts.node || state.was_worker(one.node) && follows())
         };
         let open = state.open_logs.iter().map(|(id, _)| (*id, Kind::Original));
         let absent =
@@ -190,7 +196,7 @@ impl ClusterStorage {
             Some(attempt) => attempt.outcome.map(|_| attempt.node)?,
         };
         let is_open = state.open_logs.contains(&id);
-        if is_open && (first == self.parts.node || !state.nodes.contains(&first)) {
+        if is_open && (first == self.parts.node || !state.is_peer(first)) {
             return Some(LogTask::Seal);
         }
         if is_open && state.is_live(CopyLocation::Node(first)) {

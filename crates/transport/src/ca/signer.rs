@@ -125,13 +125,29 @@ impl Signer {
     /// # Errors
     /// [`Error::Request`] when the request is too large, malformed, or not signed with its own key.
     pub fn sign(&self, csr_pem: &str, expected: &PeerName, days: i64) -> Result<String, Error> {
-        let asked = read_request(csr_pem)?.public_key;
         let mut params =
             CertificateParams::new(vec![expected.dns(), CLUSTER_DNS.to_owned()]).map_err(issue_error)?;
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        self.issue(params, csr_pem, expected, days)
+    }
+
+    /// Issues a worker's certificate. It names no node and is only for clients, so no release takes it for a peer's.
+    pub fn sign_worker(&self, csr_pem: &str, id: &PeerName) -> Result<String, Error> {
+        let params = CertificateParams::new(vec![id.worker_dns()]).map_err(issue_error)?;
+        self.issue(params, csr_pem, id, CERTIFICATE_DAYS)
+    }
+
+    fn issue(
+        &self,
+        mut params: CertificateParams,
+        csr_pem: &str,
+        expected: &PeerName,
+        days: i64,
+    ) -> Result<String, Error> {
+        let asked = read_request(csr_pem)?.public_key;
         params.distinguished_name.push(DnType::CommonName, expected.as_str());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, days);
         params.not_after = params.not_after.min(self.until);

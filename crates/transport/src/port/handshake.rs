@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 
-use super::PortState;
+use super::{MAX_WORKER_LINKS, PortState};
 use crate::join::JoinConnection;
 use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION};
 use crate::{Link, LinkStream, PeerName, Protocol, Versions, keepalive, refusal};
@@ -126,14 +126,22 @@ impl PortState {
             Some((Protocol::ALL.into_iter().find(|known| known.as_str() == name)?, version))
         };
         let certificate = session.peer_certificates().and_then(|chain| chain.first());
-        let peer = certificate.and_then(|der| PeerName::from_certificate(der));
+        let (peer, links, limit) = match agreed.and_then(known) {
+            Some((Protocol::Worker, _)) => (
+                certificate.and_then(|der| PeerName::from_worker_certificate(der)),
+                &self.worker_links,
+                MAX_WORKER_LINKS,
+            ),
+            _ => {
+                (certificate.and_then(|der| PeerName::from_certificate(der)), &self.links, self.limits.links)
+            }
+        };
         let (Some((protocol, version)), Some(peer)) = (agreed.and_then(known), peer) else {
             return self.refuse(remote, "no common protocol, or no node name in the certificate");
         };
         // Take a link permit only after the certificate is verified, so that unauthenticated clients cannot
         // exhaust the link limit.
-        let Ok(permit) = Arc::clone(&self.links).try_acquire_owned() else {
-            let limit = self.limits.links;
+        let Ok(permit) = Arc::clone(links).try_acquire_owned() else {
             self.counts.too_many_links.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
                 %peer, %remote, %protocol, limit,

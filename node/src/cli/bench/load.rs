@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::statistics::Latencies;
-use super::submitter::{SubmitError, Submitter};
+use super::submitter::{ConnectedSubmitter, SubmitError, Submitter};
 use super::workload::{KeyedSubmit, Workload};
 use crate::cli::Failure;
 
@@ -62,12 +62,12 @@ pub async fn run(
     stage: Stage,
     stop: &CancellationToken,
 ) -> Result<StageResult, Failure> {
-    connect(submitter, stage.clients).await?;
+    let connected = submitter.connect_clients(stage.clients).await?;
     let (begun, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
     let mut clients = JoinSet::new();
-    for index in 0..stage.clients {
+    for submitter in connected {
         let one = LoadClient {
-            submitter: submitter.pinned_to(index),
+            submitter,
             work: work.clone(),
             stage,
             until: begun + stage.length,
@@ -85,21 +85,8 @@ pub async fn run(
     Ok(all)
 }
 
-/// Opens all connections in advance, so that connection setup is not counted as submit latency.
-async fn connect(submitter: &Submitter, clients: usize) -> Result<(), Failure> {
-    let mut connections = JoinSet::new();
-    for index in 0..clients {
-        let submitter = submitter.pinned_to(index);
-        connections.spawn(async move { submitter.connect().await });
-    }
-    while let Some(connected) = connections.join_next().await {
-        connected.map_err(std::io::Error::other)??;
-    }
-    Ok(())
-}
-
 struct LoadClient {
-    submitter: Submitter,
+    submitter: ConnectedSubmitter,
     work: Workload,
     stage: Stage,
     until: Instant,

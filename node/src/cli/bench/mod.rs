@@ -4,6 +4,7 @@
 //! baseline. Failures are counted and printed, and are not part of any latency.
 
 mod cleanup;
+mod connection;
 mod disk;
 mod docker;
 mod failover;
@@ -16,6 +17,7 @@ mod scrape;
 mod statistics;
 mod submit;
 mod submitter;
+mod workers;
 mod workload;
 
 use clap::Subcommand;
@@ -31,6 +33,8 @@ pub enum Command {
     Jobs(jobs::Args),
     /// Measure how long no submit is accepted after the leader stops, against fdatasync on this machine.
     Failover(failover::Args),
+    /// Run many workers in this process until Ctrl-C; their jobs run on this machine, without containers.
+    Workers(workers::Args),
 }
 
 /// Runs a benchmark. Returns exit code 1 if a measured operation failed or the user interrupted.
@@ -38,6 +42,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Submit(args) => run_interruptible(|stop| submit::run(client, args, json, stop)).await,
         Command::Jobs(args) => run_interruptible(|stop| jobs::run(client, args, json, stop)).await,
+        Command::Workers(args) => run_interruptible(|stop| workers::run(client, args, stop)).await,
         Command::Failover(args) => run_interruptible(|stop| failover::run(client, args, json, stop)).await,
     }
 }

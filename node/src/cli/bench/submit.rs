@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hyper::Version;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +33,9 @@ pub struct Args {
     /// addresses of --addr. A node accepts at most http.max_connections_per_address from one machine.
     #[arg(long, conflicts_with = "Links", required_unless_present = "nodes")]
     http: bool,
+    /// With --http: use HTTP/2 instead of HTTP/1.1, and let the clients share 8 connections. Not for HTTPS.
+    #[arg(long, conflicts_with = "Links")]
+    http2: bool,
     /// Number of clients, 1 to 4096; each number in the list is one stage.
     #[arg(long, default_value = "1,64,1024", value_parser = |text: &str| parse_list(text, 1, MAX_CLIENTS))]
     clients: NumberList,
@@ -52,7 +56,7 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 struct Report {
-    /// How the submits were sent: `links` (the cluster port) or `http`.
+    /// How the submits were sent: `links` (the cluster port), `http` (HTTP/1.1) or `http2`.
     through: &'static str,
     /// Directory in which the fdatasync baseline was measured.
     disk: PathBuf,
@@ -101,7 +105,8 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
     let work = Workload::new()?;
     let submitter = match &args.links {
         Some(links) => Submitter::Links(links.open(client.token())?),
-        None => Submitter::Http(client.clone()),
+        None if args.http2 => Submitter::Http(client.clone(), Version::HTTP_2),
+        None => Submitter::Http(client.clone(), Version::HTTP_11),
     };
     let mut report =
         Report { through: submitter.name(), disk, record_bytes: RECORD_BYTES, stages: Vec::new() };

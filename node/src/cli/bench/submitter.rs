@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use domain::{Command, NewRun, Reply, RunId};
-use reqwest::{Response, StatusCode, header};
+use futures::future::try_join_all;
+use hyper::{HeaderMap, StatusCode, Version, header};
 use sha2::{Digest, Sha256};
 
+use super::connection::Connection;
 use super::workload::KeyedSubmit;
 use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
@@ -22,6 +24,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The queue limit for submits to the cluster port. Set so high that a benchmark never reaches it.
 const MAX_OPEN_JOBS: u32 = 10_000_000;
+/// As many as the clients of other systems get in `scripts/bench/peers.sh`.
+const HTTP2_CONNECTIONS: usize = 8;
 
 /// Options for the cluster's links.
 #[derive(Debug, Clone, clap::Args)]
@@ -59,10 +63,36 @@ impl Links {
 
 #[derive(Debug, Clone)]
 pub enum Submitter {
-    /// Submits over the HTTP API, with one connection for each client.
-    Http(Client),
+    /// Submits over the HTTP API. With HTTP/1.1, each client has its own connection.
+    Http(Client, Version),
     /// Submits to the cluster port. All clients share the connections, and their submits are batched.
     Links(raft_store::Client),
+}
+
+/// What one client of a stage submits through.
+pub enum ConnectedSubmitter {
+    Direct(Connection),
+    /// For links and HTTPS, whose clients manage the connections.
+    Pooled(Submitter),
+}
+
+impl ConnectedSubmitter {
+    pub async fn submit(&mut self, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
+        match self {
+            Self::Direct(connection) => {
+                let response = connection.submit(keyed).await.map_err(|_| no_answer())?;
+                read_answer(response.status(), response.headers(), response.body())
+            }
+            Self::Pooled(submitter) => submitter.submit(keyed).await,
+        }
+    }
+
+    fn share(&self) -> Self {
+        match self {
+            Self::Direct(connection) => Self::Direct(connection.share()),
+            Self::Pooled(submitter) => Self::Pooled(submitter.clone()),
+        }
+    }
 }
 
 /// Why a submit was not accepted.
@@ -81,7 +111,8 @@ impl Submitter {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Http(_) => "http",
+            Self::Http(_, Version::HTTP_2) => "http2",
+            Self::Http(..) => "http",
             Self::Links(_) => "links",
         }
     }
@@ -90,7 +121,7 @@ impl Submitter {
     #[must_use]
     pub fn pinned_to(&self, index: usize) -> Self {
         match self {
-            Self::Http(client) => Self::Http(client.pinned_to(index)),
+            Self::Http(client, version) => Self::Http(client.pinned_to(index), *version),
             Self::Links(client) => Self::Links(client.clone()),
         }
     }
@@ -99,7 +130,7 @@ impl Submitter {
     /// cannot be reached or no leader is found.
     pub async fn connect(&self) -> Result<(), Failure> {
         match self {
-            Self::Http(client) => client.send(&ApiRequest::new(&Health {})).await.map(drop),
+            Self::Http(client, _) => client.send(&ApiRequest::new(&Health {})).await.map(drop),
             Self::Links(client) => {
                 let mut leadership = client.leadership();
                 let led = leadership.wait_for(|known| known.leader.is_some());
@@ -114,16 +145,45 @@ impl Submitter {
         }
     }
 
+    /// Like [`Self::connect`], for all clients of a stage.
+    pub async fn connect_clients(&self, clients: usize) -> Result<Vec<ConnectedSubmitter>, Failure> {
+        let is_http2 = matches!(self, Self::Http(_, Version::HTTP_2));
+        let connections = if is_http2 { clients.min(HTTP2_CONNECTIONS) } else { clients };
+        let mut all =
+            try_join_all((0..connections).map(|index| self.pinned_to(index).into_connected())).await?;
+        for index in connections..clients {
+            all.push(all[index % connections].share());
+        }
+        Ok(all)
+    }
+
+    async fn into_connected(self) -> Result<ConnectedSubmitter, Failure> {
+        match &self {
+            Self::Http(client, version) if client.addr().starts_with("http://") => {
+                let opened = Connection::open(client, *version).await.map(ConnectedSubmitter::Direct);
+                opened.map_err(|error| Failure::Unreachable { tried: format!("{} ({error})", client.addr()) })
+            }
+            Self::Http(client, Version::HTTP_2) => Err(Failure::InvalidAddress {
+                addr: client.addr().to_owned(),
+                why: "--http2 does not support HTTPS".to_owned(),
+            }),
+            Self::Http(..) | Self::Links(_) => {
+                self.connect().await?;
+                Ok(ConnectedSubmitter::Pooled(self))
+            }
+        }
+    }
+
     pub async fn submit(&self, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
         match self {
-            Self::Http(client) => submit_over_http(client, keyed).await,
+            Self::Http(client, _) => submit_over_http(client, keyed).await,
             Self::Links(client) => submit_over_links(client, keyed).await,
         }
     }
 
     pub async fn cancel(&self, run: RunId) -> Result<(), Failure> {
         match self {
-            Self::Http(client) => {
+            Self::Http(client, _) => {
                 client.call(&CancelRun { run: run.to_string(), force: None }).await.map(drop)
             }
             Self::Links(client) => {
@@ -139,7 +199,7 @@ impl Submitter {
     #[must_use]
     pub fn to_failure(&self, refused: SubmitError) -> Failure {
         match self {
-            Self::Http(client) => client.bad_answer(refused.description),
+            Self::Http(client, _) => client.bad_answer(refused.description),
             Self::Links(_) => Failure::Problem(Problem::new(Code::OutcomeUnknown, refused.description)),
         }
     }
@@ -177,29 +237,29 @@ async fn submit_over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> 
 }
 
 async fn submit_over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
-    let no_answer = |failure: &Failure| {
-        let description = match failure {
-            Failure::Unreachable { .. } | Failure::ConnectionBroken { .. } => "no answer",
-            _ => "an answer that makes no sense",
-        };
-        SubmitError { description: description.to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
-    };
     let request =
         ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
-    let response = client.send_unchecked(&request).await.map_err(|failure| no_answer(&failure))?;
-    let status = response.status();
-    if !status.is_success() {
-        return Err(read_error(status, response).await);
-    }
-    let created: CreatedRun =
-        client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
-    created.id.parse().map_err(|_| no_answer(&client.bad_answer(created.id)))
+    let response = client.send_unchecked(&request).await.map_err(|_| no_answer())?;
+    let (status, headers) = (response.status(), response.headers().clone());
+    read_answer(status, &headers, &response.bytes().await.map_err(|_| no_answer())?)
 }
 
-async fn read_error(status: StatusCode, response: Response) -> SubmitError {
-    let after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+fn no_answer() -> SubmitError {
+    SubmitError { description: "no answer".to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
+}
+
+fn read_answer(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<RunId, SubmitError> {
+    if !status.is_success() {
+        return Err(read_error(status, headers, body));
+    }
+    let id = serde_json::from_slice::<CreatedRun>(body).ok().and_then(|created| created.id.parse().ok());
+    id.ok_or_else(|| SubmitError { description: "an answer that makes no sense".to_owned(), ..no_answer() })
+}
+
+fn read_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> SubmitError {
+    let after = headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
     let wait = after.and_then(|text| text.parse().ok()).map_or(RETRY_DELAY, Duration::from_secs);
-    let code = response.json::<Problem>().await.ok().map(|problem| problem.code);
+    let code = serde_json::from_slice::<Problem>(body).ok().map(|problem| problem.code);
     let name = code.and_then(|code| Some(serde_json::to_value(code).ok()?.as_str()?.to_owned()));
     let description = format!("{} {}", status.as_u16(), name.as_deref().unwrap_or("without a code"));
     // Any error code not listed here guarantees that no run was created.

@@ -17,6 +17,7 @@ use super::abandoned;
 use super::node_error::Error;
 use crate::cli::{Client, Failure, output};
 use crate::config::{self, Config};
+use crate::server::RunningNode as _;
 use crate::server::Server;
 
 const NODE_NAME: &str = "local";

@@ -69,6 +69,11 @@ impl ConfigFile {
         }
     }
 
+    pub(super) fn remove(&mut self, name: &str) {
+        name.split_once('.')
+            .and_then(|(section, key)| self.values.get_mut(section)?.as_table_mut()?.remove(key));
+    }
+
     /// Comments are lost, so an administrator's file is kept beside the new one.
     pub(super) fn write(self) -> Result<(), Error> {
         if self.text != PACKAGED && !self.text.starts_with(HEADER) {

@@ -9,7 +9,7 @@ use url::Host;
 pub(super) const ELSEWHERE: [&str; 2] = ["192.0.2.1:1", "[2001:db8::1]:1"];
 
 /// GitHub's labels for Linux on this architecture.
-pub(super) const LABELS: &[&str] = match cfg!(target_arch = "aarch64") {
+pub(in crate::cli) const LABELS: &[&str] = match cfg!(target_arch = "aarch64") {
     true => &["self-hosted", "linux", "ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"],
     false => &[
         "self-hosted",

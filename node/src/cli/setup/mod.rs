@@ -3,7 +3,7 @@
 //! Both can be repeated. A container runs its command at every start.
 
 mod config_file;
-mod machine;
+pub(super) mod machine;
 mod start;
 
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use url::Host;
 use super::join::{self, Error, file_error, write_atomically};
 use super::saved_logins::{SavedLogin, SavedLogins};
 use super::{Client, Failure, input, output};
-use crate::config::Config;
+use crate::config::{Config, Role};
 use crate::server;
 use api::dto::{NewToken, TokenRight};
 use api::operations::tokens::CreateToken;
@@ -29,6 +29,8 @@ use config_file::ConfigFile;
 const PACKAGE_DIR: &str = "/etc/troupe";
 /// This file exists from before `init` writes a key until its node is ready.
 const UNFINISHED_INIT: &str = "unfinished-init";
+const PEER_SETTINGS: [&str; 5] =
+    ["cluster.advertise", "cluster.ca_key", "cluster.listen", "cluster.manages_keys", "secrets.key_file"];
 const KEY_FILES: [(&str, &str); 5] = [
     ("cluster.ca", "ca.pem"),
     ("cluster.ca_key", "ca-key.pem"),
@@ -93,7 +95,7 @@ impl Args {
     }
 
     /// `others` are addresses that this machine must reach.
-    async fn write_config(&self, others: &[impl AsRef<str>]) -> Result<Config, Failure> {
+    async fn write_config(&self, others: &[impl AsRef<str>], is_worker: bool) -> Result<Config, Failure> {
         let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
         let within = |name: &str| dir.join(name).display().to_string();
         if self.name.is_some() || !file.is_changed("node.name") {
@@ -113,8 +115,11 @@ impl Args {
             .or_else(|| machine::address_towards(others));
         let host = host.ok_or_else(|| {
             Problem::invalid("--advertise", "give this machine's address, because no route shows it")
-        })?;
-        set_addresses(&mut file, &host);
+        });
+        // Nothing needs to reach a worker, so it opens no port unless it is told its address.
+        if !is_worker || self.advertise.is_some() {
+            set_addresses(&mut file, &host?);
+        }
         file.suggest("node.labels", machine::LABELS.to_vec());
         file.suggest(
             "node.data_dir",
@@ -122,6 +127,14 @@ impl Args {
         );
         KEY_FILES.into_iter().for_each(|(name, path)| file.suggest(name, within(path)));
         file.set("cluster.manages_keys", true);
+        file.set("node.role", if is_worker { "worker" } else { "peer" });
+        if is_worker {
+            PEER_SETTINGS.into_iter().for_each(|name| file.remove(name));
+            // Lets the peers' value apply.
+            if !file.is_changed("runner.default_image") {
+                file.remove("runner.default_image");
+            }
+        }
         file.write()?;
         let config = Config::load(Some(&self.config_path()))?;
         // Before a token is used up.
@@ -130,7 +143,9 @@ impl Args {
             ("cluster.listen", &config.cluster.listen),
             ("metrics.listen", &config.metrics.listen),
         ] {
-            server::bind(field, addr).await?;
+            if !is_worker || !PEER_SETTINGS.contains(&field) {
+                server::bind(field, addr).await?;
+            }
         }
         Ok(config)
     }
@@ -168,7 +183,7 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
                 // Whoever joins would get the keys of another cluster.
                 args.ensure_no_keys(existing.as_ref())?;
             }
-            let config = args.write_config(&machine::ELSEWHERE).await?;
+            let config = args.write_config(&machine::ELSEWHERE, false).await?;
             write_atomically(&unfinished, "", 0o600)?;
             create_keys(&config)?;
             config
@@ -183,6 +198,19 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
 }
 
 pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
+    if let Some(config) = args.existing_config()? {
+        join::forget_removed_worker(&config, ticket).await?;
+        if join::has_joined(&config.node.data_dir)?
+            && config.node.role == Role::Worker
+            && !ticket.is_for_workers
+        {
+            let name = config.node.name;
+            let why = format!(
+                "this machine is a worker; first run `troupe drain {name} --wait` and `troupe cluster remove {name}`"
+            );
+            return Err(Problem::new(Code::Conflict, why).into());
+        }
+    }
     let has_same_ca = |Config { cluster, .. }: &Config| ca::bundle_has(&cluster.ca, ticket.fingerprint);
     let config = match args.existing_config()? {
         // A restored node has no mark of its join.
@@ -196,11 +224,11 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
                 && !join::is_admitted(&config.node.data_dir)?
             {
                 join::ensure_not_a_node(&config)?;
-                if !has_same_ca(&config) {
+                if !has_same_ca(&config) || ticket.is_for_workers && config.secrets.key_file.exists() {
                     args.ensure_no_keys(Some(&config))?;
                 }
             }
-            let config = args.write_config(&ticket.addrs).await?;
+            let config = args.write_config(&ticket.addrs, ticket.is_for_workers).await?;
             join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
             // Otherwise a later `init` would take the joined cluster's keys for its own.
             let _ = std::fs::remove_file(args.dir.join(UNFINISHED_INIT));
@@ -258,13 +286,7 @@ async fn invite(config: &Config) -> Result<Vec<String>, Failure> {
     );
     let mut tokens = Vec::new();
     for name in ["second node", "third node"] {
-        let body = NewToken {
-            name: name.to_owned(),
-            right: TokenRight::Join,
-            expires_in_seconds: None,
-            repos: None,
-            ad_hoc: false,
-        };
+        let body = NewToken::new(name.to_owned(), TokenRight::Join);
         tokens.push(client.call_with(&CreateToken {}, &body).await?.parse()?.token);
     }
     Ok(tokens)

@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use super::{Args, PACKAGE_DIR};
 use crate::cli::{Client, Failure, output, serve};
-use crate::config::Config;
+use crate::config::{Config, Role};
 use api::operations::probes::{Ready, TAKES_NO_WORK};
 use api::{Code, Problem};
 
@@ -69,10 +69,12 @@ async fn wait_until_ready(config: &Config) -> Result<(), Failure> {
             break;
         }
         if started.elapsed() >= READY_TIMEOUT {
-            let why = format!(
-                "timed out waiting for the node: {last}\ncheck that the other nodes can reach {}, and read the node's log",
-                config.cluster.advertise
-            );
+            let way = match config.node.role {
+                Role::Peer => format!("the other nodes can reach {}", config.cluster.advertise),
+                Role::Worker => "it can reach the peers' cluster ports".to_owned(),
+            };
+            let why =
+                format!("timed out waiting for the node: {last}\ncheck that {way}, and read the node's log");
             return Err(Problem::new(Code::Unavailable, why).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

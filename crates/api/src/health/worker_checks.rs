@@ -1,0 +1,52 @@
+//! Health checks of workers and pools. Does no I/O.
+
+use std::collections::BTreeMap;
+
+use common::text::relative;
+use domain::WorkerKind;
+
+use super::node_checks::finding_for;
+use super::verdict::Severity::Warning;
+use super::verdict::{Facts, Finding};
+
+/// Longer than the longest pause between two tries of a pool.
+const RECENT_MILLIS: u64 = 6 * 60 * 1000;
+
+/// Other workers that are gone are removed without an operator.
+pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
+    let state = &facts.state;
+    let permanent = state.workers.iter().filter(|(_, worker)| worker.kind == WorkerKind::Permanent);
+    let gone = permanent.filter(|(id, _)| state.nodes.get(id).is_none_or(|node| node.lost));
+    let gone = finding_for(&Vec::from_iter(gone.map(|(_, worker)| worker.name.as_str())), |names| {
+        let advice = "start the worker, or check its log, its Docker engine and its way to the peers' cluster ports; if it \
+                      is gone for good, use `troupe cluster remove`";
+        Finding::new(Warning, format!("no lease, and so no jobs, on {names}"), advice)
+    });
+    let mut unfit = BTreeMap::<_, Vec<_>>::new();
+    for (id, obstacle) in
+        facts.members.iter().flat_map(|peer| &peer.checkup).flat_map(|checkup| &checkup.workers.obstacles)
+    {
+        unfit
+            .entry((obstacle.to_string(), obstacle.advice()))
+            .or_default()
+            .extend(state.member_name(*id).map(|name| name.as_str()));
+    }
+    let unfit = unfit.into_iter().filter_map(|((why, advice), names)| {
+        finding_for(&names, |names| Finding::new(Warning, format!("no jobs on {names}: {why}"), advice))
+    });
+    gone.into_iter().chain(unfit).collect()
+}
+
+pub(super) fn pools(facts: &Facts) -> Vec<Finding> {
+    let failing = facts.state.pools.iter().filter_map(|(name, pool)| {
+        let (at, why) =
+            pool.last_failure.as_ref().filter(|(at, _)| facts.now.millis_since(*at) < RECENT_MILLIS)?;
+        let problem = format!("the pool {name} failed {}: {why}", relative(at.0, facts.now.0));
+        Some(Finding::new(
+            Warning,
+            problem,
+            format!("check its provider; `troupe pool set {name}` then tries again at once"),
+        ))
+    });
+    failing.collect()
+}

@@ -1,0 +1,102 @@
+//! Records of workers, of pools, and of the machines that pools create (docs/adr/0049, 0050).
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Capacity, Labels, NodeId, NodeName, NodeProperties, Timestamp};
+
+/// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Worker {
+    pub name: NodeName,
+    /// Comes from the token, so a worker cannot choose whose jobs it gets.
+    pub pool: String,
+    pub kind: WorkerKind,
+    /// SHA-256 of the certificate request that may be signed for it.
+    pub request: [u8; 32],
+    /// The peer that it has linked to last.
+    pub peer: Option<NodeId>,
+    /// How many attempts were placed on it.
+    pub attempts: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum WorkerKind {
+    /// Stays until somebody removes it.
+    Permanent,
+    /// Joined with a reusable token. Is removed once it is gone.
+    Ephemeral,
+    /// Runs on the [`PoolMachine`] of the same name.
+    Elastic,
+}
+
+/// What a join token for workers allows.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WorkerGrant {
+    pub pool: String,
+    pub is_reusable: bool,
+}
+
+/// What the workers of a pool offer, and how many there may be.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PoolSettings {
+    /// A name in the peers' `pools.providers`. None if something else follows the demand, such as Kubernetes.
+    pub provider: Option<String>,
+    pub min: u32,
+    pub max: u32,
+    pub labels: Labels,
+    pub capacity: Capacity,
+    /// Also holds the pool's name.
+    pub properties: Arc<NodeProperties>,
+    /// Whether each machine runs one attempt only.
+    pub is_single_job: bool,
+    /// The least time between two rounds of new machines.
+    pub cooldown_seconds: u32,
+    /// A machine without jobs is deleted after this time.
+    pub idle_seconds: u32,
+    /// A machine must be able to work within this time.
+    pub start_seconds: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Pool {
+    pub settings: Arc<PoolSettings>,
+    /// When machines were last added.
+    pub grown_at: Timestamp,
+    /// Rounds of new machines that have failed since a machine last took a job.
+    pub failed_rounds: u32,
+    pub last_failure: Option<(Timestamp, Arc<str>)>,
+}
+
+/// A machine that may exist at a provider. It is recorded before the provider is asked, and until the provider has
+/// deleted it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PoolMachine {
+    /// The pool's settings when the machine was added.
+    pub settings: Arc<PoolSettings>,
+    /// SHA-256 of the secret with which it joins.
+    pub token_hash: [u8; 32],
+    pub added_at: Timestamp,
+    pub state: MachineState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum MachineState {
+    Starting,
+    Joined(NodeId),
+    Deleting,
+}
+
+impl PoolSettings {
+    #[must_use]
+    pub fn name(&self) -> &String {
+        &self.properties.pool
+    }
+
+    /// Returns whether both describe the same machines.
+    pub(crate) fn has_same_machines(&self, other: &Self) -> bool {
+        (&self.labels, self.capacity, &self.properties, self.is_single_job)
+            == (&other.labels, other.capacity, &other.properties, other.is_single_job)
+    }
+}

@@ -1,0 +1,95 @@
+//! A loopback port through which git on a worker reaches a peer's relay, for one fetch.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use crate::relay::{RelayAccess, RelayRequest};
+
+/// Limits the start of a request, which names the path.
+const MAX_FIRST_BYTES: u64 = 1024;
+
+/// Closes when it is dropped.
+pub(crate) struct Tunnel {
+    /// Its path is a secret, because other users of the machine can connect too.
+    pub(crate) url: String,
+    target: Arc<Target>,
+    _listener: JoinSet<()>,
+}
+
+struct Target {
+    access: RelayAccess,
+    request: RelayRequest,
+    is_http: bool,
+    secret: String,
+    has_broken: AtomicBool,
+}
+
+impl Tunnel {
+    /// For an SSH server, git uses `git://`, which has the same messages after the first.
+    pub(crate) async fn open(access: RelayAccess, request: RelayRequest, is_http: bool) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let secret = hex::encode(rand::random::<[u8; 16]>());
+        let url = format!("{}://{}/{secret}", if is_http { "http" } else { "git" }, listener.local_addr()?);
+        let target =
+            Arc::new(Target { access, request, is_http, secret, has_broken: AtomicBool::new(false) });
+        let (mut task, shared) = (JoinSet::new(), Arc::clone(&target));
+        task.spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((git, _)) = listener.accept().await {
+                let (target, mut git) = (Arc::clone(&shared), BufReader::new(git));
+                connections.spawn(async move {
+                    if target.forward(&mut git).await.is_err() {
+                        target.has_broken.store(true, Ordering::SeqCst);
+                    }
+                });
+            }
+        });
+        Ok(Self { url, target, _listener: task })
+    }
+
+    /// Returns whether a connection has broken since the last call.
+    pub(crate) fn has_broken(&self) -> bool {
+        self.target.has_broken.swap(false, Ordering::SeqCst)
+    }
+}
+
+impl Target {
+    async fn forward(&self, git: &mut BufReader<TcpStream>) -> io::Result<()> {
+        git.get_ref().set_nodelay(true)?;
+        let (mut first, mut start) = (Vec::new(), (&mut *git).take(MAX_FIRST_BYTES));
+        if self.is_http {
+            start.read_until(b'\n', &mut first).await?;
+        } else {
+            let digits = start.read_u32().await?.to_be_bytes();
+            let length = u64::from_str_radix(&String::from_utf8_lossy(&digits), 16).unwrap_or(0);
+            start.take(length.saturating_sub(4)).read_to_end(&mut first).await?;
+        }
+        if !String::from_utf8_lossy(&first).contains(&self.secret) {
+            return Ok(());
+        }
+        let mut peer = match self.access.relay.open(self.request.clone()).await {
+            Ok(peer) => peer,
+            Err(why) if self.is_http => {
+                let answer = format!("HTTP/1.0 502 Bad Gateway\r\ncontent-type: text/plain\r\n\r\n{why}");
+                return git.write_all(answer.as_bytes()).await;
+            }
+            Err(why) => return git.write_all(&error_packet(&why.to_string())).await,
+        };
+        if self.is_http {
+            peer.write_all(&first).await?;
+        }
+        tokio::io::copy_bidirectional(git, &mut peer).await.map(drop)
+    }
+}
+
+/// Encodes a message that git shows as the server's error (`git help protocol-pack`).
+pub(crate) fn error_packet(why: &str) -> Vec<u8> {
+    let why = String::from_iter(why.trim().chars().take(500));
+    format!("{:04x}ERR {why}", why.len() + 8).into_bytes()
+}

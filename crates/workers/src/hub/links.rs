@@ -1,0 +1,129 @@
+//! Admits a worker's links, and closes them when it is removed.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use domain::{ClusterState, NodeId};
+use raft_store::ProposeError;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use transport::Link;
+
+use super::{Hub, LinkedWorker, reads};
+use crate::lock;
+use crate::protocol::{LinkRefusal, Purpose, receive, send};
+
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_OPENING_BYTES: usize = 8192;
+/// For one worker, once for HTTP and once for the rest.
+const MAX_LINKS: usize = 256;
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Hub {
+    pub(super) async fn accept_links(self: &Arc<Self>, mut incoming: mpsc::Receiver<Link>) {
+        let (mut links, mut tick) = (JoinSet::new(), tokio::time::interval(RECHECK_INTERVAL));
+        loop {
+            tokio::select! {
+                Some(link) = incoming.recv() => drop(links.spawn(Arc::clone(self).serve(Box::new(link)))),
+                Some(ended) = links.join_next() => match ended {
+                    Ok(ended) => tracing::debug!(?ended, "a link of a worker has ended"),
+                    Err(error) => tracing::error!(%error, "cannot serve a worker"),
+                },
+                _ = tick.tick() => self.forget_gone_workers(),
+            }
+        }
+    }
+
+    fn forget_gone_workers(&self) {
+        let mut workers = lock(&self.workers);
+        let state = self.parts.store.state();
+        let gone =
+            workers.extract_if(.., |id, worker| !state.is_worker(*id) || Arc::strong_count(worker) == 1);
+        gone.for_each(|(_, worker)| worker.closed.cancel());
+    }
+
+    async fn serve(self: Arc<Self>, mut link: Box<Link>) -> io::Result<()> {
+        let purpose =
+            tokio::time::timeout(OPENING_TIMEOUT, receive(&mut link.stream, MAX_OPENING_BYTES)).await??;
+        let id = link.peer.as_str().parse().map_err(io::Error::other)?;
+        let worker = match self.admit(id, &purpose).await {
+            Ok(worker) => worker,
+            Err(refusal) => return send(&mut link.stream, &Err::<(), _>(refusal)).await,
+        };
+        let replace = |old: &Mutex<CancellationToken>| {
+            let new = worker.closed.child_token();
+            std::mem::replace(&mut *lock(old), new.clone()).cancel();
+            (new, None)
+        };
+        let (closed, permit) = match purpose {
+            Purpose::Control => replace(&worker.control),
+            Purpose::Output => replace(&worker.output),
+            Purpose::Http => (worker.closed.clone(), Some(worker.http_links.try_acquire())),
+            Purpose::Blobs | Purpose::Sources(_) => {
+                (worker.closed.clone(), Some(worker.other_links.try_acquire()))
+            }
+        };
+        let permit = permit
+            .transpose()
+            .map_err(|_| LinkRefusal::Other(format!("this worker has {MAX_LINKS} such links already")));
+        send(&mut link.stream, &permit.as_ref().map(drop)).await?;
+        let _permit = permit.map_err(io::Error::other)?;
+        let served = async {
+            match purpose {
+                Purpose::Control => Box::pin(self.run_session(&worker, link.stream)).await?,
+                Purpose::Output => Box::pin(self.parts.outputs.keep(id, link.stream)).await,
+                Purpose::Blobs => Box::pin(self.serve_blobs(&worker, *link)).await,
+                Purpose::Sources(request) => Box::pin(self.relay_sources(id, &request, link.stream)).await?,
+                Purpose::Http => (self.parts.serve_http)(*link).await,
+            }
+            Ok(())
+        };
+        closed.run_until_cancelled(served).await.unwrap_or(Ok(()))
+    }
+
+    async fn admit(&self, id: NodeId, purpose: &Purpose) -> Result<Arc<LinkedWorker>, LinkRefusal> {
+        let other = |why: ProposeError| LinkRefusal::Other(why.to_string());
+        if self.parts.store.state().removed.contains(&id)
+            || !self.holds(|state| state.is_worker(id)).await.map_err(other)?
+        {
+            return Err(LinkRefusal::Removed);
+        }
+        if let Purpose::Sources(request) = purpose {
+            self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)?;
+            self.source_url(id, request).map_err(LinkRefusal::Other)?;
+        }
+        let new = || {
+            let (closed, control, output, changed, shell_calls, obstacles, other_runs) = Default::default();
+            let [http_links, other_links] = [MAX_LINKS; 2].map(Semaphore::new);
+            Arc::new(LinkedWorker {
+                id,
+                closed,
+                control,
+                output,
+                http_links,
+                other_links,
+                changed,
+                shell_calls,
+                obstacles,
+                other_runs,
+            })
+        };
+        let worker = Arc::clone(lock(&self.workers).entry(id).or_insert_with(new));
+        self.has_workers.notify_one();
+        Ok(worker)
+    }
+
+    /// Catches up with the leader before it says no, because the worker may know more than this peer.
+    pub(super) async fn holds(
+        &self,
+        condition: impl Fn(&ClusterState) -> bool,
+    ) -> Result<bool, ProposeError> {
+        if condition(&self.parts.store.state()) {
+            return Ok(true);
+        }
+        Box::pin(self.parts.store.linearizable()).await?;
+        Ok(condition(&self.parts.store.state()))
+    }
+}

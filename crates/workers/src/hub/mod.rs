@@ -1,0 +1,159 @@
+//! A peer's side: accepts the links of workers, and knows the ones that are linked now.
+
+mod heartbeats;
+mod links;
+mod proposals;
+mod reads;
+mod requests;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use actors::checkup::WorkerTroubles;
+use actors::fitness::Obstacle;
+use actors::gateway::{Answer, Gateway, Outcome, Rejection};
+use attempt::ContainerWork;
+use attempt::shells::{InputResult, ShellInput};
+use domain::{ChangeSubject, NodeId, RunChange, ShellId};
+use futures::future::BoxFuture;
+use raft_store::{ProposeError, Store};
+use replication::ClusterStorage;
+use replication::bulk::WorkerLinks;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use transport::Link;
+
+use crate::lock;
+use crate::view::OtherRuns;
+
+/// A busy cluster applies thousands of entries per second.
+const MIN_WAKE_INTERVAL: Duration = Duration::from_millis(10);
+/// Keeps a checkup within the size of a message.
+const MAX_REPORTED_OBSTACLES: usize = 100;
+
+pub struct HubParts {
+    pub store: Store,
+    pub gateway: Gateway,
+    pub storage: ClusterStorage,
+    pub outputs: WorkerLinks,
+    pub work: ContainerWork,
+    pub mirrors: git::Mirrors,
+    /// See [`crate::protocol::Welcome`].
+    pub settings: String,
+    pub serve_http: Box<dyn Fn(Link) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+pub struct Hub {
+    parts: HubParts,
+    workers: Mutex<BTreeMap<NodeId, Arc<LinkedWorker>>>,
+    /// Notified when `workers` gets an entry.
+    has_workers: Notify,
+    heartbeats: heartbeats::Batch,
+}
+
+type ShellCall = (ShellId, ShellInput, oneshot::Sender<InputResult>);
+
+/// A worker with at least one link to this peer.
+struct LinkedWorker {
+    id: NodeId,
+    /// Closes all its links.
+    closed: CancellationToken,
+    /// Each closes the link of that purpose when a newer one arrives.
+    control: Mutex<CancellationToken>,
+    output: Mutex<CancellationToken>,
+    /// Clients of its HTTP port must not use up the links that its jobs need.
+    http_links: Semaphore,
+    other_links: Semaphore,
+    /// Notified when its view may have changed.
+    changed: Notify,
+    /// Open while it has a session here.
+    shell_calls: Mutex<Option<mpsc::Sender<ShellCall>>>,
+    obstacles: Mutex<Vec<Obstacle>>,
+    other_runs: Mutex<OtherRuns>,
+}
+
+impl Hub {
+    #[must_use]
+    pub fn new(parts: HubParts) -> Arc<Self> {
+        Arc::new(Self {
+            parts,
+            workers: Mutex::default(),
+            has_workers: Notify::new(),
+            heartbeats: Default::default(),
+        })
+    }
+
+    /// Serves workers until the future is dropped.
+    pub async fn run(self: Arc<Self>, incoming: mpsc::Receiver<Link>) {
+        tokio::join!(self.accept_links(incoming), self.pass_heartbeats_on(), self.wake_sessions());
+    }
+
+    #[must_use]
+    pub fn troubles(&self) -> WorkerTroubles {
+        let (state, mut troubles) = (self.parts.store.state(), WorkerTroubles::default());
+        for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
+            match self
+                .find(*id)
+                .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
+            {
+                Some(worker) => {
+                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())))
+                }
+                None => troubles.unlinked.push(*id),
+            }
+        }
+        troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
+        troubles
+    }
+
+    pub async fn write_to_shell(&self, worker: NodeId, id: ShellId, input: ShellInput) -> Outcome {
+        let calls = self.find(worker).and_then(|worker| lock(&worker.shell_calls).clone());
+        let (sender, answer) = oneshot::channel();
+        calls.ok_or(Rejection::Unavailable)?.try_send((id, input, sender)).map_err(|_| Rejection::Busy)?;
+        let answer = tokio::time::timeout(Duration::from_secs(5), answer).await;
+        answer.ok().and_then(Result::ok).map(Answer::ShellInput).ok_or(Rejection::Unavailable)
+    }
+
+    fn id(&self) -> NodeId {
+        self.parts.storage.parts().node
+    }
+
+    fn find(&self, worker: NodeId) -> Option<Arc<LinkedWorker>> {
+        lock(&self.workers).get(&worker).cloned()
+    }
+
+    /// Wakes only the workers that a change concerns. What has no change of its own, such as another job's new cache,
+    /// reaches a worker with the answer to its next heartbeat.
+    async fn wake_sessions(&self) {
+        let store = &self.parts.store;
+        let (mut applied, mut seen) = (store.applied(), store.last_change());
+        while applied.changed().await.is_ok() {
+            if lock(&self.workers).is_empty() {
+                self.has_workers.notified().await;
+                seen = store.last_change();
+            }
+            let (changes, state) = (store.changes_after(seen, usize::MAX), store.state());
+            seen = changes.next;
+            let wake = |node| drop(self.find(node).inspect(|worker| worker.changed.notify_one()));
+            for change in changes.items {
+                match change.subject {
+                    ChangeSubject::Job { node, attempt: 1.., .. } | ChangeSubject::Node { node, .. } => {
+                        wake(node)
+                    }
+                    ChangeSubject::Run { run, how: RunChange::Paused | RunChange::Resumed, .. } => {
+                        state.jobs_of(run).for_each(|(_, job)| wake(job.node));
+                    }
+                    ChangeSubject::Job { .. } | ChangeSubject::Run { .. } => {}
+                }
+            }
+            drop(state);
+            tokio::time::sleep(MIN_WAKE_INTERVAL).await;
+        }
+    }
+}
+
+fn denied(why: impl ToString) -> ProposeError {
+    ProposeError::Denied { why: why.to_string() }
+}

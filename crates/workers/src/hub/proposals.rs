@@ -1,0 +1,196 @@
+//! Proposes a worker's commands for it. Takes the blobs that they name first, so no output is ever only on a worker.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+
+use domain::{
+    AddCopies, AttemptId, AttemptReport, Authority, Blob, ClusterState, Command, CopyLocation, Digest,
+    FinishAttempt, NodeId, NodeRegistration, Outcome, Progress, PutCache, Refusal, Reply, SealLogs,
+};
+use expansion::contexts::cache_access;
+use raft_store::ProposeError;
+
+use super::requests::own_fence;
+use super::{Hub, denied};
+
+const MAX_REGISTRATION_BYTES: u64 = 16 * 1024;
+
+/// Everything else is refused, also every command that is added later.
+fn may_propose(state: &ClusterState, worker: NodeId, command: &Command) -> bool {
+    let is_open = |attempt: AttemptId| own_fence(state, worker, attempt).is_ok();
+    let was_here = |attempt: AttemptId| state.attempts.get(&attempt).is_some_and(|one| one.node == worker);
+    let is_allowed = match command {
+        Command::UseCache(used) => {
+            let accesses = state.held_jobs(worker).filter_map(|(job, _)| cache_access(state, job));
+            let mut restorable = accesses
+                .filter(|access| access.repo() == used.repo)
+                .flat_map(|access| access.restorable(state));
+            return restorable.any(|entry| entry.scope == used.scope && entry.key == used.key);
+        }
+        Command::RegisterNode(registration) => is_plain(registration),
+        Command::AnnounceTraits(_) | Command::AnnounceContents(_) | Command::SetDrain(_) => true,
+        Command::Report(report) => was_here(report.attempt) && files(report).next().is_none(),
+        Command::FinishAttempt(finish) => was_here(finish.report.attempt),
+        Command::FreeSlot(free) => is_open(free.attempt),
+        Command::KeepAttempt(keep) => is_open(keep.attempt),
+        Command::PutArtifact(put) => is_open(put.attempt),
+        Command::DeleteArtifact(delete) => is_open(delete.attempt),
+        Command::PutCache(put) => {
+            state.held_jobs(worker).any(|(id, job)| may_save(state, job.attempt_id(id), put))
+        }
+        _ => false,
+    };
+    is_allowed && command.authority() == Authority::Node(worker)
+}
+
+/// Peers must dial no address of a worker's choice.
+fn is_plain(registration: &NodeRegistration) -> bool {
+    let mut texts = registration.labels.iter().chain([&*registration.http_addr, &*registration.version]);
+    registration.cluster_addr.is_empty()
+        && codec::size_of(registration) <= MAX_REGISTRATION_BYTES
+        && !texts.any(|text| text.contains(char::is_control))
+}
+
+fn may_save(state: &ClusterState, attempt: AttemptId, PutCache { repo, entry, .. }: &PutCache) -> bool {
+    let (access, run) = (cache_access(state, attempt.job), attempt.job.run);
+    access.is_some_and(|access| {
+        access.repo() == *repo
+            && access.own_scope() == entry.scope
+            && access.check_save_by(state, attempt).is_ok()
+    }) && *entry.trust == state.runs.get(&run).map(|run| run.event.trust())
+        && (entry.snapshot_key().is_none() || state.snapshot_origin(run).is_some())
+}
+
+fn files(report: &AttemptReport) -> impl Iterator<Item = Blob> {
+    let files = if let Progress::Finished { artifacts, .. } = &report.what { &artifacts[..] } else { &[] };
+    files.iter().map(|file| file.blob())
+}
+
+enum Failure {
+    Propose(ProposeError),
+    /// A blob cannot be taken, and another try would not help.
+    Output(String),
+}
+
+impl From<ProposeError> for Failure {
+    fn from(error: ProposeError) -> Self {
+        Self::Propose(error)
+    }
+}
+
+/// The copies of blobs, and why some are missing.
+type Taken = (Vec<(Digest, CopyLocation)>, BTreeSet<String>);
+
+impl Hub {
+    /// Proposes a command, and waits until this peer has applied it.
+    pub(super) async fn commit(&self, command: Command) -> Result<Reply, ProposeError> {
+        let committed = self.parts.store.propose(command).await?;
+        self.parts
+            .store
+            .applied()
+            .wait_for(|index| *index >= committed.index)
+            .await
+            .map_err(|_| ProposeError::Unknown)?;
+        Ok(committed.reply)
+    }
+
+    pub(super) async fn propose(&self, worker: NodeId, command: Command) -> Result<Reply, ProposeError> {
+        self.check(worker, &command)?;
+        match self.commit_with_output(worker, command).await {
+            Ok(reply) => Ok(reply),
+            Err(Failure::Propose(error)) => Err(error),
+            Err(Failure::Output(why)) => {
+                Ok(Reply::Refused(Refusal::Invalid { field: "the upload".to_owned(), why }))
+            }
+        }
+    }
+
+    fn check(&self, worker: NodeId, command: &Command) -> Result<(), ProposeError> {
+        let is_allowed = may_propose(&self.parts.store.state(), worker, command);
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| denied(format!("no job of this worker allows this {}", command.name())))
+    }
+
+    /// Replaces the worker's limits with this peer's.
+    async fn commit_with_output(&self, worker: NodeId, mut command: Command) -> Result<Reply, Failure> {
+        let limits = || self.parts.work.limits();
+        let (copies, _) = match &mut command {
+            Command::FinishAttempt(finish) => return self.finish(worker, finish.clone()).await,
+            Command::PutArtifact(put) => {
+                put.quota = limits().artifacts_quota;
+                self.take(worker, put.pack.blobs().into(), self.max_output_bytes()).await?
+            }
+            Command::PutCache(put) => {
+                put.max_bytes = limits().caches_quota;
+                self.take(worker, [put.entry.blob()].into(), put.max_bytes).await?
+            }
+            _ => return Ok(self.commit(command).await?),
+        };
+        // A cache has no fence, and the attempt may have ended during the upload.
+        self.check(worker, &command)?;
+        if let Command::PutCache(put) = &mut command {
+            put.entry.node = self.id();
+        }
+        let reply = self.commit(command).await?;
+        self.commit(AddCopies { copies }.into()).await?;
+        Ok(reply)
+    }
+
+    async fn finish(
+        &self,
+        worker: NodeId,
+        FinishAttempt { report, mut log, warning, .. }: FinishAttempt,
+    ) -> Result<Reply, Failure> {
+        let (attempt, limit) = (report.attempt, self.max_output_bytes());
+        let outcome = self.parts.store.state().attempts.get(&attempt).and_then(|attempt| attempt.outcome);
+        if outcome.is_some() {
+            // A worker that was lost may have lines that the live copy lacks.
+            if let Some(sealed) = log.filter(|_| outcome == Some(Outcome::Lost)) {
+                let (copies, _) = self.take(worker, [sealed.blob].into(), limit).await?;
+                self.commit(SealLogs { node: self.id(), logs: vec![(attempt, log)] }.into()).await?;
+                self.commit(AddCopies { copies }.into()).await?;
+            }
+            return Ok(self.commit(Command::Report(*report)).await?);
+        }
+        let (mut copies, mut failures) = self.take(worker, files(&report).collect(), limit).await?;
+        match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
+            Ok((of_log, missing)) => {
+                copies.extend(of_log);
+                failures.extend(missing);
+            }
+            // The live copy is sealed instead.
+            Err(Failure::Output(why)) => {
+                failures.insert(why);
+                log = None;
+            }
+            Err(failure) => return Err(failure),
+        }
+        let warning = if failures.is_empty() {
+            warning
+        } else {
+            self.parts.storage.warn_of_missing_copies(&report, failures)
+        };
+        Ok(self.commit(FinishAttempt { report, log, copies, warning }.into()).await?)
+    }
+
+    /// Only guards this peer's disk. The worker applies the exact limits, to the files before they are packed.
+    fn max_output_bytes(&self) -> u64 {
+        self.parts.work.limits().artifact.bytes.saturating_mul(2).max(1 << 30)
+    }
+
+    async fn take(&self, worker: NodeId, blobs: BTreeSet<Blob>, limit: u64) -> Result<Taken, Failure> {
+        let bytes = blobs.iter().map(|blob| blob.size).fold(0, u64::saturating_add);
+        if bytes > limit {
+            return Err(Failure::Output(format!("it has {bytes} bytes, the limit is {limit}")));
+        }
+        for blob in &blobs {
+            self.parts.storage.take_from_worker(worker, *blob).await.map_err(|error| match error.kind() {
+                // The link has broken. The worker tries again on its next one.
+                ErrorKind::Other => ProposeError::Unavailable.into(),
+                _ => Failure::Output(format!("the worker's peer cannot take it: {error}")),
+            })?;
+        }
+        Ok(self.parts.storage.replicate_taken(blobs).await)
+    }
+}

@@ -1,0 +1,118 @@
+//! A worker's control link: keeps its view up to date, and answers its requests.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use domain::LinkWorker;
+use futures::StreamExt as _;
+use raft_store::ProposeError;
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio_util::codec::LengthDelimitedCodec;
+use transport::LinkStream;
+
+use super::{Hub, LinkedWorker};
+use crate::lock;
+use crate::protocol::{MAX_REQUEST_BYTES, Request, ToPeer, ToWorker, Welcome, append};
+use crate::view::View;
+
+/// Limits the memory of one worker's unanswered requests, of which each counts as at least `MIN_REQUEST_BYTES`.
+const MAX_PENDING_BYTES: usize = 8 << 20;
+const MIN_REQUEST_BYTES: usize = 32 << 10;
+const MAX_SHELL_CALLS: usize = 64;
+
+impl Hub {
+    pub(super) async fn run_session(
+        self: &Arc<Self>,
+        worker: &Arc<LinkedWorker>,
+        link: LinkStream,
+    ) -> io::Result<()> {
+        let (sender, mut shell_calls) = mpsc::channel(MAX_SHELL_CALLS);
+        *lock(&worker.shell_calls) = Some(sender);
+        // This also makes the first view newer than any that another peer has sent.
+        self.commit(LinkWorker { worker: worker.id, peer: self.id() }.into())
+            .await
+            .map_err(io::Error::other)?;
+        let mut link = LengthDelimitedCodec::builder().max_frame_length(MAX_REQUEST_BYTES).new_read(link);
+        let (mut view, mut message) = (View::default(), Some(self.welcome(worker)));
+        let (mut requests, budget) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PENDING_BYTES)));
+        let (mut shell_answers, mut shell_number) = (BTreeMap::new(), 0);
+        let mut leadership = self.parts.store.leadership();
+        loop {
+            let bytes = self.update(worker, &mut view, message.as_ref())?;
+            link.get_mut().write_all(&bytes).await?;
+            link.get_mut().flush().await?;
+            message = loop {
+                let frame = tokio::select! {
+                    biased;
+                    Some(answer) = requests.join_next() => break Some(answer?),
+                    () = worker.changed.notified() => break None,
+                    Ok(()) = leadership.changed() => break None,
+                    Some((id, input, answer)) = shell_calls.recv() => {
+                        shell_number += 1;
+                        shell_answers.insert(shell_number, answer);
+                        shell_answers.retain(|_, answer| !answer.is_closed());
+                        break Some(ToWorker::ShellInput(shell_number, id, input));
+                    }
+                    frame = link.next() => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
+                };
+                match codec::decode(&frame, MAX_REQUEST_BYTES)? {
+                    ToPeer::ShellAnswer(number, result) => {
+                        let _ = shell_answers.remove(&number).map(|answer| answer.send(result));
+                    }
+                    ToPeer::Request(number, request) => {
+                        // Uploads must not hold heartbeats up, of which only the newest waits.
+                        let cost = if matches!(request, Request::Heartbeat(..)) {
+                            0
+                        } else {
+                            frame.len().max(MIN_REQUEST_BYTES)
+                        };
+                        let Ok(permit) = Arc::clone(&budget).try_acquire_many_owned(cost as u32) else {
+                            break Some(ToWorker::Answer(number, Err(ProposeError::Unavailable)));
+                        };
+                        let (hub, worker) = (Arc::clone(self), Arc::clone(worker));
+                        requests.spawn(async move {
+                            let _permit = permit;
+                            ToWorker::Answer(number, hub.answer(&worker, request).await)
+                        });
+                    }
+                }
+            };
+        }
+    }
+
+    fn welcome(&self, worker: &LinkedWorker) -> ToWorker {
+        let state = self.parts.store.state();
+        let (pool, offer) =
+            (state.node_properties(worker.id).pool.clone(), state.pool_settings_of(worker.id).cloned());
+        ToWorker::Welcome(Box::new(Welcome { settings: self.parts.settings.clone(), pool, offer }))
+    }
+
+    /// Encodes what has changed in the worker's view, followed by `message`.
+    fn update(
+        &self,
+        worker: &LinkedWorker,
+        view: &mut View,
+        message: Option<&ToWorker>,
+    ) -> io::Result<Vec<u8>> {
+        let (current, mut bytes) = (self.parts.store.view().current(), Vec::new());
+        let state = &current.state;
+        // The others would look for the worker elsewhere. It links again, which corrects the record.
+        if state.peer_of(worker.id) != Some(self.id()) {
+            return Err(io::Error::other("the worker is recorded at another peer, or was removed"));
+        }
+        let old = std::mem::replace(view, View::of(state, worker.id, &lock(&worker.other_runs)));
+        view.changes_since(&old)
+            .into_iter()
+            .try_for_each(|row| append(&mut bytes, &ToWorker::Row(row.into())))?;
+        let term = self.parts.store.leadership().borrow().term;
+        append(
+            &mut bytes,
+            &ToWorker::Commit { index: current.index, now: state.now, release: state.release, term },
+        )?;
+        message.iter().try_for_each(|message| append(&mut bytes, message))?;
+        Ok(bytes)
+    }
+}

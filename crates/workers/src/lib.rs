@@ -1,0 +1,15 @@
+//! The links between workers and peers (docs/adr/0049). A worker has an [`Uplink`], and each peer a [`Hub`].
+//!
+//! A hub trusts nothing that a worker sends, except the id in its certificate.
+
+mod hub;
+pub mod protocol;
+mod uplink;
+pub mod view;
+
+pub use hub::{Hub, HubParts};
+pub use uplink::{LinkStatus, LocalServices, Uplink};
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -1,0 +1,133 @@
+//! The messages between a worker and a peer. Variants are only appended, because their order is their encoding.
+//!
+//! The worker opens every link, and sends its [`Purpose`]. The peer answers with `Result<(), LinkRefusal>`.
+
+use std::io;
+
+use actors::fitness::Obstacle;
+use actors::gateway::WorkerHeartbeat;
+use attempt::shells::{InputResult, ShellInput};
+use domain::{AttemptId, Command, LogIndex, PoolSettings, Release, ShellId, Timestamp};
+use raft_store::ProposeError;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::view::Row;
+
+/// Limits a worker's messages. A command takes at most half of it.
+pub(crate) const MAX_REQUEST_BYTES: usize = 2 * domain::limits::MAX_COMMAND_BYTES;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    /// Carries [`ToPeer`] and [`ToWorker`]. Makes this peer the worker's own.
+    Control,
+    /// The bulk protocol with the worker as the server: its logs, shells and new blobs.
+    Output,
+    /// The bulk protocol with the peer as the server: caches and artifacts.
+    Blobs,
+    Sources(git::RelayRequest),
+    /// Requests to the API and the pages, which need their own tokens.
+    Http,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum LinkRefusal {
+    #[error("this worker was removed from the cluster")]
+    Removed,
+    /// Another peer, or a later try, may succeed.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Each comment names the type of the answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// `LeaseAnswer`
+    Heartbeat(WorkerHeartbeat, Vec<Obstacle>),
+    /// `Reply`
+    Propose(Box<Command>),
+    /// `()`, once the view has all that was committed before.
+    CatchUp,
+    /// `JobSecrets`
+    Secrets(AttemptId),
+    /// `ForgeToken`
+    ForgeToken(AttemptId),
+    /// `()`
+    RevokeForgeToken(String),
+    /// `String`, for this audience.
+    IdentityToken(AttemptId, Option<String>),
+    /// `()`, once the view has the artifacts of the run with this `run-id`, if the attempt may read them.
+    IncludeRun(AttemptId, String),
+    /// `BTreeSet<RepoId>`
+    Repositories,
+    /// `(String, String)`: a new certificate for this request, and the CA's.
+    Certificate(String),
+}
+
+/// The encoded answer to a [`Request`].
+pub(crate) type Answer = Result<Vec<u8>, ProposeError>;
+
+/// A number pairs each answer with its question.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ToPeer {
+    Request(u64, Request),
+    ShellAnswer(u64, InputResult),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ToWorker {
+    /// Comes once, after the first `Commit`.
+    Welcome(Box<Welcome>),
+    Row(Box<Row>),
+    /// The rows so far are the view at this index.
+    Commit {
+        index: LogIndex,
+        now: Timestamp,
+        release: Release,
+        term: u64,
+    },
+    /// The view already shows what the request has done.
+    Answer(u64, Answer),
+    ShellInput(u64, ShellId, ShellInput),
+}
+
+/// What a worker takes over when it starts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Welcome {
+    /// TOML whose keys have the form `section.key`.
+    pub settings: String,
+    pub pool: String,
+    pub offer: Option<PoolSettings>,
+}
+
+/// Appends a message with its length.
+pub(crate) fn append(bytes: &mut Vec<u8>, message: &impl Serialize) -> io::Result<()> {
+    let start = bytes.len() + 4;
+    bytes.resize(start, 0);
+    codec::encode_into(message, bytes)?;
+    let length = (bytes.len() - start) as u32;
+    bytes[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    Ok(())
+}
+
+pub(crate) async fn send(link: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    append(&mut bytes, message)?;
+    link.write_all(&bytes).await?;
+    link.flush().await
+}
+
+/// Reads no byte past the message, so another protocol can follow.
+pub(crate) async fn receive<T: DeserializeOwned>(
+    link: &mut (impl AsyncRead + Unpin),
+    limit: usize,
+) -> io::Result<T> {
+    let length = link.read_u32().await? as usize;
+    if length > limit {
+        return Err(io::Error::other(format!("a message has {length} bytes, the limit is {limit}")));
+    }
+    let mut bytes = vec![0; length];
+    link.read_exact(&mut bytes).await?;
+    Ok(codec::decode(&bytes, limit)?)
+}

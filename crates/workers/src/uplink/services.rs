@@ -1,0 +1,152 @@
+//! The interfaces that runners use on every node, as a worker provides them.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::gateway::{self, LeaseAnswer, Outcome, Rejection, WorkerHeartbeat};
+use attempt::{ForgeToken, PeerAnswer, PeerServices};
+use domain::limits::MAX_COMMAND_BYTES;
+use domain::{AttemptId, ClusterState, Command, Effect, LogIndex, NodeId, Reply, RepoId};
+use expansion::job_secrets::JobSecrets;
+use futures::future::BoxFuture;
+use git::{Relay, RelayRequest, RelayStream};
+use raft_store::replica::Replica;
+use raft_store::{Leadership, ProposeError};
+use replication::bulk::{self, BulkRequest, FetchError, Peers};
+use serde::de::DeserializeOwned;
+use storage::blobs::ByteStream;
+use tokio::sync::{broadcast, watch};
+use tokio::time::Instant;
+
+use super::{BACKOFF, FIRST_PATIENCE, LINK_TIMEOUT, Uplink};
+use crate::lock;
+use crate::protocol::{Purpose, Request};
+
+/// How long a job waits for a peer with a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// A silent peer may use up this part of a lease.
+const PATIENCE_DIVISOR: u64 = 8;
+
+impl Uplink {
+    /// Answers the runners' requests to the leader, which are all heartbeats.
+    pub async fn heartbeat(self: Arc<Self>, request: gateway::Request) -> Outcome {
+        let gateway::Request::Heartbeat { boot, holdings, slots, .. } = request else {
+            return Err(Rejection::Unavailable);
+        };
+        let obstacles = self.local.get().map(|local| local.fitness.obstacles()).unwrap_or_default();
+        lock(&self.unanswered_since).get_or_insert_with(Instant::now);
+        let answer = self
+            .call::<LeaseAnswer>(Request::Heartbeat(WorkerHeartbeat { boot, holdings, slots }, obstacles))
+            .await;
+        let answer = answer.unwrap_or(Err(Rejection::Unavailable));
+        if matches!(answer, Ok(_) | Err(Rejection::NotRegistered)) {
+            *lock(&self.unanswered_since) = None;
+        }
+        answer.map(gateway::Answer::Lease)
+    }
+
+    /// Sets how long the leader's leases last.
+    pub fn set_lease_millis(&self, millis: u64) {
+        *lock(&self.patience) = Duration::from_millis(millis / PATIENCE_DIVISOR).min(FIRST_PATIENCE);
+    }
+
+    /// Repeats a request while this worker changes its peer, or the peers their leader.
+    pub fn insist<T: DeserializeOwned + Send>(&self, request: Request) -> PeerAnswer<'_, T> {
+        let repeat = async move {
+            loop {
+                match self.call(request.clone()).await {
+                    Err(ProposeError::Unavailable | ProposeError::Unknown) => {
+                        tokio::time::sleep(BACKOFF.first).await
+                    }
+                    Err(ProposeError::Denied { why }) => return Err(why),
+                    answer => return answer.map_err(|error| error.to_string()),
+                }
+            }
+        };
+        Box::pin(async move {
+            tokio::time::timeout(REQUEST_TIMEOUT, repeat).await.map_err(|_| "timed out waiting for a peer")?
+        })
+    }
+}
+
+impl Replica for Uplink {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Reply, ProposeError>> {
+        Box::pin(async move {
+            match codec::size_of(&command) as usize {
+                size if size > MAX_COMMAND_BYTES => {
+                    Err(ProposeError::TooLarge { size, limit: MAX_COMMAND_BYTES })
+                }
+                _ => self.call(Request::Propose(command.into())).await,
+            }
+        })
+    }
+
+    fn state(&self) -> Arc<ClusterState> {
+        Arc::clone(&lock(&self.state))
+    }
+
+    fn applied(&self) -> watch::Receiver<LogIndex> {
+        self.applied.subscribe()
+    }
+
+    /// Effects are for the leader.
+    fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
+        broadcast::channel(1).1
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(std::future::ready(Err(ProposeError::Unavailable)))
+    }
+
+    fn current(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(self.call(Request::CatchUp))
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.subscribe()
+    }
+}
+
+impl Peers for Uplink {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+        Box::pin(async move {
+            let addr = self.state().nodes.get(&node).ok_or(FetchError::UnknownNode)?.cluster_addr.clone();
+            let link = self.open_at(&addr, &Purpose::Blobs, LINK_TIMEOUT).await.map_err(io::Error::other)?;
+            bulk::fetch_once(link.stream, wanted, LINK_TIMEOUT).await
+        })
+    }
+}
+
+impl Relay for Uplink {
+    fn open(&self, request: RelayRequest) -> BoxFuture<'_, io::Result<Box<dyn RelayStream>>> {
+        Box::pin(async move { Ok(Box::new(self.open(&Purpose::Sources(request)).await?.stream) as _) })
+    }
+}
+
+impl PeerServices for Uplink {
+    fn secrets(&self, attempt: AttemptId) -> PeerAnswer<'_, JobSecrets> {
+        self.insist(Request::Secrets(attempt))
+    }
+
+    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken> {
+        self.insist(Request::ForgeToken(attempt))
+    }
+
+    fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()> {
+        self.insist(Request::RevokeForgeToken(token))
+    }
+
+    fn identity_token(&self, attempt: AttemptId, audience: Option<String>) -> PeerAnswer<'_, String> {
+        self.insist(Request::IdentityToken(attempt, audience))
+    }
+
+    fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()> {
+        self.insist(Request::IncludeRun(attempt, run))
+    }
+
+    fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {
+        self.insist(Request::Repositories)
+    }
+}

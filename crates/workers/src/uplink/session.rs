@@ -1,0 +1,150 @@
+//! The time for which a worker is linked to one peer.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use attempt::shells::InputResult;
+use domain::ClusterState;
+use futures::future::BoxFuture;
+use raft_store::replica::Replica as _;
+use raft_store::{Leadership, NodeAddress};
+use replication::bulk::{self, BulkRequest, BulkService, FetchError};
+use storage::blobs::ByteStream;
+use tokio::io::ReadHalf;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep};
+use transport::LinkStream;
+
+use super::{Call, LinkStatus, Uplink};
+use crate::lock;
+use crate::protocol::{Answer, LinkRefusal, Purpose, ToPeer, ToWorker, receive, send};
+
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// How often an idle worker looks for a better peer, such as its first choice after a restart.
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(60);
+
+struct Session<'a> {
+    uplink: &'a Uplink,
+    addr: &'a str,
+    calls: mpsc::UnboundedSender<Call>,
+    shell_answers: mpsc::UnboundedSender<ToPeer>,
+    pending: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+}
+
+impl Uplink {
+    /// `timeout` limits each step until the peer's welcome.
+    pub(super) async fn run_session(
+        self: &Arc<Self>,
+        addr: &str,
+        timeout: Duration,
+    ) -> Result<Infallible, LinkRefusal> {
+        let output = self.open_at(addr, &Purpose::Output, timeout).await?;
+        let (reader, mut writer) =
+            tokio::io::split(self.open_at(addr, &Purpose::Control, timeout).await?.stream);
+        let ((calls, mut requests), (shell_answers, mut answers)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let session = Session { uplink: self, addr, calls, shell_answers, pending: Mutex::default() };
+        let write = async {
+            let mut number = 0;
+            loop {
+                let message = tokio::select! {
+                    Some(answer) = answers.recv() => answer,
+                    Some((request, answer)) = requests.recv() => {
+                        number += 1;
+                        lock(&session.pending).insert(number, answer);
+                        ToPeer::Request(number, request)
+                    }
+                };
+                send(&mut writer, &message).await?;
+            }
+        };
+        tokio::select! {
+            ended = session.read(reader, timeout) => Ok(ended?),
+            ended = write => ended,
+            () = bulk::serve(output, self.clone(), KEEP_ALIVE) => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+            () = session.until_leader_is_silent() => Err(LinkRefusal::Other("the peer does not reach a leader".to_owned())),
+            () = session.until_other_peer_is_better() => Err(LinkRefusal::Other("another peer spreads the load better".to_owned())),
+        }
+    }
+}
+
+impl Session<'_> {
+    async fn read(&self, mut link: ReadHalf<LinkStream>, timeout: Duration) -> io::Result<Infallible> {
+        let (uplink, mut state, mut has_changed) = (self.uplink, ClusterState::default(), false);
+        let mut message = tokio::time::timeout(timeout, receive(&mut link, codec::MAX_BYTES)).await??;
+        loop {
+            match message {
+                ToWorker::Row(row) => {
+                    row.apply(&mut state);
+                    has_changed = true;
+                }
+                ToWorker::Commit { index, now, release, term } => {
+                    (state.now, state.release) = (now, release);
+                    if std::mem::take(&mut has_changed) {
+                        *lock(&uplink.state) = Arc::new(state.clone());
+                        uplink.applied.send_replace(index);
+                    }
+                    // To the runners, the peer is the leader. A change makes them send a heartbeat at once.
+                    let leader = state.peer_of(uplink.id).map(|peer| (peer.0, NodeAddress::default()));
+                    let new = Leadership { term, leader, is_me: false };
+                    uplink.leadership.send_if_modified(|old| std::mem::replace(old, new) != *old);
+                }
+                ToWorker::Welcome(welcome) => {
+                    tracing::info!(peer = self.addr, "linked to a peer");
+                    lock(&uplink.unanswered_since).iter_mut().for_each(|since| *since = Instant::now());
+                    uplink.calls.send_replace(self.calls.clone());
+                    uplink.status.send_replace(LinkStatus::Linked(welcome.into()));
+                }
+                ToWorker::Answer(number, answer) => {
+                    drop(lock(&self.pending).remove(&number).map(|caller| caller.send(answer)))
+                }
+                ToWorker::ShellInput(number, id, input) => {
+                    let result = uplink
+                        .local
+                        .get()
+                        .map_or(InputResult::Ended, |local| local.work.write_to_shell(id, input));
+                    drop(self.shell_answers.send(ToPeer::ShellAnswer(number, result)));
+                }
+            }
+            message = receive(&mut link, codec::MAX_BYTES).await?;
+        }
+    }
+
+    async fn until_linked(&self) {
+        drop(self.uplink.calls.subscribe().wait_for(|calls| calls.same_channel(&self.calls)).await);
+    }
+
+    /// Leaves time to try the other peers before the lease ends.
+    async fn until_leader_is_silent(&self) {
+        self.until_linked().await;
+        loop {
+            let (since, patience) = (*lock(&self.uplink.unanswered_since), *lock(&self.uplink.patience));
+            let Some(left) = patience.checked_sub(since.map_or(Duration::ZERO, |since| since.elapsed()))
+            else {
+                return;
+            };
+            sleep(left.min(Duration::from_secs(1))).await;
+        }
+    }
+
+    async fn until_other_peer_is_better(&self) {
+        self.until_linked().await;
+        loop {
+            self.uplink.save_peers().await;
+            sleep(REBALANCE_INTERVAL.mul_f64(0.5 + rand::random::<f64>())).await;
+            let is_idle = self.uplink.state().held.is_empty();
+            if is_idle && self.uplink.ranked_peers().first().is_some_and(|best| best != self.addr) {
+                return;
+            }
+        }
+    }
+}
+
+impl BulkService for Uplink {
+    fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+        Box::pin(async move { self.local.get().ok_or(FetchError::NotLinked)?.output.serve(wanted).await })
+    }
+}

@@ -1,0 +1,92 @@
+//! The settings that a worker takes over from its peer at each start, so that a new machine needs only a token.
+
+use domain::{DEFAULT_POOL, PoolSettings};
+use figment::Figment;
+use figment::providers::Serialized;
+use toml::Table;
+use workers::protocol::Welcome;
+
+use super::{Config, Error, MASK, Role, Scalar, setting};
+
+/// A worker's own values would let its jobs outlive its lease.
+const BINDING: [&str; 2] = ["leases.leader_ms", "leases.node_ms"];
+/// These apply unless the worker has another value than the default.
+const SUGGESTED: [&str; 10] = [
+    "actions.source",
+    "actions.sources",
+    "actions.node_url",
+    "actions.node_musl_url",
+    "caches.cache_mib",
+    "caches.snapshot_seconds",
+    "runner.default_image",
+    "runner.engine_image",
+    "runner.images",
+    "runner.max_log_bytes",
+];
+
+impl Config {
+    pub(super) fn check_worker(&self) -> Result<(), Error> {
+        let keys = [
+            ("secrets.key_file", &self.secrets.key_file),
+            ("cluster.ca_key", &self.cluster.ca_key),
+            ("github_app.key_file", &self.github_app.key_file),
+        ];
+        match keys
+            .into_iter()
+            .find(|(_, path)| self.node.role == Role::Worker && !path.as_os_str().is_empty())
+        {
+            Some((field, path)) => Err(Error::Invalid {
+                field,
+                found: path.display().to_string(),
+                expected: "none on a worker".to_owned(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Leaves out the credentials in URLs.
+    pub(crate) fn settings_for_workers(&self) -> String {
+        let own = Table::try_from(self.clone().masked()).unwrap_or_default();
+        let chosen = BINDING
+            .into_iter()
+            .chain(SUGGESTED)
+            .filter_map(|name| Some((name.to_owned(), setting(&own, name)?.clone())));
+        Table::from_iter(chosen).to_string().replace(&format!("{MASK}@"), "")
+    }
+
+    pub(crate) fn with_welcome(&self, welcome: &Welcome) -> Result<Self, Error> {
+        if ![DEFAULT_POOL, &welcome.pool].contains(&self.node.pool.as_str()) {
+            let expected = format!("none, because this worker's token was for the pool {}", welcome.pool);
+            return Err(Error::Invalid { field: "node.pool", found: self.node.pool.clone(), expected });
+        }
+        let given: Table = welcome
+            .settings
+            .parse()
+            .map_err(|error| Box::new(figment::Error::from(format!("the peer's settings: {error}"))))?;
+        let [own, defaults] =
+            [self, &Self::default()].map(|config| Table::try_from(config).unwrap_or_default());
+        let names = BINDING
+            .into_iter()
+            .chain(SUGGESTED.into_iter().filter(|name| setting(&own, name) == setting(&defaults, name)));
+        let values = names.filter_map(|name| Some(Serialized::default(name, given.get(name)?)));
+        let mut config: Self = values
+            .fold(Figment::from(Serialized::defaults(self)), Figment::merge)
+            .extract()
+            .map_err(Box::new)?;
+        config.node.pool.clone_from(&welcome.pool);
+        // Only peers reach the bucket.
+        config.storage.bucket.clear();
+        if let Some(PoolSettings { labels, capacity, properties, .. }) = &welcome.offer {
+            let node = &mut config.node;
+            (node.slots, node.cpu_millis, node.memory_mib) =
+                (capacity.slots, capacity.resources.cpu_millis, capacity.resources.memory_mib);
+            node.disk_mib = properties.disk_mib;
+            node.labels = labels.iter().map(str::to_owned).collect();
+            node.taints = properties.taints.iter().cloned().collect();
+            node.attributes.extend(
+                properties.attributes.iter().map(|(name, value)| (name.clone(), Scalar(value.clone()))),
+            );
+        }
+        Ok(config)
+    }
+}

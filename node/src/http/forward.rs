@@ -1,0 +1,71 @@
+//! A worker's HTTP port. It passes each connection to a peer unread, unless it begins with a probe.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Code, Problem};
+use hyper_util::rt::TokioIo;
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use warp::Reply as _;
+use workers::Uplink;
+use workers::protocol::Purpose;
+
+/// Enough for the method and the path of a probe.
+const MAX_START_BYTES: u64 = 64;
+
+pub struct Forwarder {
+    pub uplink: Arc<Uplink>,
+    /// Says why this worker is not ready.
+    pub readiness: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
+}
+
+impl Forwarder {
+    pub(super) async fn serve(
+        &self,
+        client: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        timeout: Duration,
+    ) -> io::Result<()> {
+        let (reader, mut writer) = tokio::io::split(client);
+        let (mut reader, mut start) = (BufReader::new(reader), Vec::new());
+        tokio::time::timeout(timeout, (&mut reader).take(MAX_START_BYTES).read_until(b'\n', &mut start))
+            .await??;
+        let path = start.split(|byte| b" ?".contains(byte)).nth(1).unwrap_or_default();
+        let mut reader = start.as_slice().chain(reader);
+        let verdict = match path {
+            b"/healthz" => Ok(()),
+            b"/readyz" => (self.readiness)(),
+            _ => match self.uplink.open(&Purpose::Http).await {
+                Err(why) => Err(format!("this worker reaches no peer: {why}")),
+                Ok(link) => {
+                    let (mut answers, mut requests) = tokio::io::split(link.stream);
+                    // The peer's timeouts end the connection, even if the client keeps its half open.
+                    let send = async {
+                        drop(tokio::io::copy(&mut reader, &mut requests).await);
+                        drop(requests.shutdown().await);
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        copied = tokio::io::copy(&mut answers, &mut writer) => copied?,
+                        never = send => never,
+                    };
+                    return writer.shutdown().await;
+                }
+            },
+        };
+        let answer = hyper::service::service_fn(|_| {
+            std::future::ready(Ok::<_, Infallible>(match &verdict {
+                Ok(()) if path == b"/healthz" => "ok\n".into_response(),
+                Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
+                Err(why) => Problem::new(Code::Unavailable, why.clone()).into_response(),
+            }))
+        });
+        let client = TokioIo::new(tokio::io::join(reader, writer));
+        let served =
+            hyper::server::conn::http1::Builder::new().keep_alive(false).serve_connection(client, answer);
+        tokio::time::timeout(timeout, served).await?.map_err(io::Error::other)
+    }
+}

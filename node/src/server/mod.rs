@@ -1,0 +1,313 @@
+//! Starts a peer (cluster port, store, actors, HTTP) and stops it in order.
+
+mod error;
+mod process;
+mod worker;
+
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use actors::gateway::{Answer, Handler, Rejection, Request};
+use domain::NodeName;
+use futures::future::BoxFuture;
+use raft_store::clock::SystemClock;
+use raft_store::disk::LocalDisk;
+use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
+use secrets::Vault;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use workers::{Hub, HubParts};
+
+use crate::config::{Config, Mail};
+use crate::http::{Destination, Routes};
+use crate::managed_keys::{self, CertificateRenewal};
+use crate::wiring::{self, ClusterAccess, PeerAccess, RunningActors};
+use api::Api;
+use api::health::{LocalNode, Monitor, obstacles};
+pub use error::Error;
+pub use process::RunningNode;
+use process::{FILE_CHECK_INTERVAL, Process};
+pub(crate) use process::{bind, lock_data_dir};
+pub use worker::Worker;
+
+/// Still refers to the running binary after an upgrade has replaced the file on disk.
+pub(crate) const OWN_PROGRAM: &str = "/proc/self/exe";
+
+/// A running peer.
+pub struct Server {
+    /// The address that the API listens on.
+    pub http_addr: std::net::SocketAddr,
+    pub node: domain::NodeId,
+    pub store: Store,
+    actors: actors::root::Handle,
+    links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
+    streams: TaskTracker,
+    process: Process,
+}
+
+impl Server {
+    /// Starts a node.
+    ///
+    /// # Errors
+    /// Fails if a configured file, the data directory or a port cannot be used, or if the store or the actors
+    /// do not start.
+    pub async fn start(config: &Config) -> Result<Self, Error> {
+        Self::start_with(config, Path::new(OWN_PROGRAM)).await
+    }
+
+    /// Starts a node inside another program, such as a test. `program` is the path of this build's `troupe`
+    /// binary, which the node runs as a child process to parse workflow files.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Server::start`].
+    pub async fn start_with(config: &Config, program: &Path) -> Result<Self, Error> {
+        let name: NodeName = config.node.name.parse()?;
+        let keys = [&config.cluster.ca_key, &config.secrets.key_file];
+        if config.cluster.manages_keys && keys.iter().any(|path| path.as_os_str().is_empty()) {
+            return Err(Error::ManagedKeysMissing);
+        }
+        let renewal = config.cluster.manages_keys.then(|| CertificateRenewal {
+            files: process::certificate_files(config),
+            ca_key: config.cluster.ca_key.clone(),
+        });
+        // The certificate may have expired while the machine was off.
+        if let Some(renewal) = &renewal {
+            renewal.renew_if_due().await;
+        }
+        let (vault, mailer) = (load_vault(config)?, build_mailer(config)?);
+        // Set up fault injection for tests. This must happen before the store applies any entry.
+        actors::plant_faults();
+        let (mut process, http) = Process::open(config).await?;
+        let Process { node, http_addr, .. } = process;
+        let (identity, https) = (process.identity.clone(), process.https.clone());
+        let port =
+            transport::Port::bind(&config.cluster.listen, identity.clone(), transport::Limits::default())
+                .await?;
+        let local = port.local_addr()?.to_string();
+        let cluster_addr =
+            if config.cluster.advertise.is_empty() { local } else { config.cluster.advertise.clone() };
+        let incoming = port.incoming(transport::Protocol::Raft)?;
+        let actor_links = port.incoming(transport::Protocol::Actors)?;
+        let bulk_links = port.incoming(transport::Protocol::Bulk)?;
+        let worker_links = port.incoming(transport::Protocol::Worker)?;
+        let (strangers, signer) = (port.join_connections()?, load_signer(config)?);
+        let dialer = transport::Dialer::new(identity.clone());
+        let (shutdown, tasks, streams) =
+            (process.shutdown.clone(), process.tasks.clone(), TaskTracker::new());
+        let links = Arc::new(port.counters());
+        tasks.spawn(port.run(shutdown.child_token()));
+        let store = Box::pin(Store::open(Options {
+            data_dir: config.node.data_dir.clone(),
+            node,
+            name: name.clone(),
+            cluster_addr: cluster_addr.clone(),
+            seeds: config.cluster.seeds.clone(),
+            bootstrap_expect: config.cluster.bootstrap_expect,
+            transport: Arc::new(dialer),
+            incoming: Box::new(incoming),
+            disk: Arc::new(LocalDisk),
+            clock: Arc::new(SystemClock),
+            timings: raft_timings(config),
+            log_sizes: LogSizes { segment: config.raft.log_segment_mib << 20, ..LogSizes::default() },
+            min_free: config.raft.min_free_mib << 20,
+            voting: voting_options(config),
+            compaction: Compaction::default(),
+        }))
+        .await?;
+        store.accept_joins(strangers, signer, managed_keys::source(config));
+        if let Some(renewal) = renewal {
+            process.spawn(renewal.repeat());
+        }
+        let (actor_links, bulk_links) = (store.members_only(actor_links), store.members_only(bulk_links));
+        process.reloads.push(watch_secret_keys(config, &vault, node, &store, &tasks, &shutdown));
+        let advertised = process.advertised_http_addr(config);
+        let base_url = config.http.base_url(&advertised);
+        let notify = notify::Settings { base_url, vault: vault.clone(), mailer, ..Default::default() };
+        let access = PeerAccess {
+            store: store.clone(),
+            cluster_addr,
+            identity: identity.clone(),
+            actors: actor_links,
+            bulk: bulk_links,
+            notify: notify.clone(),
+        };
+        let (access, fitness) =
+            (ClusterAccess::Peer(access.into()), obstacles::of_peer(node, store.clone(), vault.clone()));
+        let context = wiring::NodeContext { node, name, http_addr: advertised, fitness, access };
+        let RunningActors { actors, storage, fitness, mirrors, work, outputs, guard } =
+            Box::pin(wiring::start(config, context, program)).await?;
+        let examined = LocalNode {
+            node,
+            store: store.clone(),
+            fitness,
+            actors: actors.board().clone(),
+            identity: identity.clone(),
+            https: https.clone(),
+        };
+        let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
+        process.spawn(guard);
+        process.spawn(health.clone().run());
+        let api = Api {
+            store: store.clone(),
+            http: config.http.clone(),
+            hook_memory: api::hook_memory_budget(),
+            hook_readers: api::hook_parser_permits(),
+            body_memory: api::request::body_memory_budget(),
+            queue: config.queue.clone(),
+            storage: storage.clone(),
+            providers: config.pools.providers.keys().cloned().collect(),
+            actors: actors.board().clone(),
+            health,
+            gateway: actors.gateway().clone(),
+            runners: actors.runners().clone(),
+            identity: identity.clone(),
+            issuer: wiring::issuer(config, vault.clone()),
+            vault,
+            connector: teams::Connector::new(Arc::new(store.clone()), notify.clone()),
+            mirrors: mirrors.clone(),
+            notify,
+            tasks: streams.clone(),
+            shutdown: shutdown.clone(),
+        };
+        let routes = Routes::new(api, &config.log);
+        let serve_http = crate::http::serve_links(&config.http, routes.clone(), shutdown.clone());
+        let (gateway, settings) = (actors.gateway().clone(), config.settings_for_workers());
+        let hub = Hub::new(HubParts {
+            store: store.clone(),
+            gateway,
+            storage,
+            outputs,
+            work,
+            mirrors,
+            settings,
+            serve_http,
+        });
+        actors.answer_other_requests(other_requests(examined, Arc::downgrade(&hub)));
+        process.spawn(hub.run(worker_links));
+        process.serve_http(config, http, Destination::Here(routes));
+        tracing::info!(%node, %http_addr, "the node is running");
+        Ok(Self { http_addr, node, store, actors, links, streams, process })
+    }
+
+    /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.
+    /// Containers keep running.
+    pub async fn stop(self) {
+        self.store.hand_over().await;
+        self.process.shutdown.cancel();
+        self.streams.close();
+        self.streams.wait().await;
+        self.actors.shutdown().await;
+        self.process.wait_for_tasks().await;
+        self.store.shutdown().await;
+    }
+}
+
+impl RunningNode for Server {
+    fn parts(&self) -> (&Process, &actors::root::Handle) {
+        (&self.process, &self.actors)
+    }
+
+    fn collector(&self) -> Arc<dyn Fn() -> transport::Counters + Send + Sync> {
+        let (store, links) = (self.store.clone(), Arc::clone(&self.links));
+        Arc::new(move || {
+            store.update_leader_gauge();
+            links()
+        })
+    }
+
+    async fn failed(&mut self) -> Error {
+        let data_dir = self.process.data_dir.clone();
+        tokio::select! {
+            why = self.actors.failed() => Error::ActorsFailed { why },
+            removed = self.store.removed() => Error::Removed { node: removed.node, name: removed.name, data_dir },
+            why = self.store.failed() => Error::RaftFailed { why, data_dir },
+        }
+    }
+
+    fn hand_over(&self) -> BoxFuture<'static, ()> {
+        let store = self.store.clone();
+        Box::pin(async move { store.hand_over().await })
+    }
+
+    async fn stop(self) {
+        self.stop().await;
+    }
+}
+
+/// The hub is weak, because it holds the gateway that holds this handler.
+fn other_requests(node: LocalNode, hub: Weak<Hub>) -> Handler {
+    Arc::new(move |request| {
+        let (node, hub) = (node.clone(), hub.upgrade().ok_or(Rejection::Unavailable));
+        Box::pin(async move {
+            match request {
+                Request::WriteToWorkerShell { worker, id, input } => {
+                    hub?.write_to_shell(worker, id, input).await
+                }
+                _ => Ok(Answer::Checkup(node.checkup(hub?.troubles()).into())),
+            }
+        })
+    })
+}
+
+fn build_mailer(config: &Config) -> Result<Option<notify::Mailer>, notify::Error> {
+    let Mail { url, user, password_file, from } = config.mail.clone();
+    (!url.is_empty())
+        .then(|| notify::Mailer::new(&notify::MailSettings { url, user, password_file, from }))
+        .transpose()
+}
+
+/// Loads the keys that encrypt secrets. Returns an empty vault if no key file is configured.
+fn load_vault(config: &Config) -> Result<Vault, Error> {
+    let file = &config.secrets.key_file;
+    if file.as_os_str().is_empty() {
+        tracing::warn!("secrets.key_file is not set: repositories cannot be registered through this node");
+        return Ok(Vault::default());
+    }
+    Ok(Vault::read(file)?)
+}
+
+/// Watches the secrets key file, and keeps announcing this node's keys and shared settings to the cluster.
+/// Notifying the returned handle forces a reload.
+fn watch_secret_keys(
+    config: &Config,
+    vault: &Vault,
+    node: domain::NodeId,
+    store: &Store,
+    tasks: &TaskTracker,
+    shutdown: &CancellationToken,
+) -> Arc<Notify> {
+    let reload = Arc::new(Notify::new());
+    let file = config.secrets.key_file.clone();
+    if !file.as_os_str().is_empty() {
+        let (vault, reload, stop) = (vault.clone(), Arc::clone(&reload), shutdown.child_token());
+        tasks.spawn(async move { vault.watch_key_file(&file, FILE_CHECK_INTERVAL, &reload, &stop).await });
+    }
+    let (vault, store, settings) = (vault.clone(), store.clone(), Arc::new(config.shared_settings()));
+    let announce = async move { actors::announce::keep_announced(&vault, settings, &store, node).await };
+    tasks.spawn(shutdown.child_token().run_until_cancelled_owned(announce));
+    reload
+}
+
+fn voting_options(config: &Config) -> Voting {
+    let dead_after = Duration::from_millis(config.cluster.dead_after_ms);
+    Voting { max_voters: config.cluster.max_voters, dead_after }
+}
+
+/// Loads the signer for the certificates of joining nodes. Returns `None` if `cluster.ca_key` is not set.
+fn load_signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> {
+    let (ca, key) = (&config.cluster.ca, &config.cluster.ca_key);
+    if key.as_os_str().is_empty() {
+        return Ok(None);
+    }
+    transport::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
+}
+
+fn raft_timings(config: &Config) -> Timings {
+    Timings {
+        heartbeat: Duration::from_millis(config.raft.heartbeat_ms),
+        election: Duration::from_millis(config.raft.election_ms),
+        propose: Duration::from_millis(config.raft.propose_timeout_ms),
+    }
+}

@@ -1,0 +1,246 @@
+//! What peers and workers share: the data directory, certificates, listeners, and the steps of a stop.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::NodeId;
+use futures::future::BoxFuture;
+use metrics_exporter_prometheus::PrometheusHandle;
+use raft_store::disk::LocalDisk;
+use tokio::net::TcpListener;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use transport::{Files, HttpsCertificate, Identity};
+
+use super::error::Error;
+use crate::config::{Config, OnStop, Role};
+use crate::http::Destination;
+use crate::telemetry;
+
+/// How long in-flight requests may take to finish when the node stops.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+/// How often to check the certificate and key files for changes.
+pub(super) const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+pub struct Process {
+    pub(super) node: NodeId,
+    pub(super) http_addr: SocketAddr,
+    pub(super) data_dir: PathBuf,
+    pub(super) identity: Identity,
+    pub(super) https: Option<HttpsCertificate>,
+    /// Wakes the watchers of certificates and keys.
+    pub(super) reloads: Vec<Arc<Notify>>,
+    pub(super) shutdown: CancellationToken,
+    pub(super) tasks: TaskTracker,
+    on_stop: OnStop,
+    /// Locks the data directory until dropped.
+    _lock: File,
+}
+
+pub(super) fn certificate_files(Config { cluster, .. }: &Config) -> Files {
+    Files { ca: cluster.ca.clone(), cert: cluster.cert.clone(), key: cluster.key.clone() }
+}
+
+impl Process {
+    /// Also binds the HTTP port, so that a busy one is reported before anything has started.
+    pub(super) async fn open(config: &Config) -> Result<(Self, TcpListener), Error> {
+        let identity = Identity::load(certificate_files(config)).map_err(Error::Certificates)?;
+        if identity.is_worker() != (config.node.role == Role::Worker) {
+            return Err(Error::WrongRole(if identity.is_worker() { "worker" } else { "peer" }));
+        }
+        if !identity.is_worker() && identity.name().as_str() != config.node.name {
+            return Err(Error::WrongCertificate {
+                certificate: identity.name().to_string(),
+                name: config.node.name.clone(),
+            });
+        }
+        let (https, data_dir) = (load_https_certificate(config)?, config.node.data_dir.clone());
+        let lock = lock_data_dir(&data_dir)?;
+        let node = raft_store::identity::load_or_create(&LocalDisk, &data_dir)?;
+        let (field, addr) = ("http.listen", config.http.listen.clone());
+        let http = bind(field, &addr).await?;
+        let http_addr = http.local_addr().map_err(|source| Error::Bind { field, addr, source })?;
+        let (shutdown, tasks, reload) =
+            (CancellationToken::new(), TaskTracker::new(), Arc::new(Notify::new()));
+        let (watched, signal, stop) = (identity.clone(), Arc::clone(&reload), shutdown.child_token());
+        tasks.spawn(async move { watched.watch(FILE_CHECK_INTERVAL, &signal, &stop).await });
+        let (reloads, on_stop) =
+            (vec![reload, watch_https_certificate(https.clone(), &tasks, &shutdown)], config.runner.on_stop);
+        Ok((
+            Self {
+                node,
+                http_addr,
+                data_dir,
+                identity,
+                https,
+                reloads,
+                shutdown,
+                tasks,
+                on_stop,
+                _lock: lock,
+            },
+            http,
+        ))
+    }
+
+    pub(super) fn advertised_http_addr(&self, Config { http, .. }: &Config) -> String {
+        if http.advertise.is_empty() { self.http_addr.to_string() } else { http.advertise.clone() }
+    }
+
+    /// Runs a task until the node stops.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.shutdown.child_token().run_until_cancelled_owned(task));
+    }
+
+    pub(super) fn serve_http(&self, config: &Config, listener: TcpListener, to: Destination) {
+        let (https, stop) = (self.https.clone(), self.shutdown.clone());
+        self.tasks.spawn(crate::http::serve(listener, https, config.http.clone(), to, stop, SHUTDOWN_GRACE));
+    }
+
+    pub(super) async fn wait_for_tasks(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+}
+
+pub trait RunningNode: Sized {
+    fn parts(&self) -> (&Process, &actors::root::Handle);
+
+    /// Waits until the node must exit: a part has failed for good, or the node was removed from the cluster.
+    fn failed(&mut self) -> impl Future<Output = Error>;
+
+    /// Containers keep running.
+    fn stop(self) -> impl Future<Output = ()>;
+
+    /// Returns what is called for each scrape of the metrics.
+    fn collector(&self) -> Arc<dyn Fn() -> transport::Counters + Send + Sync> {
+        Arc::new(transport::Counters::default)
+    }
+
+    /// Lets another node lead.
+    fn hand_over(&self) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
+    /// Serves `/metrics` on a separate listener.
+    fn serve_metrics(
+        &self,
+        listen: &str,
+        handle: PrometheusHandle,
+    ) -> impl Future<Output = Result<(), Error>> {
+        let (process, _) = self.parts();
+        let (links, identity, https) = (self.collector(), process.identity.clone(), process.https.clone());
+        let collect = move || {
+            telemetry::record_links(&links(), identity.expiry());
+            https.iter().for_each(crate::http::tls::record_expiry);
+        };
+        async move {
+            process.tasks.spawn(telemetry::serve(
+                bind("metrics.listen", listen).await?,
+                handle,
+                collect,
+                process.shutdown.clone(),
+            ));
+            Ok(())
+        }
+    }
+
+    /// Reloads the node's certificates, the CA's certificates and the keys for secrets. An invalid file is
+    /// logged and ignored.
+    fn reload_files(&self) {
+        self.parts().0.reloads.iter().for_each(|reload| reload.notify_one());
+    }
+
+    /// Stops this node's attempts after its removal from the cluster. Waits at most `SHUTDOWN_GRACE`.
+    fn end_attempts(&self) -> impl Future<Output = ()> {
+        async {
+            if tokio::time::timeout(SHUTDOWN_GRACE, self.parts().1.runners().kill_all_attempts())
+                .await
+                .is_err()
+            {
+                tracing::warn!("timed out ending attempts; their containers may still be running");
+            }
+        }
+    }
+
+    /// Prepares a planned stop according to `runner.on_stop`, while the node keeps serving. Unless the jobs
+    /// are left running, it hands over leadership and waits until they have finished or been requeued. If the
+    /// future is dropped, the remaining attempts keep running and the next start adopts them.
+    fn leave(&self) -> BoxFuture<'static, ()> {
+        let (&Process { on_stop, .. }, actors) = self.parts();
+        let (handed_over, jobs_ended) = (self.hand_over(), actors.leave(on_stop == OnStop::Requeue));
+        Box::pin(async move {
+            if on_stop == OnStop::Leave {
+                return;
+            }
+            handed_over.await;
+            tracing::info!("this node takes no new jobs and waits for the running ones");
+            match jobs_ended.await {
+                Ok(()) => tracing::info!("no jobs are running on this node any more"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot announce that this node is stopping; its jobs keep running")
+                }
+            }
+        })
+    }
+}
+
+fn load_https_certificate(config: &Config) -> Result<Option<HttpsCertificate>, Error> {
+    let http = &config.http;
+    if http.is_tls() == http.key.as_os_str().is_empty() {
+        return Err(Error::HttpsIncomplete);
+    }
+    http.is_tls().then(|| HttpsCertificate::load(&http.cert, &http.key)).transpose().map_err(Error::Https)
+}
+
+/// Watches the HTTPS certificate's files for a renewal. Notifying the returned handle forces a reload.
+fn watch_https_certificate(
+    https: Option<HttpsCertificate>,
+    tasks: &TaskTracker,
+    shutdown: &CancellationToken,
+) -> Arc<Notify> {
+    let reload = Arc::new(Notify::new());
+    if let Some(https) = https {
+        let (reload, stop) = (Arc::clone(&reload), shutdown.child_token());
+        tasks.spawn(async move { https.watch(FILE_CHECK_INTERVAL, &reload, &stop).await });
+    }
+    reload
+}
+
+pub(crate) async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
+    TcpListener::bind(addr).await.map_err(|source| Error::Bind { field, addr: addr.to_owned(), source })
+}
+
+/// Removes group and other permissions from the data directory. The files inside cannot be protected
+/// individually, because containers need access to them.
+fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
+    let mode = std::fs::metadata(path)?.permissions().mode();
+    if mode & 0o1000 != 0 {
+        return Err(std::io::Error::other("it has the sticky bit, so it is meant for all users"));
+    }
+    if mode & 0o077 == 0 {
+        return Ok(());
+    }
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode & !0o077))
+}
+
+/// Creates the data directory, restricts it to its owner and locks it. Fails if another process has the lock.
+pub(crate) fn lock_data_dir(path: &std::path::Path) -> Result<File, Error> {
+    let failed = |source| Error::DataDir { path: path.to_owned(), source };
+    std::fs::create_dir_all(path).map_err(failed)?;
+    if let Err(error) = restrict_to_owner(path) {
+        tracing::warn!(path = %path.display(), %error, "cannot close node.data_dir to other users, who can read it");
+    }
+    let file =
+        File::options().create(true).truncate(false).write(true).open(path.join("lock")).map_err(failed)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(std::fs::TryLockError::WouldBlock) => Err(Error::Locked { path: path.to_owned() }),
+        Err(std::fs::TryLockError::Error(source)) => Err(failed(source)),
+    }
+}
