@@ -6,13 +6,68 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Buf;
+use futures::FutureExt;
+use http_body_util::BodyExt;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::activity::OpenRequest;
 
+/// The largest body that any configuration accepts.
+const MAX_DISCARDED_BYTES: usize = 64 << 20;
+
 pub(super) struct RequestBody {
-    pub(super) body: Incoming,
-    pub(super) is_http2: bool,
+    /// None only during `drop`.
+    body: Option<Incoming>,
+    /// Only for HTTP/2.
+    unread: Option<oneshot::Sender<Incoming>>,
+}
+
+/// What a handler has left of an HTTP/2 request's body.
+pub(super) struct UnreadBody {
+    body: oneshot::Receiver<Incoming>,
+    deadline: Instant,
+}
+
+impl RequestBody {
+    pub(super) fn http1(body: Incoming) -> Self {
+        Self { body: Some(body), unread: None }
+    }
+
+    pub(super) fn http2(body: Incoming, deadline: Instant) -> (Self, UnreadBody) {
+        let (sender, receiver) = oneshot::channel();
+        (Self { body: Some(body), unread: Some(sender) }, UnreadBody { body: receiver, deadline })
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if let (Some(body), Some(unread)) = (self.body.take(), self.unread.take())
+            && !body.is_end_stream()
+        {
+            drop(unread.send(body));
+        }
+    }
+}
+
+impl UnreadBody {
+    /// Waits for the end of the upload. An earlier answer resets the stream, and curl 7.88 then shows a
+    /// protocol error instead of the 401 or 413.
+    pub(super) async fn discard(mut self) {
+        let Ok(mut body) = self.body.try_recv() else { return };
+        let read = async move {
+            let mut bytes = 0;
+            while bytes <= MAX_DISCARDED_BYTES
+                && let Some(Ok(frame)) = body.frame().await
+            {
+                bytes += frame.data_ref().map_or(0, Bytes::len);
+            }
+        };
+        if tokio::time::timeout_at(self.deadline, read).boxed().await.is_err() {
+            tracing::debug!("answering a request whose body has not ended");
+        }
+    }
 }
 
 impl Body for RequestBody {
@@ -23,11 +78,11 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        Poll::Ready(match ready!(Pin::new(&mut self.body).poll_frame(context)) {
+        let is_http2 = self.unread.is_some();
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        Poll::Ready(match ready!(Pin::new(&mut *body).poll_frame(context)) {
             // hyper reports a reset without an error code as the end, so half a body would pass for a whole one.
-            None if self.is_http2 && !self.body.is_end_stream() => {
-                Some(Err(io::ErrorKind::UnexpectedEof.into()))
-            }
+            None if is_http2 && !body.is_end_stream() => Some(Err(io::ErrorKind::UnexpectedEof.into())),
             frame => frame.map(|frame| frame.map_err(io::Error::other)),
         })
     }

@@ -14,6 +14,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service as _;
 use warp::http::{HeaderValue, Method, Request, Version, header};
@@ -50,24 +51,28 @@ pub(super) async fn serve(
         .max_send_buf_size(BUFFER_BYTES);
     let (service, requests) = (routes.service(remote), activity.clone());
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
-        let is_http2 = request.version() == Version::HTTP_2;
-        let must_remove_body = is_http2 && request.method() == Method::HEAD;
-        let open = if is_http2 {
-            set_host(&mut request);
-            requests.try_open_request().map(Arc::new)
-        } else {
+        if request.version() != Version::HTTP_2 {
             // From here on, hyper's timeout for headers applies.
             requests.disable_idle_timeout();
-            None
+            let response = service.clone().call(request.map(RequestBody::http1));
+            return Either::Left(
+                response
+                    .map_ok(|response: Response| response.map(|body| ResponseBody { body, request: None })),
+            );
+        }
+        set_host(&mut request);
+        let (is_head, open) = (request.method() == Method::HEAD, requests.try_open_request().map(Arc::new));
+        let (head, body) = request.into_parts();
+        let (body, unread) = RequestBody::http2(body, Instant::now() + routes.api.http.body_timeout());
+        let response = match open {
+            Some(_) => service.clone().call(Request::from_parts(head, body)).boxed(),
+            None => std::future::ready(Ok(routes.refuse_over_limit(&head.headers))).boxed(),
         };
-        let response = if is_http2 && open.is_none() {
-            Either::Left(std::future::ready(Ok::<_, Infallible>(routes.refuse_over_limit(request.headers()))))
-        } else {
-            Either::Right(service.clone().call(request.map(|body| RequestBody { body, is_http2 })))
-        };
-        response.map_ok(move |response: Response| {
-            let response = if must_remove_body { without_body(response) } else { response };
-            response.map(|body| ResponseBody { body, request: open })
+        Either::Right(async move {
+            let response: Response = response.await?;
+            unread.discard().await;
+            let response = if is_head { without_body(response) } else { response };
+            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, request: open }))
         })
     });
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).into_owned());

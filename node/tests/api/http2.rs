@@ -70,6 +70,17 @@ async fn head_has_no_body_and_the_authority_is_the_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn refused_uploads_get_their_status() {
+    let node = Alone::with(|config| config.http.header_timeout_ms = 60_000).await;
+    let mut client = Client::connect(&node).await;
+    for (token, status) in [("wrong", 401), (node.token.as_str(), 413)] {
+        let submit = Request::post("http://ci/v1/runs").header("authorization", format!("Bearer {token}"));
+        assert_eq!(client.send(submit, &" ".repeat(3 << 20)).await.status(), status);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn open_requests_count_as_connections() {
     let node = Alone::with(|config| {
         config.http.max_connections_per_address = 2;
