@@ -63,8 +63,11 @@ impl Client {
         }
         // This fails only if a crypto provider is already installed, which is fine.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let mut builder =
-            reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
+        // With HTTP/2, a retry after a timeout would use the same broken connection.
+        let mut builder = reqwest::Client::builder()
+            .http1_only()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT);
         // A proxy would see the token, and reach its own loopback.
         if addrs.iter().all(|addr| is_loopback(addr)) {
             builder = builder.no_proxy();
