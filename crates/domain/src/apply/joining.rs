@@ -114,7 +114,7 @@ impl ApplyCommand for Join {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let state = &*context.state;
-        let is_worker = state.admits_workers(&self.token_hash) == Some(true);
+        let is_worker = state.admits_workers(&self.token_hash).ok_or_else(unknown_token)?;
         if self.cluster_addr.is_empty() && !is_worker || self.cluster_addr.len() > MAX_ADDRESS_BYTES {
             return Err(invalid("cluster.advertise", format!("1 to {MAX_ADDRESS_BYTES} bytes are allowed")));
         }
@@ -173,7 +173,7 @@ impl ClusterState {
 impl ApplyContext<'_> {
     fn admit_machine(&mut self, joining: &Join) -> ApplyResult {
         let found = self.state.machines.iter().find(|(_, machine)| machine.token_hash == joining.token_hash);
-        let (name, machine) = found.ok_or_else(|| not_found("join token", "of this secret"))?;
+        let (name, machine) = found.ok_or_else(unknown_token)?;
         if machine.state != MachineState::Starting {
             return Err(invalid(
                 "the token",
@@ -233,6 +233,10 @@ impl ApplyContext<'_> {
         let (name, owner) = (name.to_string(), format!("node {owner}, which must be removed first"));
         Some(Refusal::NameTaken { what: "node name".to_owned(), name, owner })
     }
+}
+
+fn unknown_token() -> Refusal {
+    not_found("join token", "of this secret")
 }
 
 fn already_used(id: TokenId) -> Refusal {

@@ -69,7 +69,8 @@ impl ApplyCommand for RetireMachine {
         match machine.state {
             MachineState::Deleting => return Ok(Reply::Done),
             MachineState::Joined(node) if context.state.held_jobs(node).next().is_some() => {
-                return SetDrain { node, drain: true, until: None, boot: None }.apply(context);
+                let until = context.state.nodes.get(&node).and_then(|node| node.drain_until);
+                return SetDrain { node, drain: true, until, boot: None }.apply(context);
             }
             MachineState::Joined(node) => drop(RemoveWorker { node }.apply(context)?),
             MachineState::Starting => drop(
@@ -77,11 +78,13 @@ impl ApplyCommand for RetireMachine {
             ),
         }
         let Some(why) = &self.failure else { return Ok(Reply::Done) };
-        let pool = machine.settings.name().clone();
+        let (pool, now) = (machine.settings.name().clone(), context.state.now);
         context.state.pools.update(&pool, |pool| {
-            // Machines that were added together count as one failure.
-            let is_new = pool.last_failure.as_ref().is_none_or(|(at, _)| *at < machine.added_at);
-            pool.failed_rounds = pool.failed_rounds.saturating_add(is_new.into()).max(1);
+            // All machines that were added before a failure count as that one.
+            if pool.failed_rounds == 0 || machine.added_at >= pool.grown_at {
+                pool.failed_rounds = pool.failed_rounds.saturating_add(1);
+                pool.grown_at = now.max(machine.added_at.plus_millis(1));
+            }
         });
         ReportPool { pool, why: format!("{}: {why}", self.name) }.apply(context)
     }

@@ -54,7 +54,8 @@ impl ApplyContext<'_> {
         super::partial_reruns::copy_job_entry(&mut state.specs, origin, own);
         super::partial_reruns::copy_job_entry(&mut state.contexts, origin, own);
         self.run_changed(id, RunChange::Created);
-        self.add_job(own, Job::new(job), JobChange::State);
+        let job = self.state.confine_fork(id, Job::new(job));
+        self.add_job(own, job, JobChange::State);
         self.join_run_group(id);
         self.settle(id);
     }

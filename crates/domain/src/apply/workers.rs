@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::limits::MAX_REMOVED_WORKERS;
 use crate::{
     Authority, ClusterState, MachineState, Node, NodeChange, NodeId, PoolMachine, PoolSettings, RemoveMember,
@@ -22,6 +22,9 @@ impl ApplyCommand for LinkWorker {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.is_worker(self.peer) {
+            return Err(wrong_state(format!("node {}", self.peer), "a worker", "linking to it"));
+        }
         let linked = context.state.workers.update(&self.worker, |worker| worker.peer = Some(self.peer));
         linked.map(|()| Reply::Done).ok_or_else(|| not_found("worker", self.worker))
     }

@@ -62,9 +62,9 @@ pub struct PoolSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Pool {
     pub settings: Arc<PoolSettings>,
-    /// When machines were last added.
+    /// When machines were last added, or when that round failed. Pauses count from here.
     pub grown_at: Timestamp,
-    /// Rounds of new machines that have failed since a machine last took a job.
+    /// Rounds of new machines that have failed since a machine last took its first job.
     pub failed_rounds: u32,
     pub last_failure: Option<(Timestamp, Arc<str>)>,
 }

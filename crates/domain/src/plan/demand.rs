@@ -1,6 +1,6 @@
 //! Finds the queued jobs that no node has room for, and how many workers each pool needs for them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::shapes::shape_key;
@@ -48,11 +48,11 @@ impl Room {
     }
 }
 
-/// A pool's next worker, and how many of them it may add.
+/// A pool's next worker, and how many of them it may add now.
 struct Template {
     room: Room,
     allowed: u32,
-    /// Pools that work come first, then those that fail, then those that do not grow by themselves.
+    /// Among pools that may add none, those with room come first, then full ones, then those without settings.
     rank: u8,
 }
 
@@ -61,13 +61,13 @@ impl ClusterState {
     /// limit of the policy holds back.
     #[must_use]
     pub fn demand(&self, absences: &UnavailableNodes, now: Timestamp) -> Demand {
-        let (mut rooms, mut templates) = (self.rooms(absences), self.templates());
+        let (mut rooms, mut templates) = (self.rooms(absences), self.templates(now));
         let mut demand = Demand::default();
         // No room ever grows, so each shape goes on where it last found one.
         let (mut cursors, mut planned) = (BTreeMap::new(), PlannedUsage::default());
-        for (id, job) in
-            self.turns().take(MAX_JOBS).filter_map(|turn| Some((turn.job, self.jobs.get(&turn.job)?)))
-        {
+        let mut waiting = VecDeque::from_iter(self.turns().take(MAX_JOBS).map(|turn| (turn.job, false)));
+        while let Some((id, was_put_off)) = waiting.pop_front() {
+            let Some(job) = self.jobs.get(&id) else { continue };
             let (tenant, wanted) = (self.tenant(self.repo_of(id.run)), Amount::required_by(job));
             if self.reached_limit(&tenant, &job.labels, &planned, now.max(self.now)).is_some() {
                 continue;
@@ -80,6 +80,11 @@ impl ClusterState {
                 else {
                     continue;
                 };
+                // A worker that will not come must take neither jobs nor a part of a limit from those that will.
+                if template.allowed == 0 && !was_put_off {
+                    waiting.push_back((id, true));
+                    continue;
+                }
                 template.allowed = template.allowed.saturating_sub(1);
                 demand.of(&template.room).missing += 1;
                 rooms.push(Room::empty(template.room.host.clone()));
@@ -132,7 +137,7 @@ impl ClusterState {
     }
 
     /// A pool without settings is assumed to get more nodes like its first.
-    fn templates(&self) -> BTreeMap<&str, Template> {
+    fn templates(&self, now: Timestamp) -> BTreeMap<&str, Template> {
         let mut all = BTreeMap::new();
         for (name, pool) in self.pools.iter() {
             let present = match pool.settings.provider {
@@ -143,12 +148,10 @@ impl ClusterState {
                     .filter(|(id, node)| !node.lost && self.node_properties(**id).pool == *name)
                     .count(),
             };
-            let (room, rank) =
-                (Room::empty(NodeProfile::of_pool(&pool.settings)), u8::from(self.is_backing_off(pool)));
-            all.insert(
-                name.as_str(),
-                Template { room, allowed: pool.settings.max.saturating_sub(present as u32), rank },
-            );
+            let room = Room::empty(NodeProfile::of_pool(&pool.settings));
+            let free = pool.settings.max.saturating_sub(present as u32);
+            let allowed = self.growth_after_failure(pool, now).map_or(free, |most| most.min(free));
+            all.insert(name.as_str(), Template { room, allowed, rank: u8::from(free == 0) });
         }
         for (id, node) in self.nodes.iter().filter(|(_, node)| node.capacity.slots > 0) {
             let traits = self.node_properties(*id);
@@ -156,10 +159,6 @@ impl ClusterState {
             all.entry(traits.pool.as_str()).or_insert_with(|| Template { room: room(), allowed: 0, rank: 2 });
         }
         all
-    }
-
-    fn is_backing_off(&self, pool: &crate::Pool) -> bool {
-        pool.failed_rounds > 0 && self.now < pool.next_growth()
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Scaler {
 }
 
 impl Pool {
-    pub(super) fn next_growth(&self) -> Timestamp {
+    fn next_growth(&self) -> Timestamp {
         let cooled = self.grown_at.plus_millis(u64::from(self.settings.cooldown_seconds) * 1000);
         let Some(doublings) = self.failed_rounds.checked_sub(1) else { return cooled };
         cooled.max(
@@ -71,8 +71,7 @@ impl Demand {
             let (counted, missing) =
                 (state.machines_of(name).count() as u32, self.pools.get(name).map_or(0, |own| own.missing));
             let wanted = missing.max(pool.settings.min.saturating_sub(staying_machines(state, name)));
-            // After a failure, one machine at a time finds out whether the provider works again.
-            let most = if pool.failed_rounds == 0 { MAX_GROWTH } else { 1 };
+            let most = state.growth_after_failure(pool, now).unwrap_or(MAX_GROWTH);
             Growth {
                 pool: name.clone(),
                 counted,
@@ -84,7 +83,12 @@ impl Demand {
 }
 
 fn staying_machines(state: &ClusterState, pool: &str) -> u32 {
-    state.machines_of(pool).filter(|(_, machine)| machine.state != MachineState::Deleting).count() as u32
+    let staying = state.machines_of(pool).filter(|(_, machine)| match machine.state {
+        MachineState::Starting => true,
+        MachineState::Joined(id) => state.nodes.get(&id).is_none_or(|node| !node.drain),
+        MachineState::Deleting => false,
+    });
+    staying.count() as u32
 }
 
 impl Scaler {
@@ -121,14 +125,17 @@ impl Scaler {
                 MachineState::Starting => (None, (Activity::Absent, 0)),
                 MachineState::Joined(id) => (state.nodes.get(&id), self.activity(id, now)),
             };
-            let is_late = state.is_starting(machine) && now.millis_since(machine.added_at) >= start_millis;
+            let (is_starting, is_lost) = (state.is_starting(machine), node.is_some_and(|node| node.lost));
+            let is_late = is_starting && now.millis_since(machine.added_at) >= start_millis;
             let failure = match activity {
                 _ if is_late && machine.state == MachineState::Starting => Some("did not join"),
                 _ if is_late => Some("joined, but did not get its Docker engine to answer"),
+                _ if is_starting && is_lost => Some("joined, but was lost"),
                 Activity::Needed if millis >= start_millis => Some("took none of the waiting jobs"),
                 _ => None,
             };
-            let is_done = node.is_some_and(|node| node.lost || node.drain)
+            let is_done = is_lost
+                || node.is_some_and(|node| node.drain)
                 || !machine.settings.has_same_machines(settings);
             if failure.is_some() || is_done {
                 let failure = failure
@@ -139,7 +146,7 @@ impl Scaler {
             } else {
                 machines.push((
                     activity == Activity::Busy,
-                    activity != Activity::Idle || millis < idle_millis,
+                    is_starting || activity != Activity::Idle || millis < idle_millis,
                     name,
                 ));
             }
@@ -176,6 +183,16 @@ impl Scaler {
 }
 
 impl ClusterState {
+    /// Returns how many machines a failing pool may add now: one at a time finds out whether its provider works again.
+    /// None if the pool does not fail.
+    pub(super) fn growth_after_failure(&self, pool: &Pool, now: Timestamp) -> Option<u32> {
+        (pool.failed_rounds > 0).then(|| {
+            let mut machines = self.machines_of(pool.settings.name());
+            let is_trying = machines.any(|(_, one)| one.added_at >= pool.grown_at && self.is_starting(one));
+            u32::from(!is_trying && pool.next_growth() <= now)
+        })
+    }
+
     /// Returns the listed machines that have no record. The state must be newer than the list. Ignores names that
     /// Troupe does not give, in case a provider lists too much.
     #[must_use]
