@@ -8,6 +8,7 @@ mod clock;
 pub mod counts;
 mod disk;
 mod faults;
+mod fleet;
 mod history;
 mod network;
 mod node;

@@ -4,9 +4,24 @@
 use std::collections::BTreeMap;
 
 use domain::{ClusterId, LogIndex, NodeId};
+use raft_store::Store;
 
 use crate::counts::Counts;
 use crate::node::SimNode;
+
+/// `seen` is the index at which this process was checked last.
+fn check_workers(store: &Store, seen: LogIndex, counts: &Counts) -> Result<(), String> {
+    let (state, status) = (store.state(), store.status());
+    if let Some(id) = status.voters.iter().chain(&status.learners).find(|id| state.was_worker(**id)) {
+        return Err(format!("the worker {id} is a member of Raft"));
+    }
+    if seen == 0 || status.snapshot > seen {
+        counts.add(if seen == 0 { "workers: restart" } else { "workers: snapshot installed" });
+        // The index of peers is rebuilt on loading, and no hash covers it.
+        domain::invariants::check_state(&state).map_err(|violation| violation.to_string())?;
+    }
+    Ok(())
+}
 
 /// What has been seen so far.
 #[derive(Debug, Default)]
@@ -50,7 +65,12 @@ impl InvariantChecker {
         if leadership.is_me {
             let before = self.leaders.insert(leadership.term, index);
             match before {
-                None => counts.add("leader elected"),
+                None => {
+                    counts.add("leader elected");
+                    if !store.state().workers.is_empty() {
+                        counts.add("workers: leader elected");
+                    }
+                }
                 Some(other) if other != index => {
                     return Err(format!("n{other} and n{index} both lead in term {}", leadership.term));
                 }
@@ -73,6 +93,10 @@ impl InvariantChecker {
         if snapshot > known {
             let installed = process.seen > 0 && snapshot > process.seen;
             counts.add(if installed { "snapshot installed" } else { "snapshot written" });
+        }
+        if !view.state.workers.is_empty() {
+            check_workers(store, process.seen, counts)
+                .map_err(|why| format!("n{index} at index {}: {why}", view.index))?;
         }
         process.seen = view.index;
         let hash = view.state.hash();

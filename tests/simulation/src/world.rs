@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use domain::ClusterState;
 use raft_store::{Compaction, LogSizes, Store, Timings, Voting};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -13,6 +14,7 @@ use crate::clients::Clients;
 use crate::counts::Counts;
 use crate::disk::MemoryDisk;
 use crate::faults::{Class, FaultAction, Faults, Target};
+use crate::fleet::Fleet;
 use crate::network::SimNetwork;
 use crate::node::{Setting, SimNode, Turn};
 use crate::operator::Operator;
@@ -23,6 +25,8 @@ use crate::watch::InvariantChecker;
 const RECOVERY: u64 = 60_000;
 /// A process that was told to stop is killed after this many milliseconds.
 const STOPPING: u64 = 15_000;
+/// The multiples of this seed go on with workers.
+const WORKER_SEEDS: u64 = 3;
 
 /// The result of a simulation.
 #[derive(Debug)]
@@ -60,7 +64,11 @@ pub struct World {
 #[must_use]
 pub fn run(seed: u64, millis: u64, verbose: bool, clock: Arc<AtomicU64>) -> Report {
     let mut world = World::new(seed, verbose, clock);
-    let violation = world.live(millis).err();
+    let violation = world
+        .live(millis)
+        .err()
+        .or_else(|| seed.is_multiple_of(WORKER_SEEDS).then(|| world.live_with_workers(millis))?.err());
+    world.counts.add_many("states compared", world.watch.compared);
     if let Some(violation) = &violation {
         world.trace.say(world.now, &format!("VIOLATION {violation}"));
     }
@@ -134,6 +142,29 @@ impl World {
             }
             self.step(true)?;
         }
+        let state = self.recover()?;
+        let judged = std::mem::take(&mut self.clients.records).judge(&state)?;
+        self.counts.add_many("histories judged", judged.histories);
+        self.counts.add_many("operations judged", judged.operations);
+        Ok(())
+    }
+
+    /// Comes after the clients, because workers need a release in which followers may not forward the clients' commands.
+    fn live_with_workers(&mut self, millis: u64) -> Result<(), String> {
+        let mut fleet = Fleet::new(self.rng.next_u64(), self.counts.clone());
+        for _ in 0..millis {
+            for act in self.faults.step(self.now) {
+                self.act(act);
+            }
+            fleet.step(self.now, &self.nodes);
+            self.step(false)?;
+        }
+        let state = self.recover()?;
+        fleet.judge(&state)
+    }
+
+    /// Ends all faults. Returns the state on which the members then agree.
+    fn recover(&mut self) -> Result<Arc<ClusterState>, String> {
         self.heal();
         let deadline = self.now + RECOVERY;
         while !(self.clients.all_idle() && self.has_recovered()) {
@@ -145,14 +176,8 @@ impl World {
             }
             self.step(false)?;
         }
-        let records = std::mem::take(&mut self.clients.records);
         let end = self.nodes.iter().filter_map(SimNode::store).max_by_key(|store| store.status().applied);
-        let state = end.map(Store::state).ok_or("no node is running at the end")?;
-        let judged = records.judge(&state)?;
-        self.counts.add_many("histories judged", judged.histories);
-        self.counts.add_many("operations judged", judged.operations);
-        self.counts.add_many("states compared", self.watch.compared);
-        Ok(())
+        end.map(Store::state).ok_or_else(|| "no node is running at the end".to_owned())
     }
 
     /// Simulates one millisecond.

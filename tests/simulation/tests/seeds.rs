@@ -20,6 +20,11 @@ fn seeds_find_no_violation() -> Result {
     println!("{said}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "a seed failed");
     assert!(said.contains(&format!("{SEEDS} seeds")), "not all seeds were run");
+    for event in
+        ["Join", "LinkWorker", "RemoveWorker", "RetireMachine", "ForgetMachine", "leader elected", "restart"]
+    {
+        assert!(said.contains(&format!("workers: {event}")), "never happened with workers: {event}");
+    }
     Ok(())
 }
 

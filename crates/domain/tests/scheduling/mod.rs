@@ -3,7 +3,7 @@
 //! `TROUPE_SIM_SEEDS` sets the number of histories with faults, and `TROUPE_SIM_FIRST` the first seed. The other
 //! kinds of histories are fractions of that number.
 
-mod draw;
+pub mod draw;
 mod fairness;
 mod leases;
 mod log;
@@ -28,7 +28,7 @@ const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 
 /// Plays one history for every `divisor` seeds. Returns their number.
-fn for_seeds(divisor: u64, mut play: impl FnMut(u64)) -> u64 {
+pub fn for_seeds(divisor: u64, mut play: impl FnMut(u64)) -> u64 {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let (first, count) =
         (number("TROUPE_SIM_FIRST", 0), number("TROUPE_SIM_SEEDS", DEFAULT_SEEDS).div_ceil(divisor));

@@ -8,6 +8,7 @@
 //! `TROUPE_SIM_SEEDS` sets the number of seeds (default 1,000), and `TROUPE_SIM_FIRST` sets the first one
 //! (default 0).
 
+mod fleet;
 mod moves;
 mod observer;
 mod seen;

@@ -2,6 +2,8 @@
 
 #![allow(dead_code, reason = "the planner's benchmark uses only a part of it")]
 
+pub mod workers;
+
 use std::sync::Arc;
 
 use domain::invariants::{check_state, check_step};

@@ -1,0 +1,147 @@
+//! A model of a peer or a worker: it joins, links, keeps its lease, and runs what the state places on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{
+    AnnounceTraits, AttemptId, AttemptReport, Command, Fence, Heartbeat, HeldAttempt, JobId, Join,
+    LinkWorker, NodeId, NodeName, NodeRegistration, Outcome, PoolSettings, Progress,
+};
+
+use super::{PEERS, World};
+use crate::support::workers::{announcement, join, registration};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    NeverJoins,
+    /// Registers, but never announces its properties.
+    NoEngine,
+    NoOffer,
+}
+
+pub struct Host {
+    pub facts: NodeRegistration,
+    pub flaw: Option<Flaw>,
+    pub cut_until: u64,
+    announcement: AnnounceTraits,
+    /// None once it knows that it has joined.
+    token: Option<u64>,
+    /// The end of its lease.
+    deadline: u64,
+    held: BTreeMap<AttemptId, Held>,
+}
+
+struct Held {
+    fence: Fence,
+    until: u64,
+    outcome: Outcome,
+}
+
+impl Host {
+    pub fn new(number: u64, name: NodeName, token: Option<u64>, offer: &PoolSettings) -> Self {
+        let (facts, announcement) =
+            (NodeRegistration { name, ..registration(number, offer) }, announcement(number, offer));
+        Self { facts, flaw: None, cut_until: 0, announcement, token, deadline: 0, held: BTreeMap::new() }
+    }
+
+    pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
+        self.held.iter().filter(move |(_, held)| held.until.min(self.deadline) > now).map(|(id, _)| id.job)
+    }
+
+    pub fn is_settled(&self, world: &World) -> bool {
+        self.cut_until < world.now && self.deadline > world.now && !self.needs_link(world)
+    }
+
+    fn needs_link(&self, world: &World) -> bool {
+        let (state, node) = (&world.log.state, self.facts.node);
+        state.is_worker(node)
+            && state.peer_of(node).and_then(|peer| state.nodes.get(&peer)).is_none_or(|peer| peer.lost)
+    }
+
+    /// Returns false if the process ends.
+    pub fn step(&mut self, world: &mut World) -> bool {
+        let NodeRegistration { node, boot, .. } = self.facts;
+        for held in self.held.values_mut().filter(|held| self.deadline <= world.now && held.until > world.now)
+        {
+            (held.until, held.outcome) = (0, Outcome::Lost);
+            world.log.note("fenced itself");
+        }
+        if world.now < self.cut_until || self.flaw == Some(Flaw::NeverJoins) {
+            return true;
+        }
+        if let Some(token) = self.token {
+            return self.join(world, token);
+        }
+        if self.needs_link(world) || world.log.state.is_worker(node) && world.fails(100) {
+            let (old, peer) = (world.log.state.peer_of(node), NodeId(world.draw.within(1..=PEERS)));
+            assert!(world.log.apply(LinkWorker { worker: node, peer }));
+            world.log.note_if(old.is_some_and(|old| old != peer), "relinked");
+        }
+        if !world.log.state.is_registered(node, boot) {
+            return world.log.apply(Command::RegisterNode(self.facts.clone()));
+        }
+        if self.flaw != Some(Flaw::NoEngine)
+            && *world.log.state.node_properties(node) != self.announcement.traits
+        {
+            assert!(world.log.apply(AnnounceTraits { boot, ..self.announcement.clone() }));
+        }
+        self.work(world);
+        self.renew(world);
+        true
+    }
+
+    fn join(&mut self, world: &mut World, token: u64) -> bool {
+        let is_repeated = world.log.state.is_worker(self.facts.node);
+        let is_admitted =
+            world.log.apply(Join { name: self.facts.name.clone(), ..join(self.facts.node.0, token) });
+        assert!(is_admitted || !is_repeated, "a repeated join was refused");
+        world.log.note_if(is_repeated, "join repeated");
+        self.token = world.fails(5).then_some(token);
+        is_admitted
+    }
+
+    fn work(&mut self, world: &mut World) {
+        let (node, now) = (self.facts.node, world.now);
+        let report = |attempt, fence, what| Command::Report(AttemptReport { attempt, fence, node, what });
+        for (attempt, held) in self.held.iter().filter(|(_, held)| held.until <= now) {
+            world.log.apply(report(*attempt, held.fence, Progress::finished(held.outcome, "")));
+        }
+        self.held.retain(|_, held| held.until > now);
+        let placed = world.log.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence));
+        for (attempt, fence) in
+            Vec::from_iter(placed.filter(|(id, _)| self.deadline > now && !self.held.contains_key(id)))
+        {
+            let until = now + world.draw.pick(&[1, 3, 10, 40]);
+            self.held.insert(attempt, Held { fence, until, outcome: Outcome::Succeeded });
+            assert!(world.log.apply(report(attempt, fence, Progress::Started { at: world.log.clock })));
+        }
+    }
+
+    fn renew(&mut self, world: &mut World) {
+        let NodeRegistration { node, boot, capacity, .. } = self.facts;
+        let holdings = self.held.iter().map(|(id, held)| HeldAttempt {
+            job: id.job,
+            number: id.number,
+            fence: held.fence,
+        });
+        let slots = if self.flaw.is_some() { 0 } else { capacity.slots - self.held.len() as u16 };
+        let received_at = world.leader.clock(world.now);
+        if let Ok(granted) = world.leader.leases.renew(Heartbeat {
+            node,
+            boot,
+            received_at,
+            holdings: holdings.collect(),
+            slots,
+        }) {
+            self.deadline = world.now + granted.as_secs();
+        }
+    }
+}
+
+impl World {
+    pub(super) fn check_jobs_run_once(&self) {
+        let mut running = BTreeSet::new();
+        for job in self.hosts.values().flat_map(|host| host.running(self.now)) {
+            assert!(running.insert(job), "{job} runs twice at once");
+        }
+    }
+}

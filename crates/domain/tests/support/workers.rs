@@ -1,0 +1,91 @@
+//! Pools, workers and their tokens. A worker's number gives its id, its name and its request.
+
+use std::sync::Arc;
+
+use domain::{
+    AddMachines, AnnounceTraits, BootId, Capacity, CreateJoinToken, CreateWorkerToken, Join, Labels, NewJob,
+    NodeId, NodeName, NodeProperties, NodeRegistration, PoolSettings, PutPool, Resources, Retry, Timestamp,
+    TokenId, WorkerGrant,
+};
+
+use super::{Cluster, START, node_facts};
+
+/// An elastic pool whose workers have the labels `cloud` and `name`.
+pub fn pool(name: &str, slots: u16) -> PoolSettings {
+    PoolSettings {
+        provider: Some("cloud".to_owned()),
+        min: 0,
+        max: 10,
+        labels: Labels::from_iter(["cloud", name]),
+        capacity: Capacity { resources: Resources { cpu_millis: 64_000, memory_mib: 64_000 }, slots },
+        properties: Arc::new(NodeProperties { pool: name.to_owned(), ..Default::default() }),
+        is_single_job: false,
+        cooldown_seconds: 0,
+        idle_seconds: 300,
+        start_seconds: 600,
+    }
+}
+
+pub fn job_for(label: &str) -> NewJob {
+    NewJob { labels: Labels::from_iter([label]), retry: Retry::only_on_loss(5), ..NewJob::named("job") }
+}
+
+pub fn name(number: u64) -> NodeName {
+    format!("n{number}").parse().expect("a good name")
+}
+
+pub fn hash(number: u64) -> [u8; 32] {
+    std::array::from_fn(|at| number.to_be_bytes()[at % 8])
+}
+
+/// Expires an hour after [`START`].
+pub fn worker_token(number: u64, pool: &str, is_reusable: bool) -> CreateWorkerToken {
+    let (id, expires_at) = (TokenId(number.into()), Timestamp(START + 3_600_000));
+    CreateWorkerToken {
+        token: CreateJoinToken { id, name: "workers".to_owned(), hash: hash(number), expires_at },
+        grant: WorkerGrant { pool: pool.to_owned(), is_reusable },
+    }
+}
+
+pub fn join(node: u64, token: u64) -> Join {
+    let (token_hash, request) = (hash(token), hash(node));
+    Join { token_hash, node: NodeId(node), name: name(node), cluster_addr: String::new(), request }
+}
+
+pub fn registration(node: u64, offer: &PoolSettings) -> NodeRegistration {
+    NodeRegistration { labels: offer.labels.clone(), capacity: offer.capacity, ..node_facts(node, "0.3.0") }
+}
+
+pub fn announcement(node: u64, offer: &PoolSettings) -> AnnounceTraits {
+    let mut traits = Arc::clone(&offer.properties);
+    Arc::make_mut(&mut traits).attributes.insert("os".to_owned(), "linux".to_owned());
+    AnnounceTraits { node: NodeId(node), boot: BootId(1), traits }
+}
+
+impl Cluster {
+    pub fn with_pools(pools: impl IntoIterator<Item = PoolSettings>) -> Self {
+        let mut cluster = Self::of_third_release();
+        pools.into_iter().for_each(|pool| cluster.done(PutPool(pool.into())));
+        cluster
+    }
+
+    /// Each machine has the token of its own number.
+    pub fn add_machines(&mut self, pool: &str, numbers: &[u64]) {
+        let machines = numbers.iter().map(|number| (name(*number), hash(*number))).collect();
+        self.done(AddMachines { pool: pool.to_owned(), counted: u32::MAX, machines });
+    }
+
+    /// Lets a machine join, register and announce what its pool offers.
+    pub fn boot(&mut self, number: u64) {
+        self.done(join(number, number));
+        let offer = self.state.pool_settings_of(NodeId(number)).expect("it has a pool").clone();
+        self.register(registration(number, &offer));
+        self.done(announcement(number, &offer));
+    }
+
+    pub fn place_all(&mut self) {
+        for command in self.plan().commands() {
+            self.reply(command);
+        }
+    }
+}
