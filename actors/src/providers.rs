@@ -105,7 +105,8 @@ async fn run(
         .stdin(Stdio::null())
         .stdout(output.try_clone()?)
         .stderr(errors.try_clone()?);
-    let status = tokio::time::timeout(CALL_TIMEOUT, command.kill_on_drop(true).status()).await??;
+    let mut group = git::ProcessGroup(command.process_group(0).spawn()?);
+    let status = tokio::time::timeout(CALL_TIMEOUT, group.0.wait()).await??;
     Ok(if status.success() { Ok(read(output)?) } else { Err(format!("{} ({status})", read(errors)?.trim())) })
 }
 

@@ -32,6 +32,18 @@ pub fn fit_connection_limit(http: &mut config::Http) {
     }
 }
 
+/// Gives workers half of the files that HTTP leaves. Their logs and uploads need the other half.
+pub(crate) fn cluster_port_limits(http: &config::Http) -> transport::Limits {
+    let (usual, left) = (
+        transport::Limits::default(),
+        max_connections(getrlimit(Resource::Nofile).current).saturating_sub(http.max_connections),
+    );
+    transport::Limits {
+        worker_links: (left / 2).clamp(usual.worker_links, 10 * domain::limits::MAX_WORKERS),
+        ..usual
+    }
+}
+
 /// Returns how many HTTP connections an open file limit allows: the limit minus `RESERVED_FILES`, but at
 /// least half the limit.
 fn max_connections(files: Option<u64>) -> usize {

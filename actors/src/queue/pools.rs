@@ -9,6 +9,7 @@ use domain::{
     Reply, ReportPool, RetireMachine, Scaler, Timestamp, machine_name,
 };
 use expansion::clock;
+use futures::FutureExt as _;
 use futures::future::join_all;
 use metrics::gauge;
 use ractor::ActorProcessingErr;
@@ -32,6 +33,7 @@ const MAX_CALLS_PER_POOL: usize = 16;
 enum Finished {
     Create(NodeName),
     Delete(NodeName),
+    FailedDelete(NodeName),
     /// With the time at which the provider was asked. None if it has failed.
     List(Arc<PoolSettings>, Option<(Timestamp, BTreeSet<NodeName>)>),
 }
@@ -151,7 +153,7 @@ impl Pools {
                             .into(),
                     )
                     .await;
-                    sleep(PROVIDER_INTERVAL).await;
+                    return Finished::FailedDelete(name);
                 }
             }
             Finished::Delete(name)
@@ -181,6 +183,9 @@ impl Pools {
                 self.created_at.insert(name, self.now());
             }
             Finished::Delete(name) => drop(self.busy.remove(&name)),
+            Finished::FailedDelete(name) => {
+                drop(self.calls.spawn(sleep(PROVIDER_INTERVAL).map(|()| Finished::Delete(name))))
+            }
             Finished::List(pool, listed) => {
                 self.listed_at.insert(pool.name().clone(), Some(Instant::now()));
                 let (Some((asked, names)), state) = (listed, self.queue.replica.state()) else { return };

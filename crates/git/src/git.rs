@@ -269,15 +269,15 @@ fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
     after_options.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// A git process and its children, such as transport helpers. Dropping this value kills them all.
-struct ProcessGroup(Child);
+/// A process that leads its own group, such as git with its helpers. Dropping this value while it runs kills them all.
+pub struct ProcessGroup(pub Child);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // `id()` is None once git has been reaped. Its process id may have been reused, so kill nothing.
         let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
         if let Err(error) = kill_process_group(group, Signal::KILL) {
-            tracing::warn!(%error, "cannot kill git");
+            tracing::warn!(%error, "cannot kill a child process");
         }
     }
 }

@@ -36,7 +36,7 @@ pub use actions::ActionRepository;
 pub use changes::MAX_CHANGED_PATHS;
 pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
-pub use git::Error;
+pub use git::{Error, ProcessGroup};
 pub use lfs::LargeFiles;
 pub use listing::{Listing, TrackedKind};
 pub use merge::MergeResult;

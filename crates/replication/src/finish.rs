@@ -7,17 +7,19 @@ use std::time::Duration;
 use domain::{
     AttemptReport, Blob, Command, CopyLocation, Digest, FinishAttempt, NodeId, Progress, ReplicaPolicy,
 };
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use metrics::counter;
 use tokio::time::Instant;
 
 use crate::ClusterStorage;
-use crate::bulk::BulkRequest;
+use crate::bulk::{BulkRequest, FetchError};
 use crate::metrics::FINISHED_WITHOUT_COPIES;
 use crate::replicate::{MAX_CONCURRENT_COPIES, ReplicationResult};
 
 /// Delay before a failed replication is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// A worker's upload ends after this long without data.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ClusterStorage {
     /// Seals an attempt's log and waits until all its output is replicated. Returns the command that reports
@@ -43,10 +45,20 @@ impl ClusterStorage {
 
     /// Fetches a blob from a worker, even if the cluster has it. A worker that only knows a digest must not get the
     /// blob attached to its job, and so be allowed to read it.
-    pub async fn take_from_worker(&self, worker: NodeId, blob: Blob) -> io::Result<()> {
+    pub async fn take_from_worker(&self, worker: NodeId, blob: Blob) -> Result<(), FetchError> {
         let bytes =
             self.parts.peers.fetch(worker, BulkRequest::Range { blob, start: 0, end: blob.size }).await?;
-        self.parts.blobs.receive(blob, bytes).await
+        let bytes = stream::try_unfold(bytes, |mut bytes| async {
+            let piece = tokio::time::timeout(STALL_TIMEOUT, bytes.try_next()).await??;
+            io::Result::Ok(piece.map(|piece| (piece, bytes)))
+        });
+        Ok(self.parts.blobs.receive(blob, bytes.boxed()).await?)
+    }
+
+    /// Returns the most that this node stores of one log of a worker, whose `runner.max_log_bytes` is its peer's.
+    #[must_use]
+    pub fn max_log_bytes_of_worker(&self) -> u64 {
+        self.parts.logs.max_file_bytes().saturating_mul(2)
     }
 
     /// Replicates blobs that this node has taken. Returns all their copies, and why some are missing.

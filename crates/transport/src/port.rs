@@ -22,9 +22,6 @@ use crate::{Error, Identity, Link, Protocol};
 
 mod handshake;
 
-/// Workers have their own limit, so that they cannot crowd out the links of peers.
-const MAX_WORKER_LINKS: usize = 30_000;
-
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// The maximum number of concurrent TLS handshakes. Further connections are closed at once.
@@ -32,6 +29,8 @@ pub struct Limits {
     /// The maximum number of open incoming links from peers. Further links are closed after their
     /// handshake.
     pub links: usize,
+    /// The same for workers, so that they cannot crowd out the peers.
+    pub worker_links: usize,
     /// How many accepted links may be queued for each protocol's receiver. Further links are closed.
     pub waiting: usize,
     pub handshake_timeout: Duration,
@@ -48,6 +47,7 @@ impl Default for Limits {
         Self {
             handshakes: 256,
             links: 512,
+            worker_links: 128,
             waiting: 64,
             handshake_timeout: Duration::from_secs(5),
             strangers: 8,
@@ -117,7 +117,8 @@ impl Port {
     pub async fn bind(addr: &str, identity: Identity, limits: Limits) -> Result<Self, Error> {
         let listener =
             TcpListener::bind(addr).await.map_err(|source| Error::Bind { addr: addr.to_owned(), source })?;
-        let waiting = |protocol| if protocol == Protocol::Worker { MAX_WORKER_LINKS } else { limits.waiting };
+        let waiting =
+            |protocol| if protocol == Protocol::Worker { limits.worker_links } else { limits.waiting };
         let [raft, actors, bulk, workers] = Protocol::ALL.map(|protocol| mpsc::channel(waiting(protocol)));
         let joining = mpsc::channel(limits.strangers.max(1));
         let shared = PortState {
@@ -125,7 +126,7 @@ impl Port {
             limits,
             handshakes: Arc::new(Semaphore::new(limits.handshakes)),
             links: Arc::new(Semaphore::new(limits.links)),
-            worker_links: Arc::new(Semaphore::new(MAX_WORKER_LINKS)),
+            worker_links: Arc::new(Semaphore::new(limits.worker_links)),
             counts: Counts::default(),
             senders: [raft.0, actors.0, bulk.0, workers.0],
             strangers: Arc::new(Semaphore::new(limits.strangers)),

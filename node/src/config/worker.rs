@@ -8,10 +8,10 @@ use workers::protocol::Welcome;
 
 use super::{Config, Error, MASK, Role, Scalar, setting};
 
-/// A worker's own values would let its jobs outlive its lease.
-const BINDING: [&str; 2] = ["leases.leader_ms", "leases.node_ms"];
+/// A worker's own values would let its jobs outlive its lease, or write logs that no peer takes.
+const BINDING: [&str; 3] = ["leases.leader_ms", "leases.node_ms", "runner.max_log_bytes"];
 /// These apply unless the worker has another value than the default.
-const SUGGESTED: [&str; 10] = [
+const SUGGESTED: [&str; 9] = [
     "actions.source",
     "actions.sources",
     "actions.node_url",
@@ -21,7 +21,6 @@ const SUGGESTED: [&str; 10] = [
     "runner.default_image",
     "runner.engine_image",
     "runner.images",
-    "runner.max_log_bytes",
 ];
 
 impl Config {

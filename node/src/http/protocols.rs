@@ -29,6 +29,9 @@ use super::slots::ConnectionSlot;
 const BUFFER_BYTES: usize = 64 * 1024;
 /// An HTTP/2 client with more requests than this waits, or opens another connection.
 const MAX_STREAMS: u32 = 256;
+/// Pings find a client that has vanished while its streams wait for it.
+const PING_INTERVAL: Duration = Duration::from_secs(60);
+const PING_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an idle HTTP/2 client has to confirm the end. A request that is already on its way is still served.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -46,6 +49,9 @@ pub(super) async fn serve(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(timeout).max_buf_size(BUFFER_BYTES);
     builder
         .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(BUFFER_BYTES);

@@ -82,9 +82,12 @@ impl Server {
         let (mut process, http) = Process::open(config).await?;
         let Process { node, http_addr, .. } = process;
         let (identity, https) = (process.identity.clone(), process.https.clone());
-        let port =
-            transport::Port::bind(&config.cluster.listen, identity.clone(), transport::Limits::default())
-                .await?;
+        let port = transport::Port::bind(
+            &config.cluster.listen,
+            identity.clone(),
+            crate::open_files::cluster_port_limits(&config.http),
+        )
+        .await?;
         let local = port.local_addr()?.to_string();
         let cluster_addr =
             if config.cluster.advertise.is_empty() { local } else { config.cluster.advertise.clone() };

@@ -3,6 +3,9 @@
 use super::{ApplyContext, truncate_reason};
 use crate::{Effect, JobId, JobState, Outcome};
 
+/// A faulty worker could drain itself and start again without end.
+const MAX_DRAINED_ATTEMPTS: u16 = 100;
+
 impl ApplyContext<'_> {
     /// Ends an attempt because its node is gone or in trouble. The job returns to the front of the queue,
     /// unless it was cancelled or has been lost too often. (A job that is lost often may itself be what
@@ -13,7 +16,12 @@ impl ApplyContext<'_> {
     pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
         let (fence, now) = (self.fence, self.state.now);
         let node = self.state.jobs.get(&id).and_then(|job| self.state.nodes.get(&job.node));
-        let counts = !node.is_some_and(|node| node.is_past_drain_deadline(now));
+        let is_endless = self
+            .state
+            .jobs
+            .get(&id)
+            .is_some_and(|job| job.attempts >= MAX_DRAINED_ATTEMPTS && self.state.is_worker(job.node));
+        let counts = is_endless || !node.is_some_and(|node| node.is_past_drain_deadline(now));
         let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
             job.losses += u16::from(counts);
             job.fence = fence;

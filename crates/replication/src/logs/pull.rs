@@ -96,12 +96,18 @@ impl Pull {
             parts.log_copies.copy_writer(attempt)
         })
         .await?;
-        let mut is_synced = false;
+        let is_worker = self.storage.parts.replica.state().is_worker(self.first);
+        let (mut room, mut is_synced) =
+            (if is_worker { self.storage.max_log_bytes_of_worker() } else { u64::MAX }, false);
         while self.is_wanted() {
             let request = LogRequest { attempt, selection: cursor.resume(), mode: Mode::Follow };
-            if let Some(mut pieces) = self.wait_for(self.storage.request_log(self.first, request)).await {
-                while let Some(frames) = self.wait_for(next_frames(&mut pieces, &mut cursor)).await.flatten()
+            if room > 0
+                && let Some(mut pieces) = self.wait_for(self.storage.request_log(self.first, request)).await
+            {
+                while room > 0
+                    && let Some(frames) = self.wait_for(next_frames(&mut pieces, &mut cursor)).await.flatten()
                 {
+                    room = room.saturating_sub(frames.len() as u64);
                     let parts = self.storage.parts.clone();
                     writer = blocking(move || {
                         parts.blobs.check_free_space(frames.len() as u64)?;

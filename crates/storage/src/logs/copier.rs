@@ -31,6 +31,10 @@ const FILE_OVERHEAD_BYTES: u64 = 1024 * 1024;
 /// written together, because a secret spans them.
 const GROUP_CONTINUES: u64 = 1 << 63;
 
+pub(super) fn max_file_bytes(max_output: u64) -> u64 {
+    max_output.saturating_mul(2).saturating_add(FILE_OVERHEAD_BYTES)
+}
+
 /// Result of one [`SpoolCopier::pump`].
 #[derive(Debug, Default)]
 pub struct PumpResult {
@@ -421,7 +425,7 @@ impl SpoolCopier {
 
     /// Returns how many more output bytes fit into the log.
     fn remaining_output_bytes(&self, progress: &CopyProgress) -> usize {
-        if progress.file >= self.limits.output.saturating_mul(2).saturating_add(FILE_OVERHEAD_BYTES) {
+        if progress.file >= max_file_bytes(self.limits.output) {
             return 0;
         }
         self.limits.output.saturating_sub(progress.output) as usize

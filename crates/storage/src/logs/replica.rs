@@ -20,6 +20,12 @@ pub struct CopyWriter {
 }
 
 impl LogStore {
+    /// Returns the size at which a log takes no more output.
+    #[must_use]
+    pub fn max_file_bytes(&self) -> u64 {
+        super::copier::max_file_bytes(self.cap_bytes)
+    }
+
     /// Opens a log replica for appending, and truncates it after its last valid frame. The returned cursor
     /// points to the replica's end. Blocking.
     pub fn copy_writer(&self, attempt: AttemptId) -> io::Result<(CopyWriter, Cursor)> {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 
-use super::{MAX_WORKER_LINKS, PortState};
+use super::PortState;
 use crate::join::JoinConnection;
 use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION};
 use crate::{Link, LinkStream, PeerName, Protocol, Versions, keepalive, refusal};
@@ -130,7 +130,7 @@ impl PortState {
             Some((Protocol::Worker, _)) => (
                 certificate.and_then(|der| PeerName::from_worker_certificate(der)),
                 &self.worker_links,
-                MAX_WORKER_LINKS,
+                self.limits.worker_links,
             ),
             _ => {
                 (certificate.and_then(|der| PeerName::from_certificate(der)), &self.links, self.limits.links)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actors::gateway::{Answer, LeaseAnswer, MAX_ENVELOPE_BYTES, Rejection, Request, WorkerHeartbeat};
 use domain::NodeId;
+use futures::{StreamExt as _, stream};
 use tokio::sync::{Notify, oneshot};
 
 use super::Hub;
@@ -15,12 +16,28 @@ use crate::lock;
 const PAUSE: Duration = Duration::from_millis(50);
 /// Leaves room for the answers, which are longer than the heartbeats of idle workers.
 const MAX_BATCH_BYTES: u64 = MAX_ENVELOPE_BYTES as u64 / 4;
+/// One lost request must not hold the others up.
+const MAX_IN_FLIGHT: usize = 8;
+
+type Waiting = (WorkerHeartbeat, oneshot::Sender<LeaseAnswer>);
 
 #[derive(Default)]
 pub(super) struct Batch {
     /// A worker's heartbeat replaces its earlier one.
-    waiting: Mutex<BTreeMap<NodeId, (WorkerHeartbeat, oneshot::Sender<LeaseAnswer>)>>,
+    waiting: Mutex<BTreeMap<NodeId, Waiting>>,
     added: Notify,
+}
+
+impl Batch {
+    /// Returns the waiting heartbeats, split into requests.
+    fn take(&self) -> Vec<Vec<(NodeId, Waiting)>> {
+        let (mut requests, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        for (worker, waiting) in std::mem::take(&mut *lock(&self.waiting)) {
+            bytes += codec::size_of(&(worker, &waiting.0));
+            requests.entry(bytes / MAX_BATCH_BYTES).or_default().push((worker, waiting));
+        }
+        requests.into_values().collect()
+    }
 }
 
 impl Hub {
@@ -35,26 +52,21 @@ impl Hub {
     }
 
     pub(super) async fn pass_heartbeats_on(&self) {
-        loop {
-            self.heartbeats.added.notified().await;
-            let mut waiting = std::mem::take(&mut *lock(&self.heartbeats.waiting));
-            while !waiting.is_empty() {
-                let (mut batch, mut senders, mut bytes) = (Vec::new(), Vec::new(), 0);
-                while bytes < MAX_BATCH_BYTES
-                    && let Some((worker, (heartbeat, sender))) = waiting.pop_first()
-                {
-                    bytes += codec::size_of(&(worker, &heartbeat));
-                    batch.push((worker, heartbeat));
-                    senders.push(sender);
-                }
-                if let Some(Answer::WorkerLeases(leases)) =
-                    self.ask_leader(Request::WorkerHeartbeats(batch)).await
-                {
-                    senders.into_iter().zip(leases).for_each(|(sender, lease)| drop(sender.send(lease)));
-                }
-            }
+        let batches = stream::repeat(()).then(|()| async {
             tokio::time::sleep(PAUSE).await;
-        }
+            self.heartbeats.added.notified().await;
+            stream::iter(self.heartbeats.take())
+        });
+        let ask = |batch: Vec<(NodeId, Waiting)>| async move {
+            let (batch, senders): (_, Vec<_>) =
+                batch.into_iter().map(|(worker, (heartbeat, sender))| ((worker, heartbeat), sender)).unzip();
+            if let Some(Answer::WorkerLeases(leases)) =
+                self.ask_leader(Request::WorkerHeartbeats(batch)).await
+            {
+                senders.into_iter().zip(leases).for_each(|(sender, lease)| drop(sender.send(lease)));
+            }
+        };
+        batches.flatten().boxed().for_each_concurrent(MAX_IN_FLIGHT, ask).await;
     }
 
     /// Gives up when the leader changes.

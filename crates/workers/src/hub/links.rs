@@ -1,16 +1,19 @@
 //! Admits a worker's links, and closes them when it is removed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::{ClusterState, NodeId};
+use futures::FutureExt as _;
 use raft_store::ProposeError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use transport::Link;
 
+use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
 use crate::lock;
 use crate::protocol::{LinkRefusal, Purpose, receive, send};
@@ -24,14 +27,24 @@ pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 impl Hub {
     pub(super) async fn accept_links(self: &Arc<Self>, mut incoming: mpsc::Receiver<Link>) {
         let (mut links, mut tick) = (JoinSet::new(), tokio::time::interval(RECHECK_INTERVAL));
+        // Also counts links that have not said their purpose, and those of removed workers.
+        let mut by_certificate = BTreeMap::new();
         loop {
             tokio::select! {
-                Some(link) = incoming.recv() => drop(links.spawn(Arc::clone(self).serve(Box::new(link)))),
+                Some(link) = incoming.recv() => {
+                    let open = by_certificate.entry(link.peer.clone()).or_insert_with(|| Arc::new(Semaphore::new(3 * MAX_LINKS)));
+                    if let Ok(permit) = Arc::clone(open).try_acquire_owned() {
+                        links.spawn(Arc::clone(self).serve(Box::new(link)).inspect(|_| drop(permit)));
+                    }
+                }
                 Some(ended) = links.join_next() => match ended {
                     Ok(ended) => tracing::debug!(?ended, "a link of a worker has ended"),
                     Err(error) => tracing::error!(%error, "cannot serve a worker"),
                 },
-                _ = tick.tick() => self.forget_gone_workers(),
+                _ = tick.tick() => {
+                    by_certificate.retain(|_, open| Arc::strong_count(open) > 1);
+                    self.forget_gone_workers();
+                }
             }
         }
     }
@@ -96,7 +109,8 @@ impl Hub {
         }
         let new = || {
             let (closed, control, output, changed, shell_calls, obstacles, other_runs) = Default::default();
-            let [http_links, other_links] = [MAX_LINKS; 2].map(Semaphore::new);
+            let [http_links, other_links, uploads] =
+                [MAX_LINKS, MAX_LINKS, MAX_UPLOADS_PER_WORKER].map(Semaphore::new);
             Arc::new(LinkedWorker {
                 id,
                 closed,
@@ -104,6 +118,7 @@ impl Hub {
                 output,
                 http_links,
                 other_links,
+                uploads,
                 changed,
                 shell_calls,
                 obstacles,

@@ -6,6 +6,7 @@ mod proposals;
 mod reads;
 mod requests;
 mod session;
+mod uploads;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -51,6 +52,7 @@ pub struct Hub {
     /// Notified when `workers` gets an entry.
     has_workers: Notify,
     heartbeats: heartbeats::Batch,
+    uploads: uploads::Uploads,
 }
 
 type ShellCall = (ShellId, ShellInput, oneshot::Sender<InputResult>);
@@ -66,6 +68,7 @@ struct LinkedWorker {
     /// Clients of its HTTP port must not use up the links that its jobs need.
     http_links: Semaphore,
     other_links: Semaphore,
+    uploads: Semaphore,
     /// Notified when its view may have changed.
     changed: Notify,
     /// Open while it has a session here.
@@ -82,6 +85,7 @@ impl Hub {
             workers: Mutex::default(),
             has_workers: Notify::new(),
             heartbeats: Default::default(),
+            uploads: Default::default(),
         })
     }
 

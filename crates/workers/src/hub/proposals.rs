@@ -1,19 +1,23 @@
 //! Proposes a worker's commands for it. Takes the blobs that they name first, so no output is ever only on a worker.
 
-use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::sync::Arc;
 
 use domain::{
-    AddCopies, AttemptId, AttemptReport, Authority, Blob, ClusterState, Command, CopyLocation, Digest,
-    FinishAttempt, NodeId, NodeRegistration, Outcome, Progress, PutCache, Refusal, Reply, SealLogs,
+    AddCopies, AttemptDetails, AttemptId, AttemptReport, Authority, Blob, ClusterState, Command, Entry,
+    FORKS_LABEL, FinishAttempt, NodeId, NodeRegistration, Outcome, Progress, PutCache, Refusal, Reply, Reuse,
+    RunId, SealLogs, SinceFormat,
 };
+use expansion::clock;
 use expansion::contexts::cache_access;
 use raft_store::ProposeError;
 
 use super::requests::own_fence;
+use super::uploads::Failure;
 use super::{Hub, denied};
 
 const MAX_REGISTRATION_BYTES: u64 = 16 * 1024;
+/// For this long, a worker that comes back can complete the log of a lost attempt.
+const LATE_LOG_MILLIS: u64 = 3600 * 1000;
 
 /// Everything else is refused, also every command that is added later.
 fn may_propose(state: &ClusterState, worker: NodeId, command: &Command) -> bool {
@@ -28,7 +32,8 @@ fn may_propose(state: &ClusterState, worker: NodeId, command: &Command) -> bool 
             return restorable.any(|entry| entry.scope == used.scope && entry.key == used.key);
         }
         Command::RegisterNode(registration) => is_plain(registration),
-        Command::AnnounceTraits(_) | Command::AnnounceContents(_) | Command::SetDrain(_) => true,
+        Command::AnnounceTraits(_) | Command::AnnounceContents(_) => true,
+        Command::SetDrain(set) => set.drain,
         Command::Report(report) => was_here(report.attempt) && files(report).next().is_none(),
         Command::FinishAttempt(finish) => was_here(finish.report.attempt),
         Command::FreeSlot(free) => is_open(free.attempt),
@@ -66,20 +71,16 @@ fn files(report: &AttemptReport) -> impl Iterator<Item = Blob> {
     files.iter().map(|file| file.blob())
 }
 
-enum Failure {
-    Propose(ProposeError),
-    /// A blob cannot be taken, and another try would not help.
-    Output(String),
+/// Scans of the state rely on the time in a run's id, so a worker must not choose one.
+fn replace_run_ids(report: &mut AttemptReport) {
+    let Progress::Finished { details: SinceFormat(Some(details)), .. } = &mut report.what else { return };
+    let AttemptDetails { setup, rebuild, .. } = Arc::make_mut(details);
+    let builder = setup.as_mut().and_then(|setup| match &mut setup.reuse {
+        Reuse::Miss { builder, .. } => builder.as_mut(),
+        _ => None,
+    });
+    builder.into_iter().chain(rebuild).for_each(|id| *id = RunId::from_parts(clock::now(), rand::random()));
 }
-
-impl From<ProposeError> for Failure {
-    fn from(error: ProposeError) -> Self {
-        Self::Propose(error)
-    }
-}
-
-/// The copies of blobs, and why some are missing.
-type Taken = (Vec<(Digest, CopyLocation)>, BTreeSet<String>);
 
 impl Hub {
     /// Proposes a command, and waits until this peer has applied it.
@@ -112,13 +113,40 @@ impl Hub {
             .ok_or_else(|| denied(format!("no job of this worker allows this {}", command.name())))
     }
 
-    /// Replaces the worker's limits with this peer's.
+    /// Finds most refusals before an upload has taken time and space.
+    fn try_on_copy(&self, command: Command) -> Reply {
+        let current = self.parts.store.view().current();
+        ClusterState::clone(&current.state)
+            .apply(current.index + 1, &Entry::new(current.state.now, command))
+            .0
+    }
+
+    /// Replaces what a worker must not choose, such as its limits.
     async fn commit_with_output(&self, worker: NodeId, mut command: Command) -> Result<Reply, Failure> {
+        match &mut command {
+            Command::Report(report) => replace_run_ids(report),
+            Command::FinishAttempt(finish) => replace_run_ids(&mut finish.report),
+            Command::RegisterNode(NodeRegistration { labels, .. }) => {
+                let state = self.parts.store.state();
+                let takes_forks = state
+                    .pool_settings_of(worker)
+                    .is_some_and(|pool| pool.labels.iter().any(|label| label == FORKS_LABEL));
+                *labels = labels
+                    .iter()
+                    .filter(|label| takes_forks || !label.eq_ignore_ascii_case(FORKS_LABEL))
+                    .map(str::to_owned)
+                    .collect();
+            }
+            _ => {}
+        }
         let limits = || self.parts.work.limits();
         let (copies, _) = match &mut command {
             Command::FinishAttempt(finish) => return self.finish(worker, finish.clone()).await,
             Command::PutArtifact(put) => {
                 put.quota = limits().artifacts_quota;
+                if let refused @ Reply::Refused(_) = self.try_on_copy(put.clone().into()) {
+                    return Ok(refused);
+                }
                 self.take(worker, put.pack.blobs().into(), self.max_output_bytes()).await?
             }
             Command::PutCache(put) => {
@@ -142,18 +170,27 @@ impl Hub {
         worker: NodeId,
         FinishAttempt { report, mut log, warning, .. }: FinishAttempt,
     ) -> Result<Reply, Failure> {
-        let (attempt, limit) = (report.attempt, self.max_output_bytes());
-        let outcome = self.parts.store.state().attempts.get(&attempt).and_then(|attempt| attempt.outcome);
-        if outcome.is_some() {
+        let (attempt, limit) = (report.attempt, self.parts.storage.max_log_bytes_of_worker());
+        let end = self
+            .parts
+            .store
+            .state()
+            .attempts
+            .get(&attempt)
+            .and_then(|one| Some((one.outcome?, one.finished_at)));
+        if let Some((outcome, at)) = end {
             // A worker that was lost may have lines that the live copy lacks.
-            if let Some(sealed) = log.filter(|_| outcome == Some(Outcome::Lost)) {
+            if let Some(sealed) =
+                log.filter(|_| outcome == Outcome::Lost && clock::now().millis_since(at) < LATE_LOG_MILLIS)
+            {
                 let (copies, _) = self.take(worker, [sealed.blob].into(), limit).await?;
                 self.commit(SealLogs { node: self.id(), logs: vec![(attempt, log)] }.into()).await?;
                 self.commit(AddCopies { copies }.into()).await?;
             }
             return Ok(self.commit(Command::Report(*report)).await?);
         }
-        let (mut copies, mut failures) = self.take(worker, files(&report).collect(), limit).await?;
+        let (mut copies, mut failures) =
+            self.take(worker, files(&report).collect(), self.max_output_bytes()).await?;
         match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
             Ok((of_log, missing)) => {
                 copies.extend(of_log);
@@ -177,20 +214,5 @@ impl Hub {
     /// Only guards this peer's disk. The worker applies the exact limits, to the files before they are packed.
     fn max_output_bytes(&self) -> u64 {
         self.parts.work.limits().artifact.bytes.saturating_mul(2).max(1 << 30)
-    }
-
-    async fn take(&self, worker: NodeId, blobs: BTreeSet<Blob>, limit: u64) -> Result<Taken, Failure> {
-        let bytes = blobs.iter().map(|blob| blob.size).fold(0, u64::saturating_add);
-        if bytes > limit {
-            return Err(Failure::Output(format!("it has {bytes} bytes, the limit is {limit}")));
-        }
-        for blob in &blobs {
-            self.parts.storage.take_from_worker(worker, *blob).await.map_err(|error| match error.kind() {
-                // The link has broken. The worker tries again on its next one.
-                ErrorKind::Other => ProposeError::Unavailable.into(),
-                _ => Failure::Output(format!("the worker's peer cannot take it: {error}")),
-            })?;
-        }
-        Ok(self.parts.storage.replicate_taken(blobs).await)
     }
 }

@@ -78,6 +78,13 @@ impl Replica for Uplink {
                 size if size > MAX_COMMAND_BYTES => {
                     Err(ProposeError::TooLarge { size, limit: MAX_COMMAND_BYTES })
                 }
+                // No heartbeat is sent before this has succeeded, so it must find a silent peer too.
+                _ if matches!(command, Command::RegisterNode(_)) => {
+                    lock(&self.unanswered_since).get_or_insert_with(Instant::now);
+                    self.call(Request::Propose(command.into()))
+                        .await
+                        .inspect(|_| *lock(&self.unanswered_since) = None)
+                }
                 _ => self.call(Request::Propose(command.into())).await,
             }
         })

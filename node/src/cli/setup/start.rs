@@ -23,6 +23,10 @@ pub(super) async fn start(
     when_ready: impl AsyncFnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let ready = async {
+        // With port 0, only the node's log has its address.
+        if config.http.listen.ends_with(":0") {
+            return Ok(());
+        }
         wait_until_ready(config).await?;
         when_ready().await
     };

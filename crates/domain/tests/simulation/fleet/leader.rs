@@ -77,7 +77,7 @@ impl World {
             // Leases rely on Raft here: a term's entries come before those of the next.
             1 if !matches!(command, Command::LoseNode(_)) => {
                 let delay = self.draw.within(1..=20);
-                self.after(delay, Event::Commit(command));
+                self.after(delay, Event::Commit(command.into()));
             }
             _ => self.log.try_apply(command, "reply lost"),
         }

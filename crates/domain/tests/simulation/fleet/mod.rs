@@ -26,7 +26,7 @@ const PEERS: u64 = 3;
 
 enum Event {
     /// A command that nobody waits for any more reaches the log.
-    Commit(Command),
+    Commit(Box<Command>),
     Create(Box<Host>),
     Delete(NodeName),
     Answer {
@@ -78,7 +78,7 @@ impl World {
             match event {
                 Event::Commit(command) => {
                     let fact = format!("late {}", command.name());
-                    self.log.try_apply(command, &fact);
+                    self.log.try_apply(*command, &fact);
                 }
                 Event::Create(host) => self.create_now(*host),
                 Event::Delete(name) => self.delete_now(&name),

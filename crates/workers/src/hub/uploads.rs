@@ -1,0 +1,87 @@
+//! Takes blobs from workers, and makes their copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use domain::{Blob, CopyLocation, Digest, NodeId};
+use raft_store::ProposeError;
+use replication::bulk::FetchError;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use super::Hub;
+use crate::lock;
+
+/// Each upload holds one of tokio's 512 blocking threads.
+const MAX_UPLOADS: usize = 128;
+pub(super) const MAX_UPLOADS_PER_WORKER: usize = 8;
+/// By then a link that has broken is known to be gone.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A worker that comes back within this time has found no peer with space.
+const RETURN_TIME: Duration = Duration::from_secs(60);
+
+pub(super) enum Failure {
+    Propose(ProposeError),
+    /// A blob cannot be taken, and another try would not help.
+    Output(String),
+}
+
+impl From<ProposeError> for Failure {
+    fn from(error: ProposeError) -> Self {
+        Self::Propose(error)
+    }
+}
+
+/// The copies of blobs, and why some are missing.
+type Taken = (Vec<(Digest, CopyLocation)>, BTreeSet<String>);
+
+pub(super) struct Uploads {
+    permits: Semaphore,
+    /// When each worker was sent to another peer, because this one's disk is full.
+    sent_away: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+impl Default for Uploads {
+    fn default() -> Self {
+        Self { permits: Semaphore::new(MAX_UPLOADS), sent_away: Mutex::default() }
+    }
+}
+
+impl Hub {
+    pub(super) async fn take(
+        &self,
+        worker: NodeId,
+        blobs: BTreeSet<Blob>,
+        limit: u64,
+    ) -> Result<Taken, Failure> {
+        let bytes = blobs.iter().map(|blob| blob.size).fold(0, u64::saturating_add);
+        if bytes > limit {
+            return Err(Failure::Output(format!("it has {bytes} bytes, the limit is {limit}")));
+        }
+        let (linked, storage) = (self.find(worker).ok_or(ProposeError::Unavailable)?, &self.parts.storage);
+        for blob in &blobs {
+            let _permits = (linked.uploads.acquire().await, self.uploads.permits.acquire().await);
+            let mut taken = storage.take_from_worker(worker, *blob).await;
+            if matches!(taken, Err(FetchError::Broken(_))) {
+                sleep(RETRY_DELAY).await;
+                taken = storage.take_from_worker(worker, *blob).await;
+            }
+            taken.map_err(|error| match error {
+                FetchError::NotLinked | FetchError::TimedOut(_) => ProposeError::Unavailable.into(),
+                FetchError::DiskFull if self.may_send_away(worker) => {
+                    lock(&linked.control).cancel();
+                    ProposeError::Unavailable.into()
+                }
+                error => Failure::Output(format!("the worker's peer cannot take it: {error}")),
+            })?;
+        }
+        Ok(storage.replicate_taken(blobs).await)
+    }
+
+    fn may_send_away(&self, worker: NodeId) -> bool {
+        let mut sent = lock(&self.uploads.sent_away);
+        sent.retain(|_, at| at.elapsed() < RETURN_TIME);
+        !sent.contains_key(&worker) && sent.insert(worker, Instant::now()).is_none()
+    }
+}
