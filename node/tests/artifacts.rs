@@ -95,7 +95,7 @@ async fn attempt_is_shown_without_its_manifest() {
     let attempt = format!("/v1/attempts/{run}.0/1");
     assert_eq!(node.get(&attempt).await.1["artifacts_incomplete"], false);
     let manifest = node.store().state().artifacts.iter().next().unwrap().1.pack.manifest;
-    std::fs::remove_file(Blobs::new(node.data_dir().join("blobs")).path(&manifest.digest)).unwrap();
+    std::fs::remove_file(Blobs::new(node.peer_dir().join("blobs")).path(&manifest.digest)).unwrap();
     let (_, view) = node.get(&attempt).await;
     assert!(view["outcome"] == "succeeded" && view["artifacts_incomplete"] == true, "{view:#}");
     let (_, problem) = node.get(&format!("{attempt}/artifacts")).await;

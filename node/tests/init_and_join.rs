@@ -171,7 +171,7 @@ jobs:
   here:
     runs-on: linux
     needs: elsewhere
-    steps: [{ uses: actions/checkout@v4 }, { run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
+    steps: [{ uses: actions/checkout@v4 }, { name: sleep, run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
     let (git, mut machine) =
         (fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap(), Machine::new(5));
     let node = Alone::with(|config| {

@@ -187,7 +187,7 @@ async fn kept_job_finishes_when_its_time_is_up_or_its_run_is_cancelled() {
 }
 
 fn admin_token(team: &Team) -> String {
-    std::fs::read_to_string(team.node.data_dir().join(raft_store::TOKEN_FILE)).unwrap()
+    std::fs::read_to_string(team.node.peer_dir().join(raft_store::TOKEN_FILE)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -130,7 +130,14 @@ impl Pools {
             tracing::info!(machine = %name, "creating a machine");
             self.busy.insert(name.clone());
             self.call(&machine.settings, |queue, provider| async move {
-                if let Err(why) = provider.create(&name, &ticket.to_string()).await {
+                // It may have been retired while this call waited for its turn.
+                let is_wanted = queue
+                    .replica
+                    .state()
+                    .machines
+                    .get(&name)
+                    .is_some_and(|machine| machine.state == MachineState::Starting);
+                if is_wanted && let Err(why) = provider.create(&name, &ticket.to_string()).await {
                     commit(&queue, RetireMachine { name: name.clone(), failure: Some(why) }.into()).await;
                 }
                 Finished::Create(name)

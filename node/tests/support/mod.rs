@@ -220,6 +220,10 @@ impl Alone {
         self.dir.path().join(if self.worker.is_some() { "worker" } else { "data" })
     }
 
+    pub fn peer_dir(&self) -> std::path::PathBuf {
+        self.dir.path().join("data")
+    }
+
     pub async fn add_repo(&self, name: &str) {
         let url = format!("https://example.com/{name}.git");
         let body = serde_json::json!({ "clone_url": url, "webhook_secret": SECRET });

@@ -144,7 +144,7 @@ impl Team {
 
     /// Runs `troupe` with these words, and `k3y-value` as its input.
     pub async fn cli(&self, words: &str) -> Done {
-        let token = std::fs::read_to_string(self.node.data_dir().join(raft_store::TOKEN_FILE)).unwrap();
+        let token = std::fs::read_to_string(self.node.peer_dir().join(raft_store::TOKEN_FILE)).unwrap();
         let words = words.replace("URL", &self.url("team/demo"));
         troupe_with(&[&self.node.url("")], token.trim(), &Vec::from_iter(words.split(' ')), b"k3y-value")
             .await
