@@ -171,7 +171,7 @@ jobs:
   here:
     runs-on: linux
     needs: elsewhere
-    steps: [{ uses: actions/checkout@v4 }, { name: sleep, run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
+    steps: [{ uses: actions/checkout@v4 }, { run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
     let (git, mut machine) =
         (fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap(), Machine::new(5));
     let node = Alone::with(|config| {
@@ -197,8 +197,8 @@ jobs:
     node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": git.commit("a", "a").unwrap() }))
         .await;
     let sleeps = |attempt: &domain::Attempt| {
-        attempt.outcome.is_none()
-            && attempt.steps.iter().any(|step| step.name.contains("sleep") && step.started_at.0 > 0)
+        node.store().state().is_worker(attempt.node)
+            && attempt.steps.get(1).is_some_and(|step| step.started_at.0 > 0)
     };
     node.store()
         .applied()

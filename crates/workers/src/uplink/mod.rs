@@ -1,5 +1,6 @@
 //! A worker's side: stays linked to one peer, and moves to another when that one fails.
 
+mod patience;
 mod peers;
 mod services;
 mod session;
@@ -24,8 +25,6 @@ use crate::protocol::{Answer, LinkRefusal, Request, Welcome};
 
 /// How long a request waits for a link.
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a peer may stay silent before the next is tried, until a lease says otherwise.
-const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 /// The pause after all peers have failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -60,7 +59,7 @@ pub struct Uplink {
     status: watch::Sender<LinkStatus>,
     /// Open during a session.
     calls: watch::Sender<mpsc::UnboundedSender<Call>>,
-    patience: Mutex<Duration>,
+    patience: Mutex<patience::Patience>,
     /// When the first heartbeat was sent that the leader has not answered.
     unanswered_since: Mutex<Option<Instant>>,
 }
@@ -88,7 +87,7 @@ impl Uplink {
             leadership: watch::Sender::default(),
             status: watch::Sender::new(LinkStatus::Unlinked("it is starting".to_owned())),
             calls: watch::Sender::new(mpsc::unbounded_channel().0),
-            patience: Mutex::new(FIRST_PATIENCE),
+            patience: Mutex::default(),
             unanswered_since: Mutex::default(),
         })
     }
@@ -116,7 +115,7 @@ impl Uplink {
             let (mut peers, mut failures) = (self.ranked_peers(), Vec::new());
             peers.sort_by_key(|addr| last.as_ref() == Some(addr));
             // Overloaded peers get more time in each round.
-            let timeout = lock(&self.patience).saturating_mul(1 + failed_rounds.min(5));
+            let timeout = lock(&self.patience).at(Instant::now()).saturating_mul(1 + failed_rounds.min(5));
             failed_rounds = failed_rounds.saturating_add(1);
             for addr in peers {
                 let Err(why) = Box::pin(self.run_session(&addr, timeout)).await;

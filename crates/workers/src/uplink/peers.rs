@@ -11,7 +11,8 @@ use raft_store::disk::{LocalDisk, atomic_file};
 use raft_store::replica::Replica as _;
 use transport::{Link, Protocol};
 
-use super::{FIRST_PATIENCE, Uplink};
+use super::Uplink;
+use super::patience::DEFAULT_PATIENCE;
 use crate::protocol::{LinkRefusal, Purpose, receive, send};
 
 impl From<io::Error> for LinkRefusal {
@@ -69,7 +70,7 @@ impl Uplink {
     /// Returns whether a peer says that this worker was removed. Disturbs no session.
     pub async fn is_removed(&self) -> bool {
         let peers = self.ranked_peers();
-        let answers = peers.iter().map(|addr| self.open_at(addr, &Purpose::Blobs, FIRST_PATIENCE));
+        let answers = peers.iter().map(|addr| self.open_at(addr, &Purpose::Blobs, DEFAULT_PATIENCE));
         let mut answers = FuturesUnordered::from_iter(answers)
             .filter(|answer| ready(!matches!(answer, Err(LinkRefusal::Other(_)))));
         answers.next().await.is_some_and(|answer| answer.is_err())
@@ -81,7 +82,7 @@ impl Uplink {
         let own = state.peer_of(self.id).and_then(|peer| state.nodes.get(&peer));
         peers.sort_by_key(|addr| own.is_none_or(|own| own.cluster_addr != *addr));
         for addr in peers {
-            match self.open_at(&addr, purpose, FIRST_PATIENCE).await {
+            match self.open_at(&addr, purpose, DEFAULT_PATIENCE).await {
                 Ok(link) => return Ok(link),
                 Err(why) => failures.push(format!("{addr}: {why}")),
             }

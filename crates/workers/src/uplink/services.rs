@@ -20,14 +20,12 @@ use storage::blobs::ByteStream;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use super::{BACKOFF, FIRST_PATIENCE, LINK_TIMEOUT, Uplink};
+use super::{BACKOFF, LINK_TIMEOUT, Uplink};
 use crate::lock;
 use crate::protocol::{Purpose, Request};
 
 /// How long a job waits for a peer with a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// A silent peer may use up this part of a lease.
-const PATIENCE_DIVISOR: u64 = 8;
 
 impl Uplink {
     /// Answers the runners' requests to the leader, which are all heartbeats.
@@ -49,7 +47,7 @@ impl Uplink {
 
     /// Sets how long the leader's leases last.
     pub fn set_lease_millis(&self, millis: u64) {
-        *lock(&self.patience) = Duration::from_millis(millis / PATIENCE_DIVISOR).min(FIRST_PATIENCE);
+        lock(&self.patience).set_lease(Duration::from_millis(millis));
     }
 
     /// Repeats a request while this worker changes its peer, or the peers their leader.

@@ -117,14 +117,14 @@ impl Session<'_> {
         drop(self.uplink.calls.subscribe().wait_for(|calls| calls.same_channel(&self.calls)).await);
     }
 
-    /// Leaves time to try the other peers before the lease ends.
     async fn until_leader_is_silent(&self) {
         self.until_linked().await;
         loop {
-            let (since, patience) = (*lock(&self.uplink.unanswered_since), *lock(&self.uplink.patience));
+            let (since, patience) =
+                (*lock(&self.uplink.unanswered_since), lock(&self.uplink.patience).at(Instant::now()));
             let Some(left) = patience.checked_sub(since.map_or(Duration::ZERO, |since| since.elapsed()))
             else {
-                return;
+                return lock(&self.uplink.patience).run_out(Instant::now());
             };
             sleep(left.min(Duration::from_secs(1))).await;
         }
