@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fixtures::BucketServer;
-use serde_json::Value;
+use reqwest::Method;
+use serde_json::{Value, json};
 
 use crate::addresses::Network;
 use crate::containers::Docker;
@@ -20,11 +21,16 @@ use crate::{binary, until};
 /// The image for jobs, built by `scripts/base-image.sh`.
 pub const IMAGE: &str = "troupe/busybox:local";
 
+/// A line for [`Plan::more`] with which no action is fetched from outside this machine.
+pub const NO_ACTIONS: &str = "actions.source = 'http://127.0.0.1:1'\n";
+
 /// The configuration of a cluster.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Number of nodes.
+    /// Number of peers.
     pub size: usize,
+    /// Number of workers. They are numbered after the peers.
+    pub workers: usize,
     /// Slots of each node.
     pub slots: u16,
     /// More labels of each node, each in quotes and starting with a comma.
@@ -68,6 +74,7 @@ impl Plan {
     pub fn docker(size: usize) -> Self {
         Self {
             size,
+            workers: 0,
             slots: 2,
             labels: "",
             executor: "docker",
@@ -112,33 +119,45 @@ impl Plan {
         Self { has_bucket: true, ..self }
     }
 
+    fn is_worker(&self, number: usize) -> bool {
+        (self.size + 1..=self.size + self.workers).contains(&number)
+    }
+
     fn config(&self, network: Network, dir: &Path, number: usize) -> String {
         let Self { size, slots, labels, executor, raft, cluster, http, more, .. } = self;
         let key = dir.join("ca/ca-key.pem");
-        let signs =
-            if self.signs && number == 1 { format!(", ca_key = '{}'", text(&key)) } else { String::new() };
+        let signs = if (self.signs || self.workers > 0) && number == 1 {
+            format!(", ca_key = '{}'", text(&key))
+        } else {
+            String::new()
+        };
         let warm = self.warm_containers.filter(|_| *executor == "docker");
         let warm = warm.map(|count| format!(", warm_containers = {count}")).unwrap_or_default();
         let name = name(number);
         let (address, home, pki) = (network.node(number), dir.join(&name), pki(dir, &name));
         let reached = |number| if self.wires { network.relay(number) } else { network.node(number) };
         let seeds: Vec<_> = (1..=*size).map(|number| format!("\"{}:7071\"", reached(number))).collect();
+        let (role, secrets, member) = if self.is_worker(number) {
+            (", role = 'worker'", String::new(), String::new())
+        } else {
+            let (advertise, seeds) = (reached(number), seeds.join(", "));
+            let member = format!(
+                "listen = '{address}:7071', advertise = '{advertise}:7071', seeds = [{seeds}], bootstrap_expect = {size}, "
+            );
+            ("", format!("secrets = {{ key_file = '{}/secrets.key' }}\n", dir.display()), member)
+        };
         format!(
             "node = {{ name = '{name}', data_dir = '{home}/data', slots = {slots}, labels = ['linux', '{name}'{labels}], \
-                       cpu_millis = 4000, memory_mib = 2048 }}\n\
+                       cpu_millis = 4000, memory_mib = 2048{role} }}\n\
              http = {{ listen = '{address}:7070'{http} }}\n\
              metrics = {{ listen = '{address}:7072' }}\n\
              runner = {{ executor = '{executor}', default_image = '{IMAGE}', grace_ms = 1000{warm} }}\n\
-             secrets = {{ key_file = '{keys}/secrets.key' }}\n\
+             {secrets}\
              raft = {{ propose_timeout_ms = 3000{raft} }}\n\
-             cluster = {{ listen = '{address}:7071', advertise = '{advertise}:7071', seeds = [{seeds}], bootstrap_expect = {size}, \
-                          ca = '{pki}/ca.pem', cert = '{pki}/{name}.pem', key = '{pki}/{name}-key.pem'{signs}{cluster} }}\n\
+             cluster = {{ {member}ca = '{pki}/ca.pem', cert = '{pki}/{name}.pem', key = '{pki}/{name}-key.pem'{signs}{cluster} }}\n\
              {more}",
             home = home.display(),
-            keys = dir.display(),
             pki = pki.display(),
-            seeds = seeds.join(", "),
-            advertise = reached(number),
         )
     }
 }
@@ -181,9 +200,12 @@ impl Cluster {
     /// Like [`Self::start_with`], in this directory.
     pub async fn start_in(plan: &Plan, dir: tempfile::TempDir) -> Self {
         let mut cluster = Self::create_stopped(plan, dir, Network::unique()).await;
-        cluster.start_all();
+        (0..plan.size).for_each(|number| cluster.start_node(number));
         let token = until("a node has written the first token", async || cluster.first_token()).await;
         cluster.set_token(&token);
+        for number in plan.size..cluster.nodes.len() {
+            cluster.join_worker(number).await;
+        }
         cluster.settled().await;
         if plan.binary.is_none() {
             cluster.agreed().await;
@@ -210,10 +232,10 @@ impl Cluster {
         }
         let library = plan.shim.then(|| Shim::library(dir.path()));
         let mut disks = Vec::new();
-        let nodes = (1..=plan.size).map(|number| {
+        let nodes = (1..=plan.size + plan.workers).map(|number| {
             let name = name(number);
             let pki = pki(dir.path(), &name);
-            if !pki.exists() {
+            if !pki.exists() && !plan.is_worker(number) {
                 troupe(&["ca", "issue", &name, "--ca", text(&ca), "--out", text(&pki)]);
             }
             let config = plan.config(network, dir.path(), number);
@@ -230,6 +252,23 @@ impl Cluster {
         });
         let nodes = nodes.collect();
         Self { nodes, network, wires, disks, plan: plan.clone(), dir }
+    }
+
+    async fn join_worker(&mut self, number: usize) {
+        let body = json!({ "name": self.nodes[number].name, "right": "worker" });
+        let token = until("the cluster gives a token for a worker", async || {
+            let answer = self.nodes[0].request(Method::POST, "/v1/tokens").json(&body).send().await.ok()?;
+            Some(answer.json::<Value>().await.ok()?["token"].as_str()?.to_owned())
+        })
+        .await;
+        self.nodes[number].join(&token);
+        self.update_processes();
+    }
+
+    /// Returns the number of peers that the cluster began with.
+    #[must_use]
+    pub fn peers(&self) -> usize {
+        self.plan.size
     }
 
     /// Uses this token for all further requests to the nodes.

@@ -82,7 +82,7 @@ impl Docker {
 
     /// Runs the command and returns its output lines. Prints errors but does not fail, so that cleaning up
     /// continues.
-    fn lines(&self, args: &[&str]) -> Vec<String> {
+    pub fn lines(&self, args: &[&str]) -> Vec<String> {
         let output = self.command(args).output().expect("docker is installed");
         if !output.status.success() {
             eprintln!("docker {args:?}: {}", String::from_utf8_lossy(&output.stderr));

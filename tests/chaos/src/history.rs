@@ -278,6 +278,8 @@ pub struct Gauges {
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct History {
     pub nodes: Vec<Node>,
+    /// This many of the last nodes are workers.
+    pub workers: usize,
     /// The leader's lease in milliseconds.
     pub lease_ms: u64,
     /// When the machine booted. Scripts measure time from then.

@@ -27,9 +27,12 @@ struct Args {
     /// Duration of the faults for each seed in seconds, 15 to 3600.
     #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(15..=3600))]
     seconds: u64,
-    /// Number of nodes, 3 to 7.
+    /// Number of peers, 3 to 7.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=7))]
     nodes: u64,
+    /// Number of workers besides them, 0 to 7.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=7))]
+    workers: u64,
     /// Number of simulated users, 1 to 100.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=100))]
     people: u64,
@@ -75,6 +78,7 @@ async fn all(args: &Args) -> std::io::Result<Conclusion> {
         let settings = Settings {
             seed,
             nodes: args.nodes as usize,
+            workers: args.workers as usize,
             length,
             classes: classes.clone(),
             people: args.people,
@@ -101,8 +105,8 @@ async fn all(args: &Args) -> std::io::Result<Conclusion> {
 /// Returns the command that repeats a seed.
 fn again(args: &Args, seed: u64) -> String {
     let mut words = format!(
-        "scripts/dev/chaos.sh --seed {seed} --seeds 1 --seconds {} --nodes {} --people {}",
-        args.seconds, args.nodes, args.people
+        "scripts/dev/chaos.sh --seed {seed} --seeds 1 --seconds {} --nodes {} --workers {} --people {}",
+        args.seconds, args.nodes, args.workers, args.people
     );
     if !args.faults.is_empty() {
         let names: Vec<_> = args.faults.iter().map(|class| class.name()).collect();

@@ -11,7 +11,7 @@ use fixtures::{GitServer, git};
 use futures::FutureExt as _;
 use futures::future::join_all;
 
-use crate::cluster::{Cluster, Plan};
+use crate::cluster::{Cluster, NO_ACTIONS, Plan};
 use crate::engine::Engine;
 use crate::evidence::Evidence;
 use crate::faults::{self, Class, Lane, MIN_FREE_MIB};
@@ -42,8 +42,10 @@ const TO_TELL: Duration = Duration::from_secs(20);
 pub struct Settings {
     /// Determines the faults and the requests.
     pub seed: u64,
-    /// Number of nodes.
+    /// Number of peers.
     pub nodes: usize,
+    /// Number of workers.
+    pub workers: usize,
     /// Duration of the faults.
     pub length: Duration,
     /// Classes of faults to inject.
@@ -108,13 +110,17 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
     let fills_disks =
         settings.classes.iter().any(|class| matches!(class, Class::FullDisk | Class::FullDuringUpload));
     let plan = Plan {
+        workers: settings.workers,
         wires: true,
         shim: true,
         small_disks: fills_disks.then_some(DISK_MIB + settings.length.as_secs()),
         docker,
         warm_containers: Some(if settings.seed % 2 == 1 { WARM_CONTAINERS } else { 0 }),
         raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"),
-        more: format!("leases = {{ leader_ms = {}, node_ms = {} }}\n", LEASES_MS[0], LEASES_MS[1]),
+        more: format!(
+            "{NO_ACTIONS}leases = {{ leader_ms = {}, node_ms = {} }}\n",
+            LEASES_MS[0], LEASES_MS[1]
+        ),
         ..Plan::docker(settings.nodes)
     };
     let cluster = Cluster::start_with(&plan).await;
@@ -127,6 +133,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
     };
     let history = History {
         nodes: cluster.nodes.iter().map(node).collect(),
+        workers: settings.workers,
         lease_ms: LEASES_MS[0],
         booted: booted(),
         began: now_nanos(),

@@ -27,6 +27,8 @@ pub struct World {
     pub engine: tokio::sync::Mutex<Option<Engine>>,
     /// By node index.
     pub clients: Vec<Client>,
+    /// Number of peers. The nodes after them are workers.
+    pub peers: usize,
     /// Nodes that were asked to exit, so that their exit is not a failure.
     pub leaving: Mutex<BTreeSet<usize>>,
     history: Mutex<History>,
@@ -41,6 +43,7 @@ impl World {
     pub fn new(cluster: Cluster, engine: Option<Engine>, history: History) -> Self {
         let clients = cluster.nodes.iter().map(Client::of).collect();
         Self {
+            peers: cluster.peers(),
             cluster: tokio::sync::Mutex::new(cluster),
             engine: tokio::sync::Mutex::new(engine),
             clients,
@@ -80,9 +83,9 @@ impl World {
         self.stop();
     }
 
-    /// Returns the data directory of each node.
+    /// Returns the data directory of each peer. What a worker has does not count as a copy.
     pub async fn disks(&self) -> Vec<PathBuf> {
-        self.cluster.lock().await.nodes.iter().map(Node::data).collect()
+        self.cluster.lock().await.nodes[..self.peers].iter().map(Node::data).collect()
     }
 
     /// Returns the last known leader.
@@ -106,10 +109,10 @@ impl World {
         let _ = tokio::time::timeout(time, stopped.wait_for(|stopped| *stopped)).await;
     }
 
-    /// Asks all nodes repeatedly who leads. Runs until it is dropped.
+    /// Asks all peers repeatedly who leads. Runs until it is dropped.
     pub async fn watch_leaders(&self) {
         loop {
-            for (node, client) in self.clients.iter().enumerate() {
+            for (node, client) in self.clients[..self.peers].iter().enumerate() {
                 let asked = tokio::time::timeout(LOOK, client.found("/v1/cluster")).await;
                 let Some(seen) = asked.ok().flatten() else { continue };
                 if seen["is_me"] == true

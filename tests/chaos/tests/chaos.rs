@@ -17,6 +17,7 @@ async fn holds(seed: u64, classes: &[Class]) {
     let settings = Settings {
         seed,
         nodes: 3,
+        workers: 0,
         length: LENGTH,
         classes: classes.to_vec(),
         people: 8,

@@ -81,6 +81,11 @@ pub(super) fn some_node(world: &World, fault: &Planned) -> usize {
     (fault.whom % world.clients.len() as u64) as usize
 }
 
+/// For faults that hit what no worker has.
+pub(super) fn some_peer(world: &World, fault: &Planned) -> usize {
+    (fault.whom % world.peers as u64) as usize
+}
+
 async fn kill(world: &World, fault: &Planned, began: Nanos) -> Done {
     let nodes = match fault.class {
         Class::KillAll => (0..world.clients.len()).collect(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 
 use super::Planned;
-use super::act::{Done, some_node};
+use super::act::{Done, some_peer};
 use crate::now_nanos;
 use crate::world::{World, within};
 
@@ -34,7 +34,7 @@ pub(super) async fn shortened_log(world: &World, fault: &Planned) -> Done {
     if within(PATIENCE, async || none_is_in_quarantine(world).await).await.is_none() {
         return Done { nodes: Vec::new(), words: "another log is still incomplete".to_owned(), effect: 0 };
     }
-    let number = if fault.whom & (1 << 32) == 0 { world.leader() } else { some_node(world, fault) };
+    let number = if fault.whom & (1 << 32) == 0 { world.leader() } else { some_peer(world, fault) };
     let began = now_nanos();
     let (cut, output) = {
         let node = &mut world.cluster.lock().await.nodes[number];

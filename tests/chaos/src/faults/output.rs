@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::Method;
 
-use super::act::{Done, kill_nodes, some_node};
+use super::act::{Done, kill_nodes, some_node, some_peer};
 use super::{LONGEST, MIN_FREE_MIB, Planned};
 use crate::client::change;
 use crate::history::Answer;
@@ -14,7 +14,7 @@ use crate::{now_nanos, upload};
 
 /// Flips a byte in a blob of which another node has a good copy. It stays flipped until the node mends it.
 pub(super) async fn flipped_byte(world: &World, fault: &Planned) -> Done {
-    let (number, mut disks) = (some_node(world, fault), world.disks().await);
+    let (number, mut disks) = (some_peer(world, fault), world.disks().await);
     let mut own = stored::blobs(&disks.remove(number));
     let others: Vec<_> = disks.iter().flat_map(|data| stored::blobs(data)).collect();
     let twins = |blob: &BlobFile| Vec::from_iter(others.iter().filter(|other| other.digest == blob.digest));

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::Planned;
-use super::act::{Done, some_node};
+use super::act::{Done, some_peer};
 use crate::now_nanos;
 use crate::world::{World, within};
 
@@ -17,7 +17,7 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 pub(super) async fn other_settings(world: &World, fault: &Planned) -> Done {
-    let number = some_node(world, fault);
+    let number = some_peer(world, fault);
     let name = restart(world, number, &SETTINGS).await;
     let client = &world.clients[number];
     let noticed_while_leading = within(fault.lasts / 2, async || {

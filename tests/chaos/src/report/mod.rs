@@ -113,6 +113,8 @@ fn figures(history: &History) -> BTreeMap<&'static str, u64> {
         .flatten()
         .collect();
     let lost = attempts.iter().filter(|attempt| attempt.outcome.as_deref() == Some("lost")).count();
+    let workers = &history.nodes[history.nodes.len() - history.workers..];
+    let on_workers = attempts.iter().filter(|attempt| workers.iter().any(|node| node.id == attempt.node));
     let mut terms: Vec<u64> = history.claims.iter().map(|claim| claim.term).collect();
     terms.sort_unstable();
     terms.dedup();
@@ -123,6 +125,7 @@ fn figures(history: &History) -> BTreeMap<&'static str, u64> {
         ("jobs", view.map_or(0, |view| view.attempts.len())),
         ("attempts", attempts.len()),
         ("attempts lost", lost),
+        ("attempts on workers", on_workers.count()),
         ("containers started", started),
         ("terms with a leader", terms.len()),
         ("containers that came too late", too_late),
