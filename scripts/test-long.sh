@@ -39,6 +39,8 @@ for engine in docker podman; do
 done
 echo "== the package on three hosts"
 scripts/dev/test-hosts.sh
+echo "== the Helm chart"
+scripts/dev/test-helm.sh
 echo "== pull requests in Gitea"
 scripts/dev/test-gitea.sh
 echo "== identity tokens in Vault"

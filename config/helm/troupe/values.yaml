@@ -1,0 +1,57 @@
+# Required: the image of `scripts/package.sh image` in your registry, with its tag.
+image: ""
+# Any image whose entry point is kubectl. It stores the workers' token in a Secret.
+kubectlImage: rancher/kubectl:v1.35.0
+imagePullSecrets: []
+
+# A Secret with ca.pem, ca-key.pem, secrets.key and admin-token. If empty, the chart creates one and keeps it.
+existingSecret: ""
+
+# The Service for pages, the API and webhooks: plain HTTP on port 7070.
+serviceType: ClusterIP
+
+peers:
+  # 1, 3 or 5. Peers that you add after the first start need join tokens.
+  replicas: 3
+  # The volume of each peer. Kubernetes refuses later changes. An empty class is the default one.
+  storage: 50Gi
+  storageClass: ""
+  # The text of troupe.toml. The chart overrides names, addresses, slots and the paths of keys.
+  config: ""
+  # A Secret to mount at /etc/troupe/files, for settings such as github_app.key_file.
+  filesSecret: ""
+  env: []
+  resources:
+    requests: { cpu: 500m, memory: 1Gi }
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+workers:
+  pool: kubernetes
+  # none keeps `min` workers. hpa and keda follow the demand up to `max`, and only keda scales to zero.
+  autoscaler: none
+  min: 1
+  max: 10
+  # How long the demand must stay lower before an autoscaler removes workers.
+  idleSeconds: 300
+  # How long a stopping worker waits for its jobs. Those that take longer run again elsewhere.
+  stopSeconds: 21600
+  # What each worker offers to jobs. Its engine requests this CPU and memory from Kubernetes.
+  labels: [self-hosted, linux, ubuntu-latest, ubuntu-26.04, ubuntu-24.04, ubuntu-22.04, ubuntu-slim]
+  slots: 1
+  cpuMillis: 2000
+  memoryMib: 4096
+  engine:
+    image: docker:28-dind
+    # More arguments for dockerd.
+    args: []
+  # The rest is as for peers. The resources are those of the worker's own process.
+  config: ""
+  filesSecret: ""
+  env: []
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
