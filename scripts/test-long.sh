@@ -18,6 +18,10 @@ echo "== alerts, until they fire"
 TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
 echo "== the tests that scripts/test.sh leaves out"
 scripts/test.sh --ignore-default-filter -E 'not default()'
+echo "== what jobs do, on a worker"
+TROUPE_TEST_WORKER=1 scripts/test.sh -E 'package(node) and (
+    test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
+    or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells|docker_trust)::/))'
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
 echo "== $((seeds * 10)) histories of the state machine"
@@ -41,6 +45,8 @@ echo "== the package on three hosts"
 scripts/dev/test-hosts.sh
 echo "== the Helm chart"
 scripts/dev/test-helm.sh
+echo "== the provider for EC2"
+scripts/dev/test-aws-provider.sh
 echo "== pull requests in Gitea"
 scripts/dev/test-gitea.sh
 echo "== identity tokens in Vault"
