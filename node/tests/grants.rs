@@ -69,7 +69,8 @@ fn rule(id: &str) -> Rule {
              getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
              removeRole listAudit listConnections putConnection removeConnection getIdentity rotateIdentityKey \
-             listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey",
+             listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey listPools getPool \
+             putPool removePool",
         ),
         (
             Rule::Named,
@@ -130,6 +131,7 @@ impl Ids {
             ("{environment}", "new"),
             ("{node}", "alone"),
             ("{member}", "alone"),
+            ("{pool}", "default"),
             ("{name}", "rule"),
             ("{token}", &self.run),
         ];

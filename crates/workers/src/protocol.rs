@@ -37,7 +37,7 @@ pub enum LinkRefusal {
     Removed,
     /// Another peer, or a later try, may succeed.
     #[error("{0}")]
-    Other(String),
+    Unavailable(String),
 }
 
 /// Each comment names the type of the answer.

@@ -80,7 +80,7 @@ impl Hub {
         };
         let permit = permit
             .transpose()
-            .map_err(|_| LinkRefusal::Other(format!("this worker has {MAX_LINKS} such links already")));
+            .map_err(|_| LinkRefusal::Unavailable(format!("this worker has {MAX_LINKS} such links already")));
         send(&mut link.stream, &permit.as_ref().map(drop)).await?;
         let _permit = permit.map_err(io::Error::other)?;
         let served = async {
@@ -97,7 +97,7 @@ impl Hub {
     }
 
     async fn admit(&self, id: NodeId, purpose: &Purpose) -> Result<Arc<LinkedWorker>, LinkRefusal> {
-        let other = |why: ProposeError| LinkRefusal::Other(why.to_string());
+        let other = |why: ProposeError| LinkRefusal::Unavailable(why.to_string());
         if self.parts.store.state().removed.contains(&id)
             || !self.holds(|state| state.is_worker(id)).await.map_err(other)?
         {
@@ -105,7 +105,7 @@ impl Hub {
         }
         if let Purpose::Sources(request) = purpose {
             self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)?;
-            self.source_url(id, request).map_err(LinkRefusal::Other)?;
+            self.source_url(id, request).map_err(LinkRefusal::Unavailable)?;
         }
         let new = || {
             let (closed, control, output, changed, shell_calls, obstacles, other_runs) = Default::default();

@@ -72,7 +72,7 @@ impl Uplink {
         let peers = self.ranked_peers();
         let answers = peers.iter().map(|addr| self.open_at(addr, &Purpose::Blobs, DEFAULT_PATIENCE));
         let mut answers = FuturesUnordered::from_iter(answers)
-            .filter(|answer| ready(!matches!(answer, Err(LinkRefusal::Other(_)))));
+            .filter(|answer| ready(!matches!(answer, Err(LinkRefusal::Unavailable(_)))));
         answers.next().await.is_some_and(|answer| answer.is_err())
     }
 

@@ -65,8 +65,8 @@ impl Uplink {
             ended = session.read(reader, timeout) => Ok(ended?),
             ended = write => ended,
             () = bulk::serve(output, self.clone(), KEEP_ALIVE) => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            () = session.until_leader_is_silent() => Err(LinkRefusal::Other("the peer does not reach a leader".to_owned())),
-            () = session.until_other_peer_is_better() => Err(LinkRefusal::Other("another peer spreads the load better".to_owned())),
+            () = session.until_leader_is_silent() => Err(LinkRefusal::Unavailable("the peer does not reach a leader".to_owned())),
+            () = session.until_other_peer_is_better() => Err(LinkRefusal::Unavailable("another peer spreads the load better".to_owned())),
         }
     }
 }
