@@ -18,7 +18,11 @@ use crate::protocol::{LinkRefusal, Purpose, receive, send};
 impl From<io::Error> for LinkRefusal {
     fn from(error: io::Error) -> Self {
         let is_closed = error.kind() == io::ErrorKind::UnexpectedEof;
-        Self::Other(if is_closed { "the peer has closed the link".to_owned() } else { error.to_string() })
+        Self::Unavailable(if is_closed {
+            "the peer has closed the link".to_owned()
+        } else {
+            error.to_string()
+        })
     }
 }
 
