@@ -14,6 +14,7 @@ use crate::problem::Problem;
 /// What each worker of a pool offers, and how the pool follows the demand.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(transform = require_nothing)]
 pub struct PoolSettingsView {
     /// Name in the peers' `pools.providers`; null if something else follows the demand, such as Kubernetes.
     pub provider: Option<String>,
@@ -47,6 +48,11 @@ pub struct PoolSettingsView {
     pub idle_seconds: u32,
     /// Time within which a new machine must be able to work.
     pub start_seconds: u32,
+}
+
+/// One schema describes requests and answers, and a request may leave out any field.
+fn require_nothing(schema: &mut schemars::Schema) {
+    schema.remove("required");
 }
 
 impl Default for PoolSettingsView {
