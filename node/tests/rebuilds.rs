@@ -43,7 +43,10 @@ jobs:
     team.commit_at("refs/heads/topic", "before");
     let first = team.push(MAIN).await;
     first.is("protected_ref", "succeeded");
-    assert_has(&first.run["warnings"].to_string(), &["x-troupe.reproduce", "no node but "]);
+    assert_has(
+        &first.run["warnings"].to_string(),
+        &["x-troupe.reproduce", &format!("no node but {}", team.node.runner_name())],
+    );
 
     team.commit_at("refs/heads/topic", "after");
     let library = team.git.repo().with_file_name("lib");

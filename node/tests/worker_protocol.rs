@@ -212,6 +212,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
     let save = |repo, entry| Command::from(domain::PutCache { repo, entry, max_bytes: u64::MAX });
     let mut commands = vec![
         save(other.repo, own_cache.clone()),
+        domain::SetDrain { node: other.worker.node, drain: true, until: None, boot: None }.into(),
         save(own.repo, domain::CacheEntry { scope: "refs/heads/release".to_owned(), ..own_cache.clone() }),
         save(own.repo, domain::CacheEntry { trust: Some(TrustLevel::Fork).into(), ..own_cache }),
         domain::UseCache {

@@ -94,7 +94,7 @@ fn load(cert: &Path, key: &Path) -> Result<LoadedCertificate, Error> {
         .map_err(|e| bad_file(cert, format!("the certificate is damaged ({e})")))?;
     let [begins, expires] =
         [leaf.validity().not_before, leaf.validity().not_after].map(|at| at.to_datetime().into());
-    let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let mut server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| bad_file(cert, e))?
         .with_no_client_auth()
@@ -111,6 +111,7 @@ fn load(cert: &Path, key: &Path) -> Result<LoadedCertificate, Error> {
                 bad_file(key, "expected a key for RSA (2048 to 4096 bits), ECDSA (P-256 or P-384) or Ed25519")
             }
         })?;
+    server.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Vec::from).into();
     Ok(LoadedCertificate { server: Arc::new(server), begins, expires, stamp })
 }
 

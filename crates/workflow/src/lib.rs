@@ -63,5 +63,5 @@ pub use image_hint::image_hint;
 pub use lock::PATH as LOCK_PATH;
 pub use read::read;
 pub use remote::{Remote, local_directory};
-pub use schema::is_permission;
+pub use schema::{find_closing_braces, is_permission};
 pub use variants::{Variant, variants};

@@ -45,7 +45,7 @@ pub enum Error {
     Links(#[from] transport::Error),
     #[error(transparent)]
     DataDir(#[from] server::Error),
-    #[error("this token admits a {0}; set node.role = \"{0}\", or use `troupe join`")]
+    #[error("this token is for a {0}; set node.role = \"{0}\", or use `troupe join`")]
     WrongRole(&'static str),
     #[error("cannot {action} {}: {source}", path.display())]
     File { action: &'static str, path: PathBuf, source: io::Error },

@@ -33,15 +33,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     if let Some(old) = find_stopped_member(client, &config).await? {
         client.call(&RemoveMember { member: old.id }).await?;
     }
-    let request = NewToken {
-        name: name.clone(),
-        right: TokenRight::Join,
-        expires_in_seconds: None,
-        repos: None,
-        ad_hoc: false,
-        pool: None,
-        reusable: false,
-    };
+    let request = NewToken::new(name.clone(), TokenRight::Join);
     let token = client.call_with(&CreateToken {}, &request).await?.parse()?;
     let ticket = token.token.parse().map_err(|why| Error::DataDir {
         path: data.clone(),

@@ -1,7 +1,6 @@
 //! HTTPS support: the TLS handshake, the error for plain HTTP clients, and the certificate expiry metric.
 
 use std::io;
-use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use tokio::io::AsyncWriteExt;
@@ -27,9 +26,7 @@ pub(super) async fn accept(
         refuse_plain_http(&mut stream).await?;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent plain HTTP"));
     }
-    let mut settings = Arc::unwrap_or_clone(certificate.server());
-    settings.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Vec::from).into();
-    TlsAcceptor::from(Arc::new(settings)).accept(stream).await
+    TlsAcceptor::from(certificate.server()).accept(stream).await
 }
 
 /// Responds to a plain HTTP request with status 400. A redirect would be worse: clients would follow it

@@ -220,6 +220,11 @@ impl Alone {
         self.dir.path().join(if self.worker.is_some() { "worker" } else { "data" })
     }
 
+    /// Returns the name of the node that runs the jobs.
+    pub fn runner_name(&self) -> &str {
+        if self.worker.is_some() { "worker" } else { "alone" }
+    }
+
     pub fn peer_dir(&self) -> std::path::PathBuf {
         self.dir.path().join("data")
     }

@@ -121,7 +121,7 @@ impl PoolSettingsView {
             taints: pool.properties.taints.clone(),
             devices: by_name(&pool.properties.devices, |ids| ids.len() as u8),
             single_job: pool.is_single_job,
-            forks: pool.labels.iter().any(|label| label == FORKS_LABEL),
+            forks: pool.takes_forks(),
             cooldown_seconds: pool.cooldown_seconds,
             idle_seconds: pool.idle_seconds,
             start_seconds: pool.start_seconds,

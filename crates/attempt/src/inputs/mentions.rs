@@ -54,11 +54,8 @@ impl Mentions {
 /// Returns each `${{ }}`. A `}}` within quotes does not end one.
 fn expressions(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
-        let (rest, mut is_quoted) = (&text[text.find("${{")?..], false);
-        let end = rest.as_bytes().windows(2).position(|pair| {
-            is_quoted ^= pair[0] == b'\'';
-            !is_quoted && pair == b"}}"
-        });
+        let rest = &text[text.find("${{")?..];
+        let end = workflow::find_closing_braces(rest);
         let expression;
         (expression, text) = rest.split_at(end.map_or(rest.len(), |at| at + 2));
         Some(expression)
@@ -93,6 +90,7 @@ mod tests {
             ("${{ toJSON(secrets) }}", true),
             ("${{ secrets[matrix.name] }}", true),
             ("${{ join(secrets.*) }}", true),
+            ("echo no secrets here", false),
             ("kubectl get secrets | grep ${MY_SECRETS} ${{ inputs.secrets }}", false),
             ("${{ secrets['key'] }}", true),
             ("${{ secrets['OTHER'] }}", false),

@@ -47,8 +47,10 @@ async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io
         Some(peer) if node.replica.state().repo_of(attempt.job.run).is_some() => {
             peer.forge_token(attempt).await.map_err(io::Error::other)?
         }
-        _ if token_request(node, attempt).is_none() => return Ok(None),
-        _ => create_forge_token(node, attempt).await,
+        _ => {
+            let Some((app, repository, wanted)) = token_request(node, attempt) else { return Ok(None) };
+            app.create_token(&repository, &wanted).await.transpose()
+        }
     };
     let (root, copy) = (root.to_owned(), token.clone());
     blocking(move || stored::write(&root, stored::TOKEN, &copy)).await?;

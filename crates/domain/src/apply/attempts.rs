@@ -15,12 +15,10 @@ impl ApplyContext<'_> {
     /// cause it. This cannot repeat forever, because a draining node takes no new jobs.
     pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
         let (fence, now) = (self.fence, self.state.now);
-        let node = self.state.jobs.get(&id).and_then(|job| self.state.nodes.get(&job.node));
-        let is_endless = self
-            .state
-            .jobs
-            .get(&id)
-            .is_some_and(|job| job.attempts >= MAX_DRAINED_ATTEMPTS && self.state.is_worker(job.node));
+        let job = self.state.jobs.get(&id);
+        let node = job.and_then(|job| self.state.nodes.get(&job.node));
+        let is_endless =
+            job.is_some_and(|job| job.attempts >= MAX_DRAINED_ATTEMPTS && self.state.is_worker(job.node));
         let counts = is_endless || !node.is_some_and(|node| node.is_past_drain_deadline(now));
         let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
             job.losses += u16::from(counts);

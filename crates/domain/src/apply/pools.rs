@@ -144,7 +144,7 @@ impl ClusterState {
 
     /// Keeps a fork's job in the pools for forks, if there are any. Its workflow file cannot be trusted to ask for them.
     pub(super) fn confine_fork(&self, run: RunId, mut job: Job) -> Job {
-        if self.pools.iter().any(|(_, pool)| pool.settings.labels.iter().any(|label| label == FORKS_LABEL))
+        if self.pools.iter().any(|(_, pool)| pool.settings.takes_forks())
             && self.runs.get(&run).is_some_and(|run| run.event.trust() == TrustLevel::Fork)
         {
             Arc::make_mut(&mut job.kind).labels =

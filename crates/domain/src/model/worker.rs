@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, Labels, NodeId, NodeName, NodeProperties, Timestamp};
+use crate::{Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, Timestamp};
 
 /// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -92,6 +92,11 @@ impl PoolSettings {
     #[must_use]
     pub fn name(&self) -> &String {
         &self.properties.pool
+    }
+
+    #[must_use]
+    pub fn takes_forks(&self) -> bool {
+        self.labels.iter().any(|label| label == FORKS_LABEL)
     }
 
     /// Returns whether both describe the same machines.

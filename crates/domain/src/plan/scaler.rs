@@ -1,6 +1,9 @@
 //! Decides when pools get machines, and when they hand them back (docs/adr/0050).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::Backoff;
 
 use super::Demand;
 use crate::{
@@ -11,8 +14,7 @@ use crate::{
 /// Most machines that a pool adds in one round.
 const MAX_GROWTH: u32 = 100;
 /// The pause after a failed round. It doubles with each further one.
-const FIRST_BACKOFF_MILLIS: u64 = 5000;
-const MAX_BACKOFF_MILLIS: u64 = 300_000;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 /// A worker that joined with a reusable token is removed once it is gone for this long.
 const EPHEMERAL_MILLIS: u64 = 300_000;
 /// A cloud may take this long to list a machine that it has created.
@@ -54,9 +56,7 @@ impl Pool {
     fn next_growth(&self) -> Timestamp {
         let cooled = self.grown_at.plus_millis(u64::from(self.settings.cooldown_seconds) * 1000);
         let Some(doublings) = self.failed_rounds.checked_sub(1) else { return cooled };
-        cooled.max(
-            self.grown_at.plus_millis((FIRST_BACKOFF_MILLIS << doublings.min(16)).min(MAX_BACKOFF_MILLIS)),
-        )
+        cooled.max(self.grown_at.plus_millis(BACKOFF.delay(doublings).as_millis() as u64))
     }
 }
 

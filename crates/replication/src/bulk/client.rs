@@ -29,7 +29,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 pub enum FetchError {
     #[error("it is not a member of the cluster")]
     UnknownNode,
-    #[error("it is not linked to a peer now")]
+    #[error("it has no link to a peer")]
     NotLinked,
     #[error("it does not have the data")]
     NotFound,

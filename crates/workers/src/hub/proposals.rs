@@ -128,9 +128,7 @@ impl Hub {
             Command::FinishAttempt(finish) => replace_run_ids(&mut finish.report),
             Command::RegisterNode(NodeRegistration { labels, .. }) => {
                 let state = self.parts.store.state();
-                let takes_forks = state
-                    .pool_settings_of(worker)
-                    .is_some_and(|pool| pool.labels.iter().any(|label| label == FORKS_LABEL));
+                let takes_forks = state.pool_settings_of(worker).is_some_and(|pool| pool.takes_forks());
                 *labels = labels
                     .iter()
                     .filter(|label| takes_forks || !label.eq_ignore_ascii_case(FORKS_LABEL))

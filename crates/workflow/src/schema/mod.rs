@@ -19,6 +19,7 @@ mod workflow;
 pub(crate) use action::{COMPOSITE_ACTION, CONTAINER_ACTION, JAVASCRIPT_ACTION};
 pub(crate) use events::activity_types;
 pub(crate) use read::{AMBIGUOUS_MAP_MESSAGE, read};
+pub use scalar::find_closing_braces;
 pub(crate) use scalar::{first_line, message_with_hint, read_text};
 pub(crate) use scopes::{ACTION_CONDITION, JOB_SECRETS, STEP_CONDITION, WORKFLOW_OUTPUT};
 pub(crate) use scopes::{JOB as IN_JOB, JOB_CONDITION};

@@ -127,7 +127,8 @@ fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
 }
 
 /// Finds the `}}` that closes an expression, skipping braces inside quoted strings.
-fn find_closing_braces(inside: &str) -> Option<usize> {
+#[must_use]
+pub fn find_closing_braces(inside: &str) -> Option<usize> {
     let bytes = inside.as_bytes();
     let mut quoted = false;
     for (at, byte) in bytes.iter().enumerate() {

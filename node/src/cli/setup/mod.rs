@@ -198,13 +198,14 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
 }
 
 pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
-    if let Some(config) = args.existing_config()? {
-        join::forget_removed_worker(&config, ticket).await?;
+    let existing = args.existing_config()?;
+    if let Some(config) = &existing {
+        join::forget_removed_worker(config, ticket).await?;
         if join::has_joined(&config.node.data_dir)?
             && config.node.role == Role::Worker
             && !ticket.is_for_workers
         {
-            let name = config.node.name;
+            let name = &config.node.name;
             let why = format!(
                 "this machine is a worker; first run `troupe drain {name} --wait` and `troupe cluster remove {name}`"
             );
@@ -212,7 +213,7 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
         }
     }
     let has_same_ca = |Config { cluster, .. }: &Config| ca::bundle_has(&cluster.ca, ticket.fingerprint);
-    let config = match args.existing_config()? {
+    let config = match existing {
         // A restored node has no mark of its join.
         Some(config)
             if join::has_joined(&config.node.data_dir)? || has_run(&config) && has_same_ca(&config) =>
