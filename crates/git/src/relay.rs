@@ -17,7 +17,7 @@ pub trait RelayStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> RelayStream for T {}
 
 pub trait Relay: Debug + Send + Sync {
-    /// Connects to [`crate::Mirrors::relay`] on a peer.
+    /// Connects to [`crate::Mirrors::relay`] on a peer. Fails with `PermissionDenied` if the request is not allowed.
     fn open(&self, request: RelayRequest) -> BoxFuture<'_, io::Result<Box<dyn RelayStream>>>;
 }
 

@@ -71,11 +71,8 @@ impl Mirrors {
         }
         let server = Server::new(&url, None).map_err(io::Error::other)?;
         let service = hyper::service::service_fn(|request| async {
-            Ok::<_, Infallible>(relay_http(&server, &url, request).await.unwrap_or_else(|why| {
-                let mut answer = with_type(why.into(), Some(HeaderValue::from_static("text/plain")));
-                *answer.status_mut() = StatusCode::BAD_GATEWAY;
-                answer
-            }))
+            let answer = relay_http(&server, &url, request).await;
+            Ok::<_, Infallible>(answer.unwrap_or_else(|why| error_response(StatusCode::BAD_GATEWAY, why)))
         });
         let connection =
             hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(worker), service);
@@ -146,12 +143,21 @@ async fn relay_http(
         request = request.basic_auth(user, Some(password));
     }
     let answer = request.send().await.map_err(|error| describe_error(url.url(), &error))?;
-    // The body of an error may repeat the credentials.
+    // The body of an error may repeat the credentials. Its status lets the worker tell a refusal from an outage.
     if !answer.status().is_success() {
-        return Err(format!("{url} answered {}", answer.status()));
+        // After 401, git would ask the worker for a password.
+        let status =
+            if answer.status() == StatusCode::UNAUTHORIZED { StatusCode::FORBIDDEN } else { answer.status() };
+        return Ok(error_response(status, format!("{url} answered {}", answer.status())));
     }
     let kind = answer.headers().get(CONTENT_TYPE).cloned();
     Ok(with_type(answer.into(), kind))
+}
+
+fn error_response(status: StatusCode, why: String) -> Response<Body> {
+    let mut answer = with_type(why.into(), Some(HeaderValue::from_static("text/plain")));
+    *answer.status_mut() = status;
+    answer
 }
 
 fn with_type(body: Body, kind: Option<HeaderValue>) -> Response<Body> {

@@ -75,16 +75,24 @@ impl Target {
         }
         let mut peer = match self.access.relay.open(self.request.clone()).await {
             Ok(peer) => peer,
-            Err(why) if self.is_http => {
-                let answer = format!("HTTP/1.0 502 Bad Gateway\r\ncontent-type: text/plain\r\n\r\n{why}");
-                return git.write_all(answer.as_bytes()).await;
-            }
-            Err(why) => return git.write_all(&error_packet(&why.to_string())).await,
+            Err(why) => return git.write_all(&self.encode_error(&why)).await,
         };
         if self.is_http {
             peer.write_all(&first).await?;
         }
         tokio::io::copy_bidirectional(git, &mut peer).await.map(drop)
+    }
+
+    /// A refusal must look like a server's, because a mirror may be used during an outage.
+    fn encode_error(&self, why: &io::Error) -> Vec<u8> {
+        let (status, why) = match why.kind() {
+            io::ErrorKind::PermissionDenied => ("403 Forbidden", format!("Permission denied: {why}")),
+            _ => ("502 Bad Gateway", why.to_string()),
+        };
+        match self.is_http {
+            true => format!("HTTP/1.0 {status}\r\ncontent-type: text/plain\r\n\r\n{why}").into_bytes(),
+            false => error_packet(&why),
+        }
     }
 }
 

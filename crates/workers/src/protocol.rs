@@ -38,6 +38,8 @@ pub enum LinkRefusal {
     /// Another peer, or a later try, may succeed.
     #[error("{0}")]
     Unavailable(String),
+    #[error("no job of this worker may fetch that")]
+    Denied,
 }
 
 /// Each comment names the type of the answer.

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
-use reqwest::header::LOCATION;
+use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -33,6 +33,8 @@ const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 /// Server messages are truncated to this length when quoted in errors.
 const MAX_QUOTED_CHARS: usize = 200;
 const MAX_REDIRECTS: usize = 3;
+const MAX_RATE_LIMIT_WAITS: usize = 2;
+const MAX_RATE_LIMIT_WAIT: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A download is aborted after this long without data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -153,12 +155,7 @@ impl Server {
         let batch = serde_json::to_vec(&batch).map_err(|error| error.to_string())?;
         let url = format!("{}/objects/batch", self.endpoint);
         let url = Url::parse(&url).map_err(|error| format!("{url}: {error}"))?;
-        let mut request = self.client(&url).await?.post(url.clone()).body(batch);
-        request = request.header("accept", MEDIA_TYPE).header("content-type", MEDIA_TYPE);
-        if let Credentials::Basic(user, password) = self.url.credentials() {
-            request = request.basic_auth(user, Some(password));
-        }
-        let answer = request.send().await.map_err(|error| describe_error(&url, &error))?;
+        let answer = self.post_batch(&url, batch.into()).await?;
         if !answer.status().is_success() {
             return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
         }
@@ -182,6 +179,28 @@ impl Server {
             })
         };
         objects.iter().map(link).collect()
+    }
+
+    /// Waits out a rate limit. Workers reach one sooner, because a peer asks for each of their objects separately.
+    async fn post_batch(&self, url: &Url, batch: Bytes) -> Result<Response, String> {
+        let mut waits = 0..MAX_RATE_LIMIT_WAITS;
+        loop {
+            let mut request = self.client(url).await?.post(url.clone()).body(batch.clone());
+            request = request.header("accept", MEDIA_TYPE).header("content-type", MEDIA_TYPE);
+            if let Credentials::Basic(user, password) = self.url.credentials() {
+                request = request.basic_auth(user, Some(password));
+            }
+            let answer = request.send().await.map_err(|error| describe_error(url, &error))?;
+            if answer.status() != StatusCode::TOO_MANY_REQUESTS || waits.next().is_none() {
+                return Ok(answer);
+            }
+            let seconds =
+                answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+            tokio::time::sleep(
+                seconds.map_or(MAX_RATE_LIMIT_WAIT, Duration::from_secs).min(MAX_RATE_LIMIT_WAIT),
+            )
+            .await;
+        }
     }
 
     /// Downloads an object into an existing file and checks its size and digest.

@@ -104,7 +104,9 @@ impl Hub {
             return Err(LinkRefusal::Removed);
         }
         if let Purpose::Sources(request) = purpose {
-            self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)?;
+            if !self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)? {
+                return Err(LinkRefusal::Denied);
+            }
             self.source_url(id, request).map_err(LinkRefusal::Unavailable)?;
         }
         let new = || {

@@ -14,6 +14,7 @@ use transport::{Link, LinkStream};
 use super::links::RECHECK_INTERVAL;
 use super::{Hub, LinkedWorker};
 use crate::lock;
+use crate::protocol::LinkRefusal;
 use crate::view::View;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
@@ -42,7 +43,7 @@ impl Hub {
         let state = self.parts.store.state();
         self.parts
             .mirrors
-            .clone_url(source_of(&state, worker, request).ok_or("no job of this worker may fetch that")?)
+            .clone_url(source_of(&state, worker, request).ok_or_else(|| LinkRefusal::Denied.to_string())?)
     }
 
     pub(super) async fn relay_sources(

@@ -88,7 +88,8 @@ impl Uplink {
         for addr in peers {
             match self.open_at(&addr, purpose, DEFAULT_PATIENCE).await {
                 Ok(link) => return Ok(link),
-                Err(why) => failures.push(format!("{addr}: {why}")),
+                Err(LinkRefusal::Unavailable(why)) => failures.push(format!("{addr}: {why}")),
+                Err(why) => return Err(io::Error::new(io::ErrorKind::PermissionDenied, why)),
             }
         }
         Err(io::Error::other(failures.join("; ")))
