@@ -346,6 +346,9 @@ async fn token_and_certificate_of_a_worker_make_no_peer() {
             wants_keys,
         };
         assert_has(&ticket.join(&newcomer).await.unwrap_err().to_string(), &["only workers"]);
+        let mistyped = JoinTicket::new([7; 32], ticket.fingerprint, ticket.addrs.clone());
+        let hint = if newcomer.cluster_addr.is_empty() { "--right worker`" } else { "--right join`" };
+        assert_has(&mistyped.join(&newcomer).await.unwrap_err().to_string(), &["unknown token", hint]);
     }
 
     let [ca, cert, key] = ["ca.pem", "node.pem", "node-key.pem"].map(|name| node.data_dir().join(name));

@@ -205,11 +205,11 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     }
     let Some(is_worker) = is_worker else {
         return match store.leadership().borrow().leader {
-            Some(_) => JoinReply::Refused(
+            Some(_) => JoinReply::Refused(format!(
                 "unknown token: it was revoked, expired more than a day ago, or belongs to another \
-                 cluster; `troupe token create NAME --right join` creates one"
-                    .to_owned(),
-            ),
+                 cluster; {}",
+                new_token_hint(join_request)
+            )),
             None => JoinReply::TryAgain("this member has no leader at the moment".to_owned()),
         };
     };
@@ -249,7 +249,7 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     });
     let index = match store.propose_as(Some(Bearer::new(&join_request.secret)), join).await {
         Ok(committed) => match committed.reply {
-            Reply::Refused(refusal) => return JoinReply::Refused(describe_refusal(&refusal, &name)),
+            Reply::Refused(refusal) => return JoinReply::Refused(describe_refusal(&refusal, join_request)),
             _ => committed.index,
         },
         Err(ProposeError::TooLarge { size, limit }) => {
@@ -270,18 +270,22 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     }
 }
 
+/// A worker must not be told to get a peer's token, with which it would receive all keys.
+fn new_token_hint(request: &JoinRequest) -> String {
+    let right = if request.cluster_addr.is_empty() { "worker" } else { "join" };
+    format!("`troupe token create NAME --right {right}` makes a new one")
+}
+
 /// Formats a refusal, with a hint on how to resolve it where one is known.
-fn describe_refusal(refusal: &Refusal, name: &NodeName) -> String {
+fn describe_refusal(refusal: &Refusal, request: &JoinRequest) -> String {
+    let name = &request.name;
     let what = match refusal {
         Refusal::NameTaken { .. } => {
             return format!(
                 "the name {name} is taken; give this node another name with --name or node.name. If it replaces that node, first run `troupe cluster remove {name}`"
             );
         }
-        Refusal::WrongState { what, .. } if what.starts_with("join token") => {
-            "`troupe token create NAME --right join` makes a new one, and `--right worker` one for a worker"
-                .to_owned()
-        }
+        Refusal::WrongState { what, .. } if what.starts_with("join token") => new_token_hint(request),
         Refusal::WrongState { .. } => "empty this node's data directory, so that it is a new node".to_owned(),
         _ => return refusal.to_string(),
     };

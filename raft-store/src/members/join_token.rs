@@ -33,7 +33,7 @@ impl fmt::Debug for JoinTicket {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid join token: {0}; copy the whole token that `troupe token create NAME --right join` prints")]
+#[error("invalid join token: {0}; copy the whole token that `troupe init` or `troupe token create` prints")]
 pub struct InvalidJoinTicket(&'static str);
 
 impl JoinTicket {
