@@ -9,6 +9,7 @@ import argparse
 import fcntl
 import json
 import subprocess
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -96,17 +97,22 @@ def measure_failover(cluster: Cluster, count: int) -> Figures:
         moved = time.monotonic() - killed
         time.sleep(max(0, WATCH_SECONDS - moved))
     wait_for_jobs(cluster)
+    lost_peers = sum(node["lost"] for node in cluster.call("/v1/nodes")["items"] if not node["worker"])
+    troubled = [one["id"] for one in list_jobs(cluster) if (one["outcome"], one["attempts"]) != ("succeeded", 1)]
+    for one in troubled[:10]:
+        print(one, cluster.call(f"/v1/jobs/{one}/attempts")["items"][0]["reason"], file=sys.stderr)
     return {
         "seconds_until_new_job_ends": first_job,
         "seconds_until_all_are_linked": moved,
-        "lost_leases": lost_before + sum(cluster.metric(peer, "troupe_nodes_lost_total") for peer in cluster.peers),
-        "failed_or_repeated_jobs": sum((one["outcome"], one["attempts"]) != ("succeeded", 1) for one in list_jobs(cluster)),
+        "lost_leases": lost_before + sum(cluster.metric(peer, "troupe_nodes_lost_total") for peer in cluster.peers) - lost_peers,
+        "failed_or_repeated_jobs": len(troubled),
     }
 
 
 def measure_jobs(cluster: Cluster, count: int, jobs: int) -> Figures:
     home = cluster.stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm", ignore_cleanup_errors=True))
-    cluster.start("workers", ["bench", "workers", str(count)], {"TMPDIR": home})
+    # Starting a job's process blocks a thread. Real workers do not wait for each other's.
+    cluster.start("workers", ["bench", "workers", str(count)], {"TMPDIR": home, "TOKIO_WORKER_THREADS": "32"})
     until("all workers have registered", lambda: len(cluster.workers()) == count)
     return measure_throughput(cluster, jobs) | measure_failover(cluster, count)
 

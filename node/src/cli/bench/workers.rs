@@ -6,7 +6,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::{Client, Failure, join, output};
-use crate::config::{Config, Executor, OnStop, Role};
+use crate::config::{Config, Executor, Log, OnStop, Role};
 use crate::server::{OWN_PROGRAM, RunningNode, Worker};
 use api::Problem;
 use api::dto::{NewToken, TokenRight};
@@ -26,6 +26,7 @@ pub struct Args {
 
 pub async fn run(client: &Client, Args { count }: Args, stop: CancellationToken) -> Result<u8, Failure> {
     let (home, batch) = (tempfile::tempdir()?, rand::random::<u16>());
+    crate::logging::start(&Log { level: "warn".to_owned(), ..Log::default() })?;
     crate::open_files::fit_connection_limit(&mut Config::default().http);
     let token = NewToken::new("troupe bench workers".to_owned(), TokenRight::Worker);
     let token =
