@@ -29,6 +29,27 @@ pub struct Providers {
     pub identity: Option<transport::Identity>,
 }
 
+impl Providers {
+    /// Finds a mistyped name or path before a pool depends on it.
+    pub async fn check(&self, name: &str) -> Result<(), String> {
+        let file = match self.by_name.get(name) {
+            Some(Provider::Command { program, .. }) if !program.contains('/') => return Ok(()),
+            Some(Provider::Command { program, .. }) => Path::new(program),
+            Some(Provider::Webhook { secret_file, .. }) => secret_file,
+            None => {
+                let known = Vec::from_iter(self.by_name.keys());
+                return Err(format!(
+                    "this node has no {name:?} in pools.providers, which has {known:?}; add it on every peer, and restart them"
+                ));
+            }
+        };
+        let found = tokio::fs::metadata(file).await;
+        found
+            .map(drop)
+            .map_err(|error| format!("cannot use {} of pools.providers.{name}: {error}", file.display()))
+    }
+}
+
 /// The provider of one pool. Errors are messages for the administrator.
 pub(crate) struct PoolProvider {
     pub(crate) providers: Providers,

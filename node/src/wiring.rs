@@ -207,8 +207,7 @@ pub(crate) async fn start(
             });
             parts.bulk = Some(bulk::child(output, peer.bulk, bulk::Options::default()));
             parts.queue.outbox = peer.notify;
-            parts.queue.providers =
-                Providers { by_name: config.pools.parsed().into(), identity: Some(peer.identity) };
+            parts.queue.providers = Providers { identity: Some(peer.identity), ..config.pools.parsed() };
             root::start(parts).await?
         }
         ClusterAccess::Worker(uplink) => {

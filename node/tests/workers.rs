@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::cli_support::{self, Done};
 use crate::project_support::{assert_has, id};
 use crate::support::{Alone, SECRET, read};
+use crate::trust_support::Team;
 
 const WORKFLOW: &str = "on: push
 jobs:
@@ -44,6 +45,8 @@ async fn workers_build_a_private_repository_and_their_output_outlives_them() {
     let git = PrivateGit::start(WORKFLOW, "ann", "stored-password").unwrap();
     git.commit("large.bin", &git.large_file(b"large\n")).unwrap();
     git.commit(".gitattributes", "*.bin filter=lfs").unwrap();
+    // More than a worker repeats its request.
+    git.limit_batches(5);
     let node = Alone::with_worker(|config| config.node.slots = 1).await;
     let mut other = node
         .add_worker("other", |config| (config.node.slots, config.node.labels) = (1, vec!["other".to_owned()]))
@@ -72,6 +75,7 @@ async fn workers_build_a_private_repository_and_their_output_outlives_them() {
     }
     assert_has(&other.failed().await.to_string(), &["was removed"]);
     assert_has(&troupe(&node, &format!("logs {}", id(&run))).await.text(), &["hello world large large"]);
+    assert_has(&troupe(&node, "jobs").await.text(), &[" worker ", " other "]);
     let (_, storage) = node.get("/v1/storage").await;
     assert!(storage["unavailable"] == 0 && storage["blobs"].as_u64() >= Some(5), "{storage}");
     other.stop().await;
@@ -99,7 +103,11 @@ async fn worker_fetches_over_ssh_without_the_key() {
 async fn pool_shows_its_demand_and_sets_what_its_workers_offer() {
     let node = Alone::with_worker(|_| {}).await;
     assert_has(&troupe(&node, "pool set big --provider none").await.stderr, &["pools.providers"]);
-    assert_eq!(troupe(&node, "pool set big --labels big --slots 2").await.code, 0);
+    assert_has(
+        &troupe(&node, "token create one --right worker --pool big").await.stderr,
+        &["neither nodes nor settings"],
+    );
+    assert_has(&troupe(&node, "pool set big --labels big --slots 2").await.text(), &["the new pool big"]);
     assert_has(&troupe(&node, "pool set big --min 11").await.stderr, &["min", "0 to 10"]);
     assert_eq!(troupe(&node, "pool set big --max 5").await.code, 0);
     for _ in 0..3 {
@@ -149,4 +157,46 @@ async fn webhook_creates_a_machine_and_deletes_it_if_it_never_joins() {
     assert_eq!(node.store().state().admits_workers(&ticket.hash()), None);
     assert_has(&troupe(&node, "health").await.text(), &["the pool rented failed", "did not join within 1"]);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broken_provider_is_named_and_its_pool_can_be_removed() {
+    let provider = |(name, program): (&str, &str)| {
+        (name.to_owned(), node::config::Provider { command: vec![program.to_owned()], ..Default::default() })
+    };
+    let providers = [("typo", "/no/such"), ("broken", "false")].map(provider).into();
+    let node = Alone::with_worker(|config| config.pools.providers = providers).await;
+    assert_has(&troupe(&node, "pool set bad --provider typo").await.stderr, &["cannot use /no/such"]);
+    assert_eq!(troupe(&node, "pool set bad --provider broken --labels bad --max 0").await.code, 0);
+    let reason = async |memory: u32| {
+        let (_, run) =
+            node.post("/v1/runs", json!({ "script": "true", "labels": ["bad"], "memory_mib": memory })).await;
+        node.get(&format!("/v1/runs/{}", id(&run))).await.1["jobs"][0]["reason"].to_string()
+    };
+    assert_has(&reason(8192).await, &["8192 MiB"]);
+    assert_has(&reason(64).await, &["its maximum is 0"]);
+    assert_eq!(troupe(&node, "pool set bad --max 1").await.code, 0);
+    node.store()
+        .applied()
+        .wait_for(|_| node.store().state().pools.iter().any(|(_, pool)| pool.failed_rounds > 0))
+        .await
+        .unwrap();
+    assert_has(&reason(64).await, &["its last machines have failed"]);
+    assert_has(&troupe(&node, "pool remove bad").await.stderr, &["it has machines", "--force"]);
+    assert_has(&troupe(&node, "pool remove bad --force").await.stderr, &["delete bad-"]);
+    assert!(node.store().state().machines.is_empty() && node.store().state().pools.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_does_not_use_its_mirror_of_a_submodule_that_is_now_refused() {
+    let workflow = "on: push\njobs: {a: {runs-on: linux, steps: [{uses: actions/checkout@v4, with: {submodules: true}}, {run: cat lib/NOTE}]}}";
+    let team = Team::on_worker(workflow).await;
+    team.add_library();
+    team.set("repo add team/demo URL --submodule ../lib.git").await;
+    team.push("refs/heads/main").await.says(0, "note of lib");
+    // A forge answers 404 for a repository that the token may not read.
+    std::fs::remove_dir_all(team.git.repo().with_file_name("lib")).unwrap();
+    team.push("refs/heads/main").await.is("protected_ref", "failed").says(0, "a repository that may be read");
+    team.node.stop().await;
 }

@@ -635,7 +635,7 @@ fn commands_of_workers() -> Vec<Command> {
         domain::LinkWorker { worker: NodeId(13), peer: NodeId(14) }.into(),
         domain::RemoveWorker { node: NodeId(15) }.into(),
         domain::PutPool(settings.into()).into(),
-        domain::RemovePool { name: pool() }.into(),
+        domain::RemovePool { name: pool(), is_forced: true }.into(),
         domain::AddMachines { pool: pool(), counted: 16, machines: vec![(name(), [17; 32])] }.into(),
         domain::RetireMachine { name: name(), failure: Some("late".to_owned()) }.into(),
         domain::ForgetMachine { name: name() }.into(),

@@ -114,7 +114,7 @@ impl RunnerContext {
     pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
         let mut applied = self.replica.applied();
-        if !self.may_offer_slots() {
+        if !self.may_offer_slots() && self.replica.state().release < Release::SECOND {
             tracing::info!(
                 "taking no jobs until the cluster has this node's traits; a member of release 0.1 would prevent that"
             );

@@ -132,5 +132,5 @@ impl Default for Queue {
 #[must_use]
 pub fn is_per_node_setting(name: &str) -> bool {
     name == settings::BUCKET.name
-        || ["leases.", "mail.", "raft."].iter().any(|section| name.starts_with(section))
+        || ["leases.", "mail.", "pools.", "raft."].iter().any(|section| name.starts_with(section))
 }

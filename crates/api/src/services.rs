@@ -26,8 +26,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The services and limits of this node, shared by all requests.
 pub struct Api {
-    /// The names in this node's `pools.providers`.
-    pub providers: Vec<String>,
+    pub providers: actors::providers::Providers,
     pub store: Store,
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.

@@ -70,6 +70,15 @@ impl ContainerWork {
         }))
     }
 
+    /// Removes this node's networks, unless attempts are left for the next start to adopt.
+    pub async fn remove_networks(&self) {
+        if self.survivors().await.is_ok_and(|all| all.is_empty())
+            && let Err(error) = self.0.executor.forget_slots(0).await
+        {
+            tracing::warn!(%error, "cannot remove this node's networks");
+        }
+    }
+
     /// Lets jobs use actions of other repositories. Only the first call has an effect.
     #[must_use]
     pub fn with_published_actions(self, published: PublishedActions) -> Self {

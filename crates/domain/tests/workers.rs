@@ -146,11 +146,11 @@ fn labels_of_an_empty_pool_are_not_missing() {
     policy.missing_labels.fail = ["a", "b"].map(str::to_owned).into();
     cluster.done(PutPolicy { policy: policy.into() });
     cluster.push(vec![run(1, vec![job_for("a")]), run(2, vec![job_for("b")])]);
-    assert_eq!(cluster.why(job(1, 0)), Some(WaitReason::NoWorker { pool: "a".to_owned() }));
+    assert_eq!(cluster.why(job(1, 0)), Some(WaitReason::NoWorker { pool: "a".to_owned(), obstacle: None }));
     assert_eq!(cluster.outcome(2), Some(Outcome::Failed));
     let later = Timestamp(START + MISSING_LABELS_MILLIS);
     assert_eq!(cluster.state.expired_jobs(later), []);
-    cluster.done(RemovePool { name: "a".to_owned() });
+    cluster.done(RemovePool { name: "a".to_owned(), is_forced: false });
     assert_eq!(cluster.state.expired_jobs(later), [job(1, 0)]);
 }
 

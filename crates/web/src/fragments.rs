@@ -78,7 +78,7 @@ pub(super) fn node_link(visit: &Visit, queries: &Queries, id: NodeId) -> Markup 
         @match queries.node(id) {
             Some(node) if visit.caller.is_anonymous() => (node.name),
             Some(node) => a href={ "/nodes/" (node.name) } { (node.name) },
-            None => "a removed node",
+            None => (queries.last_name_of(id).map_or("a removed node", |name| name.as_str())),
         }
     }
 }

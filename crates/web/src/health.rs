@@ -3,7 +3,7 @@
 use api::health::{Report, Severity};
 use maud::{Markup, html};
 
-use crate::html::widgets::table_card;
+use crate::html::widgets::{message, table_card};
 use crate::html::{Banner, Status};
 
 fn status(severity: Severity) -> Status {
@@ -31,7 +31,7 @@ pub(super) fn findings(report: &Report) -> Markup {
         @for (check, finding) in &report.verdict.findings {
             tr {
                 td { (status(finding.severity).pill_with(finding.severity.as_str())) } td { (check) }
-                td { (finding.problem) } td { (finding.advice) }
+                td { (message(&finding.problem)) } td { (message(&finding.advice)) }
             }
         }
     };

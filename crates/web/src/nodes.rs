@@ -13,7 +13,7 @@ use maud::{Markup, html};
 
 use crate::actions;
 use crate::fragments::{job_name, job_status, outcome_status, run_link};
-use crate::html::widgets::{card, fact, slots, table, table_card, tags, tags_or};
+use crate::html::widgets::{card, fact, message, slots, table, table_card, tags, tags_or};
 use crate::html::{Page, Section, Status};
 use crate::visit::Visit;
 
@@ -64,7 +64,7 @@ async fn pools(visit: &Visit) -> Result<Markup, Problem> {
         @for pool in queries.scan(move |queries| queries.pool_views(&absences)).await? {
             tr {
                 @for cell in pool.clone().into_row() { td { (cell) } }
-                td { @if let Some((at, why)) = pool.failed_at.zip(pool.failure) { (visit.time(at)) ": " (why) } }
+                td { @if let Some((at, why)) = pool.failed_at.zip(pool.failure) { (visit.time(at)) ": " (message(&why)) } }
             }
         }
     };
@@ -80,9 +80,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
             @let (slots, cpus, memory) = reservations(&queries, id, node);
             @let traits = queries.node_properties(id);
             tr {
-                td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
-                td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }
-                td { (traits.pool) } td { (tags(node.labels.iter())) } td { (tags(traits.taints.iter().map(String::as_str))) }
+                td.number { a.name href={ "/nodes/" (node.name) } { (node.name) } }
+                td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td.number { (cpus) } td { (memory) }
+                td { (traits.pool) } td.prose { (tags(node.labels.iter())) } td { (tags(traits.taints.iter().map(String::as_str))) }
                 td { (node.version) }
             }
         }
@@ -92,7 +92,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let body = html! {
         div.heading { h1 { "Nodes" } }
         (pools)
-        div.card { (table("Nodes", &columns, "No node has registered yet.", rows)) }
+        (table_card("Peers and workers", &columns, "No node has registered yet.", rows))
     };
     Ok(Page::new(Section::Nodes, "Nodes", body).live())
 }

@@ -53,9 +53,10 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     output::print_result(&answer, &format!("{node} {words}"), json)?;
     if *wait {
         wait_until_idle(client, node).await?;
-        if let Some(only) = storage::describe_sole_copies(&storage::fetch_node(client, node).await?) {
-            output::notice(&format!("{node} still has the only copy of {only}"));
-        }
+        output::notice(&match storage::describe_sole_copies(&storage::fetch_node(client, node).await?) {
+            Some(only) => format!("{node} still has the only copy of {only}"),
+            None => format!("{node} is drained"),
+        });
     }
     Ok(0)
 }

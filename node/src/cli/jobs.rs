@@ -1,6 +1,5 @@
 //! `troupe jobs` and `troupe job`, and the table of jobs that other commands show.
 
-use super::nodes::NodeNames;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
@@ -59,20 +58,19 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         state: args.state.clone(),
     })
     .await?;
-    let names = if json { NodeNames::default() } else { NodeNames::fetch(client).await? };
-    let row = |job: JobView| row(&job, &names);
+    let row = |job: JobView| row(&job);
     ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.print(&list, json)?;
     Ok(0)
 }
 
 /// Returns a job's table row, with one cell for each of the [`COLUMNS`].
 #[must_use]
-pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
+pub fn row(job: &JobView) -> Vec<String> {
     vec![
         job.id.clone(),
         job.key.clone(),
         format_state(job),
-        names.display(current_node(job)).to_owned(),
+        current_node(job).unwrap_or("-").to_owned(),
         job.attempts.to_string(),
         times::elapsed(job.started_at.filter(|_| current_node(job).is_some()), job.finished_at),
         table::or_dash(reason(job).as_deref()),
@@ -89,7 +87,10 @@ pub fn format_state(job: &JobView) -> String {
 /// Returns the node that the job is placed on or finished on. Returns `None` for a requeued job.
 #[must_use]
 pub fn current_node(job: &JobView) -> Option<&str> {
-    job.node.as_deref().filter(|_| matches!(job.state.as_str(), "placed" | "running" | "finished"))
+    job.node_name
+        .as_deref()
+        .or(job.node.as_deref())
+        .filter(|_| matches!(job.state.as_str(), "placed" | "running" | "finished"))
 }
 
 /// Returns why the job is waiting or failed or, in a partial rerun, which job's results it reuses.

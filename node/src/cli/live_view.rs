@@ -11,7 +11,6 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::event_stream::{Notifier, ReconnectPolicy};
 use super::hints::WhyHint;
-use super::nodes::NodeNames;
 use super::run_stream::RunStream;
 
 use super::target::job_status;
@@ -25,14 +24,13 @@ pub struct LiveView {
     client: Client,
     terminal: MultiProgress,
     lines: BTreeMap<String, ProgressBar>,
-    names: NodeNames,
 }
 
 impl LiveView {
     #[must_use]
     pub fn new(client: &Client) -> Self {
         let terminal = MultiProgress::with_draw_target(ProgressDrawTarget::stdout());
-        Self { client: client.clone(), terminal, lines: BTreeMap::new(), names: NodeNames::default() }
+        Self { client: client.clone(), terminal, lines: BTreeMap::new() }
     }
 
     /// Redraws the view until the run finishes, and leaves the final lines on the terminal.
@@ -54,9 +52,6 @@ impl LiveView {
                     _ = clock.tick() => if let Some(run) = &run { self.draw(run) },
                 }
             };
-            if !self.names.contains_all(now.jobs.iter().filter_map(|job| job.node.as_deref())) {
-                self.names = NodeNames::fetch(&self.client).await?;
-            }
             if let Some(hint) = hint.next(&now.jobs) {
                 notify(&hint);
             }
@@ -80,7 +75,7 @@ impl LiveView {
             if line.is_finished() {
                 continue;
             }
-            let text = job_line(job, &self.names, width, now, colour::paint_state);
+            let text = job_line(job, width, now, colour::paint_state);
             if job.outcome.is_some() {
                 line.set_style(style("  {wide_msg}"));
                 line.finish_with_message(text);
@@ -99,7 +94,7 @@ fn style(template: &str) -> ProgressStyle {
 
 /// Formats one job's line: key, state, node, elapsed time, and the reason for waiting or failing. The time is
 /// that spent in the current state or, for a finished job, its run time.
-fn job_line(job: &JobView, names: &NodeNames, width: usize, now: u64, paint: fn(&str) -> String) -> String {
+fn job_line(job: &JobView, width: usize, now: u64, paint: fn(&str) -> String) -> String {
     let since = match job.state.as_str() {
         "running" | "finished" => job.started_at,
         "placed" => job.placed_at,
@@ -109,7 +104,7 @@ fn job_line(job: &JobView, names: &NodeNames, width: usize, now: u64, paint: fn(
     let elapsed = since.map_or_else(|| "-".to_owned(), |since| duration::format(until.saturating_sub(since)));
     let again = if job.attempts > 1 { format!("  attempt {}", job.attempts) } else { String::new() };
     let why = jobs::reason(job).map(|why| format!("  {}", table::sanitize(&why))).unwrap_or_default();
-    let (key, node) = (table::sanitize(&job.key), table::sanitize(names.display(jobs::current_node(job))));
+    let (key, node) = (table::sanitize(&job.key), table::sanitize(jobs::current_node(job).unwrap_or("-")));
     let state = paint(&format!("{:<9}", table::sanitize(job_status(job))));
     format!("{key:width$}  {state}  {node:<12}  {elapsed:<6}{again}{why}")
 }
@@ -148,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_line_says_key_state_node_and_time() {
-        let line = |job: &JobView| job_line(job, &NodeNames::default(), 6, 5_000, str::to_owned);
+        let line = |job: &JobView| job_line(job, 6, 5_000, str::to_owned);
         let queued = "te\u{fffd}st   queued     -             4s      attempt 2  no room\u{fffd}";
         assert_eq!(line(&job("queued", None)), queued, "the node that lost it is not where it is");
         assert!(line(&job("running", None)).contains("running    0000000000000001  2s"));

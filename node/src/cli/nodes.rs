@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use domain::NodeId;
 
 use super::failure::EXIT_UNAVAILABLE;
 use super::pagination::ListFormat;
@@ -190,15 +189,10 @@ fn member_rows(cluster: &ClusterView, nodes: &[NodeView], names: &NodeNames) -> 
 }
 
 /// Maps node ids, as the API formats them, to node names.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct NodeNames(BTreeMap<String, String>);
 
 impl NodeNames {
-    pub async fn fetch(client: &Client) -> Result<Self, Failure> {
-        let nodes = client.get(&ListNodes {}).await?;
-        Ok(Self::from_nodes(&nodes.items))
-    }
-
     #[must_use]
     pub fn from_nodes(nodes: &[NodeView]) -> Self {
         Self(nodes.iter().map(|node| (node.id.clone(), node.name.clone())).collect())
@@ -208,12 +202,5 @@ impl NodeNames {
     #[must_use]
     pub fn display<'a>(&'a self, id: Option<&'a str>) -> &'a str {
         id.map_or("-", |id| self.0.get(id).map_or(id, String::as_str))
-    }
-
-    /// Returns true if all the given nodes have a known name, so that the names need not be fetched again.
-    #[must_use]
-    pub fn contains_all<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> bool {
-        // Ignore strings that are not valid node ids, because fetching again would not resolve them.
-        ids.all(|id| self.0.contains_key(id) || id.parse::<NodeId>().is_err())
     }
 }

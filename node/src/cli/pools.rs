@@ -27,6 +27,9 @@ pub enum Command {
     Remove {
         /// Name of the pool.
         pool: String,
+        /// Give up on the machines that its provider has yet to delete.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -135,20 +138,23 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 labels: LABELS.iter().map(ToString::to_string).collect(),
                 ..Default::default()
             };
+            let the_pool = format!("the {}pool {pool}", if old.is_none() { "new " } else { "" });
             let new = args.change(old.unwrap_or(first))?;
             let done = match &new.provider {
                 Some(provider) => {
-                    format!("the pool {pool} keeps {} to {} machines of {provider}", new.min, new.max)
+                    format!("{the_pool} keeps {} to {} machines of {provider}", new.min, new.max)
                 }
                 None => {
-                    format!("the pool {pool} publishes its demand; without --provider it creates no machines")
+                    format!("{the_pool} publishes its demand; without --provider it creates no machines")
                 }
             };
             output::print_result(&client.call_with(&PutPool { pool }, &new).await?, &done, json)?;
         }
-        Command::Remove { pool } => {
+        Command::Remove { pool, force } => {
+            let left = client.get(&GetPool { pool: pool.clone() }).await?.machines;
             let done = format!("the pool {pool} is removed");
-            output::print_result(&client.call(&RemovePool { pool }).await?, &done, json)?;
+            output::print_result(&client.call(&RemovePool { pool, force: Some(force) }).await?, &done, json)?;
+            output::warn(left.iter().map(|one| format!("delete {} at the provider, if it exists", one.name)));
         }
     }
     Ok(0)

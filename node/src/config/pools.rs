@@ -50,7 +50,9 @@ impl Pools {
         Err(Error::Table { table: format!("pools.providers.{}", name.escape_debug()), why })
     }
 
-    pub(crate) fn parsed(&self) -> BTreeMap<String, providers::Provider> {
-        self.providers.iter().filter_map(|(name, provider)| Some((name.clone(), provider.parse()?))).collect()
+    pub(crate) fn parsed(&self) -> providers::Providers {
+        let all =
+            self.providers.iter().filter_map(|(name, provider)| Some((name.clone(), provider.parse()?)));
+        providers::Providers { by_name: BTreeMap::from_iter(all).into(), identity: None }
     }
 }

@@ -19,6 +19,7 @@ impl Config {
             identity,
             leases,
             mail,
+            pools,
             queue,
             raft,
             storage,
@@ -51,6 +52,7 @@ impl Config {
             Setting::new("mail.from").with(mail.from),
             Setting::new("mail.url").with(mail.url),
             Setting::new("mail.user").with(mail.user),
+            Setting::new("pools.providers").with(Vec::from_iter(pools.providers.into_keys())),
             Setting::new("raft.election_ms").with(raft.election_ms),
             Setting::new("raft.heartbeat_ms").with(raft.heartbeat_ms),
             Setting::new("raft.log_segment_mib").with(raft.log_segment_mib),
@@ -61,8 +63,8 @@ impl Config {
         adopted.into_iter().chain(compared).collect()
     }
 
-    /// Returns the settings that a joining machine takes over, as far as they are not the defaults. Mail is left out,
-    /// because its password is in a file of this machine.
+    /// Returns the settings that a joining machine takes over, as far as they are not the defaults. Mail and
+    /// providers are left out, because they need files of this machine.
     pub(crate) fn settings_for_new_nodes(&self) -> Result<String, toml::ser::Error> {
         const MORE: [&str; 5] = [
             "actions.source",
@@ -73,7 +75,8 @@ impl Config {
         ];
         let (own, defaults) = (toml::Table::try_from(self)?, toml::Table::try_from(Self::default())?);
         let (shared, mut chosen) = (self.shared_settings(), toml::Table::new());
-        for name in shared.keys().map(|name| &**name).filter(|name| !name.starts_with("mail.")).chain(MORE) {
+        let is_portable = |name: &&str| !name.starts_with("mail.") && !name.starts_with("pools.");
+        for name in shared.keys().map(|name| &**name).filter(is_portable).chain(MORE) {
             if let Some(value) = setting(&own, name).filter(|value| Some(*value) != setting(&defaults, name))
             {
                 chosen.insert(name.to_owned(), value.clone());
@@ -113,6 +116,21 @@ mod tests {
             }
         }
         assert_eq!(missing, ["mail.password_file", "storage.bucket_options"]);
+    }
+
+    #[test]
+    fn providers_are_compared_by_name_and_not_handed_on() {
+        let with = |program: &str| {
+            let (mut config, command) = (Config::default(), vec![program.to_owned()]);
+            config
+                .pools
+                .providers
+                .insert("cloud".to_owned(), super::super::Provider { command, ..Default::default() });
+            config
+        };
+        assert_eq!(with("one").shared_settings(), with("other").shared_settings());
+        assert_ne!(with("one").shared_settings(), Config::default().shared_settings());
+        assert_eq!(with("one").settings_for_new_nodes().unwrap(), "");
     }
 
     #[test]

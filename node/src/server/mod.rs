@@ -160,7 +160,7 @@ impl Server {
             body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),
             storage: storage.clone(),
-            providers: config.pools.providers.keys().cloned().collect(),
+            providers: config.pools.parsed(),
             actors: actors.board().clone(),
             health,
             gateway: actors.gateway().clone(),

@@ -23,7 +23,7 @@ use crate::http::Destination;
 use crate::telemetry;
 
 /// How long in-flight requests may take to finish when the node stops.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How often to check the certificate and key files for changes.
 pub(super) const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 

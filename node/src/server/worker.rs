@@ -18,7 +18,7 @@ use workers::protocol::Request;
 use workers::{LinkStatus, Uplink};
 
 use super::error::Error;
-use super::process::{Process, RunningNode, certificate_files};
+use super::process::{Process, RunningNode, SHUTDOWN_GRACE, certificate_files};
 use crate::config::{self, Config};
 use crate::http::{Destination, Forwarder};
 use crate::managed_keys::replace_file;
@@ -33,6 +33,7 @@ pub struct Worker {
     pub node: NodeId,
     pub uplink: Arc<Uplink>,
     actors: actors::root::Handle,
+    work: attempt::ContainerWork,
     process: Process,
 }
 
@@ -74,7 +75,7 @@ impl Worker {
         let (http_addr, access) =
             (process.advertised_http_addr(&config), ClusterAccess::Worker(Arc::clone(&uplink)));
         let context = NodeContext { node, name, http_addr, fitness: disk_fitness(&config), access };
-        let RunningActors { actors, fitness, guard, .. } =
+        let RunningActors { actors, fitness, guard, work, .. } =
             Box::pin(wiring::start(&config, context, program)).await?;
         started.get_or_init(|| (fitness, actors.board().clone()));
         process.spawn(guard);
@@ -88,7 +89,7 @@ impl Worker {
         ));
         unless_started.disarm();
         tracing::info!(%node, http_addr = %process.http_addr, pool = config.node.pool, "the worker is running");
-        Ok(Self { http_addr: process.http_addr, node, uplink, actors, process })
+        Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, process })
     }
 
     /// Holds the certificate request with which the worker has joined. The peers sign no other.
@@ -123,6 +124,10 @@ impl RunningNode for Worker {
 
     async fn stop(self) {
         self.actors.shutdown().await;
+        // Many workers never come back, and an engine has addresses for only about 30 networks.
+        if tokio::time::timeout(SHUTDOWN_GRACE, self.work.remove_networks()).await.is_err() {
+            tracing::warn!("timed out removing this worker's networks");
+        }
         self.process.shutdown.cancel();
         self.process.wait_for_tasks().await;
     }

@@ -32,7 +32,17 @@ impl Team {
             config.actions.source = git.url().replace("/team/demo", "");
             change(config);
         });
-        let team = Self { node: node.await, git, deliveries: AtomicU32::default() };
+        let node = node.await;
+        Self::with_repository(node, git).await
+    }
+
+    pub async fn on_worker(workflow: &str) -> Self {
+        let node = Alone::with_worker(|config| config.node.slots = 1).await;
+        Self::with_repository(node, PrivateGit::start(workflow, "x-access-token", "t0ken").unwrap()).await
+    }
+
+    async fn with_repository(node: Alone, git: PrivateGit) -> Self {
+        let team = Self { node, git, deliveries: AtomicU32::default() };
         team.register("team/demo", json!({ "approve_forks": false, "builds_merge": false })).await;
         team
     }

@@ -18,6 +18,9 @@ pub struct AttemptView {
     /// ID of the node that the attempt was placed on.
     #[schemars(extend("pattern" = NODE_ID))]
     pub node: String,
+    /// Name of that node, even if it has been removed.
+    #[serde(default)]
+    pub node_name: Option<String>,
     /// Fence of the attempt: the log index of the entry that placed it.
     pub fence: u64,
     /// Time when the attempt was placed.
@@ -60,6 +63,7 @@ impl AttemptView {
         Self {
             id: id.to_string(),
             node: attempt.node.to_string(),
+            node_name: state.last_name_of(attempt.node).map(ToString::to_string),
             fence: attempt.fence.0,
             placed_at: time(attempt.placed_at),
             started_at: time(attempt.started_at),

@@ -53,7 +53,7 @@ impl CacheView {
             size: entry.size,
             sha256: hex::encode(entry.digest),
             node: entry.node.to_string(),
-            node_name: state.member_name(entry.node).map(ToString::to_string).unwrap_or_default(),
+            node_name: state.last_name_of(entry.node).map(ToString::to_string).unwrap_or_default(),
             available: state.is_cache_available(entry),
             created_at: entry.created_at.0,
             used_at: entry.used_at.0,

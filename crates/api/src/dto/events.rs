@@ -173,8 +173,7 @@ impl EventView {
     }
 
     fn add_node(&mut self, state: &ClusterState, id: NodeId) {
-        let removed = || state.removed.get(&id).map(|node| node.name.to_string());
         self.node = Some(id.to_string());
-        self.node_name = state.nodes.get(&id).map(|node| node.name.to_string()).or_else(removed);
+        self.node_name = state.last_name_of(id).map(ToString::to_string);
     }
 }

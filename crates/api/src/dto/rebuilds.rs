@@ -61,7 +61,7 @@ impl RebuildView {
             }
             Some(_) => RebuildResult::Failed,
         };
-        let node = |id: AttemptId| Some(state.member_name(state.attempts.get(&id)?.node)?.to_string());
+        let node = |id: AttemptId| Some(state.last_name_of(state.attempts.get(&id)?.node)?.to_string());
         Some(Self {
             id: run.to_string(),
             of: origin.job.to_string(),

@@ -330,6 +330,9 @@ pub struct JobView {
     /// ID of the node of the current or last attempt.
     #[schemars(extend("pattern" = NODE_ID))]
     pub node: Option<String>,
+    /// Name of that node, even if it has been removed.
+    #[serde(default)]
+    pub node_name: Option<String>,
     /// Why the job is waiting or, once it has finished, why it did not succeed.
     #[serde(default)]
     pub reason: Option<String>,
@@ -410,6 +413,7 @@ impl JobView {
             may_fail: job.may_fail,
             attempts: job.attempts,
             node: (job.attempts > 0).then(|| job.node.to_string()),
+            node_name: state.last_name_of(job.node).filter(|_| job.attempts > 0).map(ToString::to_string),
             cancel_requested: job.cancel_requested,
             environment: job.environment.as_deref().map(str::to_owned),
             approved_by: state

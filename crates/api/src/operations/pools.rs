@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
+use crate::declaration::parameters::flag;
 use crate::dto::{PoolReply, PoolSettingsView, PoolView};
 use crate::page::Page;
 use crate::problem::Problem;
@@ -60,13 +61,8 @@ operation! {
 
 async fn put_pool(call: &mut Call<'_, PutPool>) -> Result<PoolReply, Problem> {
     let (name, settings): (String, PoolSettingsView) = (call.request.path_param("pool")?, call.body().await?);
-    if let Some(provider) = settings.provider.as_ref().filter(|name| !call.api.providers.contains(name)) {
-        return Err(Problem::invalid(
-            "provider",
-            format!(
-                "this node has no {provider:?} in pools.providers; add it on every peer, and restart them"
-            ),
-        ));
+    if let Some(provider) = &settings.provider {
+        call.api.providers.check(provider).await.map_err(|why| Problem::invalid("provider", why))?;
     }
     call.commit(domain::PutPool(Arc::new(settings.into_settings(name.clone())?)).into()).await?;
     Ok(PoolReply { name })
@@ -79,6 +75,7 @@ operation! {
     RemovePool: DELETE "/v1/pools/{pool}" { pool: String },
     access: Admin,
     tag: "cluster",
+    query: { force: bool = flag("True to give up on the machines that the provider has yet to delete.") },
     answer: PoolReply { 200 => "The pool no longer follows the demand." },
     errors: [NotFound],
     handler: remove_pool,
@@ -86,6 +83,7 @@ operation! {
 
 async fn remove_pool(call: &Call<'_, RemovePool>) -> Result<PoolReply, Problem> {
     let name: String = call.request.path_param("pool")?;
-    call.commit(domain::RemovePool { name: name.clone() }.into()).await?;
+    let is_forced = call.request.param("force")?.unwrap_or(false);
+    call.commit(domain::RemovePool { name: name.clone(), is_forced }.into()).await?;
     Ok(PoolReply { name })
 }

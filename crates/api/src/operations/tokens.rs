@@ -123,12 +123,19 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
         pool: input.pool.unwrap_or_else(|| DEFAULT_POOL.to_owned()),
         is_reusable: input.reusable,
     };
+    let is_new_pool = grant.pool != DEFAULT_POOL && !call.queries().has_pool(&grant.pool);
+    let warning = is_new_pool.then(|| {
+        format!(
+            "the pool {} has neither nodes nor settings yet; `troupe pool list` shows the others",
+            grant.pool
+        )
+    });
     let (command, ticket) = match input.right {
         TokenRight::Worker => (CreateWorkerToken { token, grant }.into(), ticket.for_workers()),
         _ => (token.into(), ticket),
     };
     call.commit(command).await?;
-    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string(), warnings: Vec::new() })
+    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string(), warnings: Vec::from_iter(warning) })
 }
 
 operation! {

@@ -92,6 +92,14 @@ impl Queries {
         self.state.member_name(id)
     }
 
+    pub fn last_name_of(&self, id: NodeId) -> Option<&NodeName> {
+        self.state.last_name_of(id)
+    }
+
+    pub(crate) fn has_pool(&self, name: &String) -> bool {
+        self.state.pools.contains(name) || self.nodes().any(|(id, _)| self.node_properties(*id).pool == *name)
+    }
+
     pub fn node_properties(&self, id: NodeId) -> &NodeProperties {
         self.state.node_properties(id)
     }

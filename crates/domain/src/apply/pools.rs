@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason};
 use crate::limits::{MAX_POOLS, MAX_WORKERS};
 use crate::{
-    Authority, ClusterState, Job, Labels, NodeName, Pool, PoolSettings, Refusal, Reply, Right, RunId,
-    Subject, Timestamp, TrustLevel, check_identifier,
+    Authority, ClusterState, Job, Labels, MachineState, NodeName, Pool, PoolSettings, Refusal, Reply, Right,
+    RunId, Subject, Timestamp, TrustLevel, check_identifier,
 };
 
 /// While a pool has this label, every job of a fork asks for it.
@@ -65,10 +65,13 @@ impl PoolSettings {
         if self.is_single_job && self.provider.is_none() {
             return Err(invalid("single_job", "name a provider, which deletes each machine after its job"));
         }
+        if self.is_single_job && self.capacity.slots > 1 {
+            return Err(invalid("slots", "a machine for a single job has 1 slot"));
+        }
         let ranges = [
             ("max", self.max, 0, MAX_WORKERS as u32),
             ("min", self.min, 0, self.max),
-            ("slots", self.capacity.slots.into(), 1, if self.is_single_job { 1 } else { 1024 }),
+            ("slots", self.capacity.slots.into(), 1, 1024),
             ("cpu_millis", self.capacity.resources.cpu_millis, 100, 4_096_000),
             ("memory_mib", self.capacity.resources.memory_mib, 16, 1 << 26),
             ("cooldown_seconds", self.cooldown_seconds, 0, DAY_SECONDS),
@@ -86,6 +89,8 @@ impl PoolSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovePool {
     pub name: String,
+    /// Gives up on the machines that are being deleted, for a provider that is broken for good.
+    pub is_forced: bool,
 }
 
 impl ApplyCommand for RemovePool {
@@ -94,6 +99,12 @@ impl ApplyCommand for RemovePool {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let machines = || context.state.machines_of(&self.name);
+        if self.is_forced && machines().all(|(_, machine)| machine.state == MachineState::Deleting) {
+            for name in Vec::from_iter(machines().map(|(name, _)| name.clone())) {
+                context.state.machines.remove(&name);
+            }
+        }
         context.state.check_no_machines(&self.name, "removing the pool")?;
         context
             .state
@@ -130,7 +141,8 @@ impl ClusterState {
             Some(_) => Err(invalid(
                 wanted,
                 format!(
-                    "it has machines; run `troupe pool set {pool} --min 0 --max 0`, and wait until they are gone"
+                    "it has machines; run `troupe pool set {pool} --min 0 --max 0`, and wait until they are gone. If \
+                     the provider cannot delete them, then run `troupe pool remove {pool} --force`"
                 ),
             )),
         }

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use super::{Amount, Mismatch, NodeProfile, ScopeUsage, Shortage, Turn, WaitReason};
 use crate::{
-    ClusterState, Job, JobId, JobState, NewJob, NodeId, PoolSettings, RepoId, RunId, Timestamp,
-    Unavailability, UnavailableNodes,
+    ClusterState, Job, JobId, JobState, NewJob, NodeId, Pool, RepoId, RunId, Timestamp, Unavailability,
+    UnavailableNodes,
 };
 
 /// Explains why jobs are waiting. Computes the nodes' free capacity once, and reuses it for all jobs.
@@ -15,6 +15,8 @@ pub struct WaitExplainer<'a> {
     now: Timestamp,
     absences: UnavailableNodes,
     nodes: OnceLock<Vec<NodeCapacity>>,
+    /// Each pool's next worker, and why it may not come.
+    pools: OnceLock<Vec<(NodeProfile, Option<&'static str>)>>,
 }
 
 struct NodeCapacity {
@@ -52,6 +54,15 @@ impl NodeCapacity {
     }
 }
 
+impl Pool {
+    fn obstacle(&self) -> Option<&'static str> {
+        if self.settings.max == 0 {
+            return Some("its maximum is 0");
+        }
+        (self.failed_rounds > 0).then_some("its last machines have failed")
+    }
+}
+
 impl<'a> WaitExplainer<'a> {
     /// Creates an explainer without lease information, so every node that is not lost counts as available.
     #[must_use]
@@ -61,7 +72,7 @@ impl<'a> WaitExplainer<'a> {
 
     #[must_use]
     pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: UnavailableNodes) -> Self {
-        Self { state, now: now.max(state.now), absences, nodes: OnceLock::new() }
+        Self { state, now: now.max(state.now), absences, nodes: OnceLock::new(), pools: OnceLock::new() }
     }
 
     /// Returns why a job is waiting. Returns None if the job is not queued or could start. Cost: O(nodes).
@@ -117,12 +128,22 @@ impl<'a> WaitExplainer<'a> {
             let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
             self.limit(id, job, repo).or(node.map(|node| WaitReason::Reserved { node: node.name.clone() }))
         };
-        let suits = |pool: &&PoolSettings| NodeProfile::of_pool(pool).mismatch(job, &wanted).is_none();
+        let pools = self.pools.get_or_init(|| {
+            self.state
+                .pools
+                .iter()
+                .map(|(_, pool)| (NodeProfile::of_pool(&pool.settings), pool.obstacle()))
+                .collect()
+        });
+        let suitable = pools.iter().filter(|(worker, _)| worker.mismatch(job, &wanted).is_none());
         if closest <= Mismatch::Draining
-            && let Some(pool) = self.state.pools.iter().map(|(_, pool)| &*pool.settings).find(suits)
+            && let Some((worker, obstacle)) = suitable.min_by_key(|(_, obstacle)| obstacle.is_some())
         {
-            return self.limit(id, job, repo).or(Some(WaitReason::NoWorker { pool: pool.name().clone() }));
+            let reason = WaitReason::NoWorker { pool: worker.traits.pool.clone(), obstacle: *obstacle };
+            return self.limit(id, job, repo).or(Some(reason));
         }
+        let closest =
+            pools.iter().filter_map(|(worker, _)| worker.mismatch(job, &wanted)).fold(closest, Ord::max);
         Some(match closest {
             Mismatch::Lost => WaitReason::NoNode,
             Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {

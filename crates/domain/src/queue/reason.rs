@@ -9,8 +9,8 @@ use crate::{Labels, NodeName, Resources};
 pub enum WaitReason {
     /// No node can receive jobs now.
     NoNode,
-    /// No node suits the job, but a new worker of this pool would.
-    NoWorker { pool: String },
+    /// No node suits the job, but a new worker of this pool would. `obstacle` says why none may come.
+    NoWorker { pool: String, obstacle: Option<&'static str> },
     /// No live node has all the labels.
     NoLabels { wanted: Labels },
     /// Not even a lost node has all the labels, so this job of a workflow will fail.
@@ -61,8 +61,9 @@ impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoNode => f.write_str("no node can be given jobs now"),
-            Self::NoWorker { pool } => {
-                write!(f, "it waits for a new worker of the pool {pool}; see `troupe pool show {pool}`")
+            Self::NoWorker { pool, obstacle } => {
+                let but = obstacle.map(|why| format!(", but {why}")).unwrap_or_default();
+                write!(f, "it waits for a new worker of the pool {pool}{but}; see `troupe pool show {pool}`")
             }
             Self::NoLabels { wanted } => {
                 let labels = wanted.iter().collect::<Vec<_>>().join(", ");

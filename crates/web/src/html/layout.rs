@@ -2,6 +2,7 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use super::widgets::message;
 use crate::html::Status;
 use crate::html::assets::{self, Asset};
 
@@ -88,7 +89,7 @@ impl Banner {
         html! {
             @if let Some((problem, advice)) = &self.problem {
                 p #health.notice.(self.status.class()) {
-                    span { strong { (self.summary) ": " } (problem) "." br; "To do: " (advice) "." }
+                    span { strong { (self.summary) "." } br; "Problem: " (message(problem)) "." br; "To do: " (message(advice)) "." }
                     a href="/cluster#findings" { "All findings" }
                 }
             } @else if !sees_cluster {

@@ -48,6 +48,15 @@ pub fn fact(name: &str, value: impl maud::Render) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
+/// Renders a message that has `code` between backticks.
+#[must_use]
+pub fn message(text: &str) -> Markup {
+    if text.matches('`').count() % 2 == 1 {
+        return html! { (text) };
+    }
+    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
 #[must_use]
 pub fn tags<'a>(all: impl IntoIterator<Item = &'a str>) -> Markup {
     html! { @for tag in all { span.tag { (tag) } " " } }

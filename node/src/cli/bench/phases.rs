@@ -140,6 +140,7 @@ mod tests {
         let mut attempt = AttemptView {
             id: String::new(),
             node: String::new(),
+            node_name: None,
             fence: 1,
             placed_at: None,
             started_at: None,

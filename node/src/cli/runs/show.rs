@@ -3,7 +3,6 @@
 use domain::{JobId, RunId};
 use serde_json::json;
 
-use crate::cli::nodes::NodeNames;
 use crate::cli::run_view::{exit_code, short_commit, suggest_next};
 use crate::cli::{Client, Failure, hints, jobs, output, table, times};
 use api::dto::{
@@ -28,10 +27,9 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
         return Ok(exit_code(run.outcome.as_deref()));
     }
     print_details(&run, client.addr())?;
-    let names = if run.jobs.is_empty() { NodeNames::default() } else { NodeNames::fetch(client).await? };
     if !run.jobs.is_empty() {
         output::print("")?;
-        table::print(&jobs::COLUMNS, run.jobs.iter().map(|job| jobs::row(job, &names)))?;
+        table::print(&jobs::COLUMNS, run.jobs.iter().map(jobs::row))?;
     }
     if !run.annotations.is_empty() {
         output::print("")?;
@@ -51,7 +49,7 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
     if !all.is_empty() {
         output::print("")?;
         let columns = ["attempt", "step", "outcome", "exit", "signal", "node", "took", "reason"];
-        table::print(&columns, all.iter().flat_map(|attempt| attempt_rows(attempt, &names)))?;
+        table::print(&columns, all.iter().flat_map(attempt_rows))?;
     }
     suggest_next(id, &run, false);
     Ok(exit_code(run.outcome.as_deref()))
@@ -230,12 +228,12 @@ const MAX_STEP_NAME: usize = 48;
 const SHOWN_SHARE: u64 = 10;
 
 /// Returns a row for the attempt, and one for each of its steps.
-fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {
+fn attempt_rows(attempt: &AttemptView) -> Vec<Vec<String>> {
     fn or_dash(value: Option<impl ToString>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
     let dash = || "-".to_owned();
-    let node = names.display(Some(&attempt.node)).to_owned();
+    let node = attempt.node_name.as_ref().unwrap_or(&attempt.node).clone();
     let took = times::elapsed(attempt.started_at, attempt.finished_at);
     let reason = table::or_dash(Some(&attempt.reason));
     let whole =

@@ -23,8 +23,12 @@ pub(super) async fn start(
     when_ready: impl AsyncFnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let ready = async {
-        // With port 0, only the node's log has its address.
         if config.http.listen.ends_with(":0") {
+            if config.node.role == Role::Peer {
+                output::warn([
+                    "cannot wait for the node or print tokens, because http.listen has port 0; its log has the address",
+                ]);
+            }
             return Ok(());
         }
         wait_until_ready(config).await?;

@@ -70,7 +70,7 @@ fn draw_run(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
     let notes: Vec<Line<'_>> = notes.iter().flatten().map(|note| text(note).into()).collect();
     let [above, below] = Layout::vertical([Fill(1), Length((area.height / 4).min(5))]).areas(area);
     frame.render_widget(Paragraph::new(notes).wrap(Wrap { trim: true }), below);
-    let list = job_list(run, &NodeNames::from_nodes(&view.snapshot.nodes), now);
+    let list = job_list(run, now);
     draw_list(frame, above, view, list);
 }
 
@@ -187,13 +187,13 @@ fn run_list(snapshot: &Snapshot, now: u64) -> PaneContent {
     }
 }
 
-fn job_list(run: &RunView, names: &NodeNames, now: u64) -> PaneContent {
+fn job_list(run: &RunView, now: u64) -> PaneContent {
     let row = |job: &JobView| {
         let node = jobs::current_node(job);
         vec![
             text(&job.key),
             state_cell(&jobs::format_state(job)),
-            text(names.display(node)),
+            text(node.unwrap_or("-")),
             elapsed_cell(node.and(job.started_at), job.finished_at.unwrap_or(now)),
             text(&jobs::reason(job).unwrap_or_default()),
         ]

@@ -31,7 +31,7 @@ impl World {
             12..16 => {
                 let pool = self.draw.pick(&POOLS);
                 if self.draw.one_in(3) {
-                    self.log.apply(RemovePool { name: pool.to_owned() });
+                    self.log.apply(RemovePool { name: pool.to_owned(), is_forced: false });
                 }
                 self.set_pool(pool);
             }
