@@ -105,7 +105,6 @@ async fn next_engine_gets_the_images_that_were_pulled_but_not_those_that_were_bu
 jobs:
   test:
     runs-on: linux
-    container: troupe/engine:local
     services: {{ registry: {{ image: troupe/registry:local, ports: ['5000:5000'] }} }}
     steps:
       - run: echo has $(docker image ls --format '{{{{.Repository}}}}' | sort) end
@@ -121,6 +120,8 @@ jobs:
           DOCKER_BUILDKIT=1 docker build ."
     );
     let project = Project::start(&workflow, |config| {
+        // With `container:`, the job would not reach its registry at localhost.
+        config.runner.default_image = "troupe/engine:local".to_owned();
         config.runner.engine_image = "troupe/engine:local".to_owned();
         config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
     })
