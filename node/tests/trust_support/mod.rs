@@ -32,8 +32,7 @@ impl Team {
             config.actions.source = git.url().replace("/team/demo", "");
             change(config);
         });
-        let node = node.await;
-        Self::with_repository(node, git).await
+        Self::with_repository(node.await, git).await
     }
 
     pub async fn on_worker(workflow: &str) -> Self {

@@ -1,7 +1,11 @@
 //! A job on a worker, while its peer, the leader or the worker itself fails.
 
+use std::collections::BTreeSet;
+
 use chaos::cluster::{Cluster, NO_ACTIONS, Plan};
+use chaos::faults::MIN_FREE_MIB;
 use chaos::follower::Follower;
+use chaos::node::Node;
 use chaos::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -23,8 +27,16 @@ struct Build {
 
 impl Build {
     async fn start(peers: usize) -> Self {
-        let plan =
-            Plan { workers: 1, wires: true, more: [NO_ACTIONS, LEASES].concat(), ..Plan::docker(peers) };
+        Self::start_with(peers, Plan::docker(peers)).await
+    }
+
+    async fn on_small_disks(peers: usize) -> Self {
+        let raft = format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1");
+        Self::start_with(peers, Plan { raft, small_disks: Some(256), ..Plan::docker(peers) }).await
+    }
+
+    async fn start_with(peers: usize, plan: Plan) -> Self {
+        let plan = Plan { workers: 1, wires: true, more: [NO_ACTIONS, LEASES].concat(), ..plan };
         let cluster = Cluster::start_with(&plan).await;
         let (first, worker) = (&cluster.nodes[0], peers);
         let for_peers = |command: &[&str]| {
@@ -82,9 +94,12 @@ impl Build {
         attempts["items"].as_array().unwrap().iter().map(|attempt| attempt["outcome"].clone()).collect()
     }
 
+    fn end_script(&self) {
+        self.cluster.docker().lines(&["exec", "--detach", &self.container, "touch", "/tmp/end"]);
+    }
+
     /// Checks that the first attempt succeeds, and that all followers and nodes have each of its lines once.
     async fn ends_well(self) {
-        self.cluster.docker().lines(&["exec", "--detach", &self.container, "touch", "/tmp/end"]);
         assert_eq!(self.outcomes().await, ["succeeded"]);
         let attempt = format!("{}.0/1", self.run);
         let count = self.cluster.nodes[0].log_of(&attempt).await.lines().count() - 1;
@@ -119,18 +134,23 @@ async fn job_goes_on_when_its_peer_or_the_leader_fails() {
     build.cluster.nodes[peer].signal(Signal::CONT);
     build.cluster.settled().await;
 
-    println!("its peer still answers, but is cut off from the other peers");
-    let peer = build.peer(0, None).await;
-    let others = [(peer + 1) % 3, (peer + 2) % 3];
-    build.cluster.cut(others.map(|other| [(peer, other), (other, peer)]).as_flattened());
-    build.goes_on_without(peer).await;
-    build.cluster.heal();
-    build.cluster.settled().await;
+    for (role, offset) in [("leads", 0), ("follows", 1)] {
+        println!("its peer {role} and still answers, but is cut off from the other peers");
+        let peer = build.peer(0, None).await;
+        let leader = &build.cluster.nodes[(peer + offset) % 3];
+        drop(leader.cli(&["cluster", "transfer-leader", &leader.name]).expect_success());
+        let others = [(peer + 1) % 3, (peer + 2) % 3];
+        build.cluster.cut(others.map(|other| [(peer, other), (other, peer)]).as_flattened());
+        build.goes_on_without(peer).await;
+        build.cluster.heal();
+        build.cluster.settled().await;
+    }
 
     println!("the leader is killed");
     build.survives_death_of(build.cluster.leader().await).await;
 
     build.followers[0].sees(&format!("line {after_lease}")).await;
+    build.end_script();
     build.ends_well().await;
 }
 
@@ -141,6 +161,7 @@ async fn killed_worker_adopts_its_job() {
     let unseen = build.next_line();
     build.cluster.start_node(build.worker);
     build.followers[0].sees(&format!("line {unseen}")).await;
+    build.end_script();
     build.ends_well().await;
 }
 
@@ -154,4 +175,23 @@ async fn job_of_a_destroyed_worker_runs_elsewhere_and_its_log_stays() {
     let log = build.cluster.nodes[0].log_of(&format!("{}.0/1", build.run)).await;
     let count = log.lines().filter(|line| line.starts_with("line ")).count();
     assert!(count > 0 && log.starts_with(&lines(count)), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_waits_on_a_full_worker_until_a_peer_has_room() {
+    let build = Build::on_small_disks(3).await;
+    let Cluster { disks, nodes, .. } = &build.cluster;
+    disks.iter().for_each(|disk| disk.leave(MIN_FREE_MIB * 3 / 4));
+    build.end_script();
+    let log = |node: &Node| std::fs::read_to_string(node.log_file()).unwrap();
+    until("a peer makes the worker wait", async || {
+        nodes.iter().find(|node| log(node).contains("no room for a worker's log"))
+    })
+    .await;
+    let linked = log(&nodes[build.worker]);
+    let peers = linked.lines().filter_map(|line| Some(line.split_once("linked to a peer")?.1));
+    assert_eq!(BTreeSet::from_iter(peers).len(), 3, "it must try all peers: {linked}");
+    assert!(nodes[0].get(&format!("/v1/runs/{}", build.run)).await["outcome"].is_null());
+    disks[..3].iter().for_each(|disk| disk.empty());
+    build.ends_well().await;
 }

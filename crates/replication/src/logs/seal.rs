@@ -54,7 +54,20 @@ struct SweepHistory {
 impl ClusterStorage {
     /// Seals the log of an attempt that ran on this node. Returns None if the attempt has no log.
     pub(crate) async fn seal_own_log(&self, attempt: AttemptId) -> io::Result<Option<SealedLog>> {
-        self.seal_file((attempt, Kind::Original)).await
+        if !self.is_worker() {
+            return self.seal_file((attempt, Kind::Original)).await;
+        }
+        // A worker gets no second chance. It has no Raft log to keep room for, and removing the workspace makes more.
+        let deadline = Instant::now() + self.copy_timeout();
+        loop {
+            let (logs, blobs) = (self.parts.logs.clone(), self.parts.blobs.clone().with_reserve(0));
+            match blocking(move || logs.seal(attempt, &blobs)).await {
+                Err(error) if error.kind() == io::ErrorKind::StorageFull && Instant::now() < deadline => {
+                    sleep(SWEEP_INTERVAL).await
+                }
+                sealed => return sealed,
+            }
+        }
     }
 
     pub(super) fn is_safely_sealed(&self, state: &ClusterState, attempt: AttemptId) -> bool {

@@ -97,13 +97,15 @@ impl Hub {
 
     pub(super) async fn propose(&self, worker: NodeId, command: Command) -> Result<Reply, ProposeError> {
         self.check(worker, &command)?;
-        match self.commit_with_output(worker, command).await {
-            Ok(reply) => Ok(reply),
-            Err(Failure::Propose(error)) => Err(error),
-            Err(Failure::Output(why)) => {
-                Ok(Reply::Refused(Refusal::Invalid { field: "the upload".to_owned(), why }))
+        let why = match self.commit_with_output(worker, command).await {
+            Ok(reply) => return Ok(reply),
+            Err(Failure::Propose(error)) => return Err(error),
+            Err(Failure::Output(why)) => why,
+            Err(Failure::DiskFull) => {
+                "the worker reaches no peer with room for it (raft.min_free_mib)".to_owned()
             }
-        }
+        };
+        Ok(Reply::Refused(Refusal::Invalid { field: "the upload".to_owned(), why }))
     }
 
     fn check(&self, worker: NodeId, command: &Command) -> Result<(), ProposeError> {
@@ -168,7 +170,7 @@ impl Hub {
         worker: NodeId,
         FinishAttempt { report, mut log, warning, .. }: FinishAttempt,
     ) -> Result<Reply, Failure> {
-        let (attempt, limit) = (report.attempt, self.parts.storage.max_log_bytes_of_worker());
+        let attempt = report.attempt;
         let end = self
             .parts
             .store
@@ -178,10 +180,8 @@ impl Hub {
             .and_then(|one| Some((one.outcome?, one.finished_at)));
         if let Some((outcome, at)) = end {
             // A worker that was lost may have lines that the live copy lacks.
-            if let Some(sealed) =
-                log.filter(|_| outcome == Outcome::Lost && clock::now().millis_since(at) < LATE_LOG_MILLIS)
-            {
-                let (copies, _) = self.take(worker, [sealed.blob].into(), limit).await?;
+            if log.is_some() && outcome == Outcome::Lost && clock::now().millis_since(at) < LATE_LOG_MILLIS {
+                let (copies, _) = self.take_log(worker, log).await?;
                 self.commit(SealLogs { node: self.id(), logs: vec![(attempt, log)] }.into()).await?;
                 self.commit(AddCopies { copies }.into()).await?;
             }
@@ -189,7 +189,7 @@ impl Hub {
         }
         let (mut copies, mut failures) =
             self.take(worker, files(&report).collect(), self.max_output_bytes()).await?;
-        match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
+        match self.take_log(worker, log).await {
             Ok((of_log, missing)) => {
                 copies.extend(of_log);
                 failures.extend(missing);

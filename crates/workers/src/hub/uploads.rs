@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use domain::{Blob, CopyLocation, Digest, NodeId};
+use domain::{Blob, CopyLocation, Digest, NodeId, SealedLog};
 use raft_store::ProposeError;
 use replication::bulk::FetchError;
 use tokio::sync::Semaphore;
@@ -25,6 +25,8 @@ pub(super) enum Failure {
     Propose(ProposeError),
     /// A blob cannot be taken, and another try would not help.
     Output(String),
+    /// No peer that the worker can reach has room for a blob.
+    DiskFull,
 }
 
 impl From<ProposeError> for Failure {
@@ -73,10 +75,23 @@ impl Hub {
                     lock(&linked.control).cancel();
                     ProposeError::Unavailable.into()
                 }
+                FetchError::DiskFull => Failure::DiskFull,
                 error => Failure::Output(format!("the worker's peer cannot take it: {error}")),
             })?;
         }
         Ok(storage.replicate_taken(blobs).await)
+    }
+
+    /// A log waits on its worker until a peer has room, because nobody fetches it once the attempt has ended.
+    pub(super) async fn take_log(&self, worker: NodeId, log: Option<SealedLog>) -> Result<Taken, Failure> {
+        let limit = self.parts.storage.max_log_bytes_of_worker();
+        match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
+            Err(Failure::DiskFull) => {
+                tracing::warn!(%worker, "no room for a worker's log (raft.min_free_mib); its job ends once a peer has some");
+                Err(ProposeError::NoSpace.into())
+            }
+            taken => taken,
+        }
     }
 
     fn may_send_away(&self, worker: NodeId) -> bool {

@@ -5,6 +5,7 @@ mod peers;
 mod services;
 mod session;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -25,6 +26,8 @@ use crate::protocol::{Answer, LinkRefusal, Request, Welcome};
 
 /// How long a request waits for a link.
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Peers that were left within this time are tried last, so that two bad ones cannot hide a good one.
+const AVOID_TIME: Duration = Duration::from_secs(25);
 /// The pause after all peers have failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -60,7 +63,7 @@ pub struct Uplink {
     /// Open during a session.
     calls: watch::Sender<mpsc::UnboundedSender<Call>>,
     patience: Mutex<patience::Patience>,
-    /// When the first heartbeat was sent that the leader has not answered.
+    /// When the first heartbeat was sent that has not renewed the lease.
     unanswered_since: Mutex<Option<Instant>>,
 }
 
@@ -110,10 +113,10 @@ impl Uplink {
 
     /// Keeps a session until this worker is removed, or the future is dropped.
     pub async fn run(self: Arc<Self>) {
-        let (mut failed_rounds, mut last) = (0_u32, None);
+        let (mut failed_rounds, mut left_at) = (0_u32, BTreeMap::<String, Instant>::new());
         loop {
             let (mut peers, mut failures) = (self.ranked_peers(), Vec::new());
-            peers.sort_by_key(|addr| last.as_ref() == Some(addr));
+            peers.sort_by_key(|addr| left_at.get(addr).copied());
             // Overloaded peers get more time in each round.
             let timeout = lock(&self.patience).at(Instant::now()).saturating_mul(1 + failed_rounds.min(5));
             failed_rounds = failed_rounds.saturating_add(1);
@@ -126,7 +129,9 @@ impl Uplink {
                 failures.push(format!("{addr}: {why}"));
                 if matches!(*self.status.borrow(), LinkStatus::Linked(_)) {
                     tracing::info!(peer = addr, %why, "the link to the peer has ended");
-                    (failed_rounds, last) = (0, Some(addr));
+                    left_at.retain(|_, at| at.elapsed() < AVOID_TIME);
+                    left_at.insert(addr, Instant::now());
+                    failed_rounds = 0;
                     break;
                 }
             }

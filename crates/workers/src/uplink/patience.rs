@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actors::gateway::GrantedLease;
 use tokio::time::Instant;
 
 /// Applies until a lease says otherwise, and with long leases.
@@ -14,11 +15,12 @@ pub(super) struct Patience {
     base: Duration,
     /// The last times at which it ran out.
     exhausted_at: [Option<Instant>; 2],
+    last_lease: Option<GrantedLease>,
 }
 
 impl Default for Patience {
     fn default() -> Self {
-        Self { base: DEFAULT_PATIENCE, exhausted_at: [None; 2] }
+        Self { base: DEFAULT_PATIENCE, exhausted_at: [None; 2], last_lease: None }
     }
 }
 
@@ -33,6 +35,15 @@ impl Patience {
         self.base * (1 + recent.count() as u32)
     }
 
+    /// Records a lease, and returns whether it gains time. A leader that is cut off from its majority still answers,
+    /// but its leases shrink as fast as time passes.
+    pub(super) fn is_renewal(&mut self, lease: GrantedLease) -> bool {
+        self.last_lease.replace(lease).filter(|last| last.term == lease.term).is_none_or(|last| {
+            let passed_millis = lease.clock_micros.saturating_sub(last.clock_micros) / 1000;
+            last.granted_millis.saturating_sub(lease.granted_millis) <= passed_millis / 2
+        })
+    }
+
     pub(super) fn run_out(&mut self, now: Instant) {
         self.exhausted_at = [Some(now), self.exhausted_at[0]];
     }
@@ -41,6 +52,21 @@ impl Patience {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shrinking_lease_is_no_renewal() {
+        let mut patience = Patience::default();
+        for (second, term, granted_millis, renews) in [
+            (0, 1, 9990, true),
+            (1, 1, 9900, true),
+            (2, 1, 8900, false),
+            (3, 1, 7900, false),
+            (4, 2, 5000, true),
+        ] {
+            let lease = GrantedLease { granted_millis, term, clock_micros: second * 1_000_000 };
+            assert_eq!(patience.is_renewal(lease), renews, "{lease:?}");
+        }
+    }
 
     #[test]
     fn patience_grows_within_the_lease_and_is_back_after_two_leases() {

@@ -39,7 +39,8 @@ impl Uplink {
             .call::<LeaseAnswer>(Request::Heartbeat(WorkerHeartbeat { boot, holdings, slots }, obstacles))
             .await;
         let answer = answer.unwrap_or(Err(Rejection::Unavailable));
-        if matches!(answer, Ok(_) | Err(Rejection::NotRegistered)) {
+        let is_renewal = answer.as_ref().is_ok_and(|lease| lock(&self.patience).is_renewal(*lease));
+        if is_renewal || matches!(answer, Err(Rejection::NotRegistered)) {
             *lock(&self.unanswered_since) = None;
         }
         answer.map(gateway::Answer::Lease)
