@@ -157,6 +157,8 @@ make_engine() {
         programs+=("$(command -v "$name")") || die "this machine's Docker engine has no $name on the PATH" \
             "to do: run scripts/dev/docker-up.sh first"
     done
+    # A newer client without buildx cannot use BuildKit, but the distribution's can. The later program wins.
+    if ! docker buildx version >/dev/null 2>&1 && [[ -x /usr/bin/docker ]]; then programs+=(/usr/bin/docker); fi
     busybox_rootfs "$rootfs"
     copy_programs "$rootfs" "${programs[@]}"
     # Commands such as `docker compose`, if this machine has them.

@@ -100,6 +100,15 @@ async fn next_engine_gets_the_images_that_were_pulled_but_not_those_that_were_bu
     for image in [&pulled, &base, &built] {
         docker(&format!("tag troupe/busybox:local {image}"));
     }
+    // BuildKit uses plain HTTP only for registries that are listed.
+    let (context, engine) = (tempfile::tempdir().unwrap(), format!("troupe/engine:{}", std::process::id()));
+    for (name, text) in [
+        ("daemon.json", r#"{ "insecure-registries": ["http://registry.test:5000"] }"#),
+        ("Dockerfile", "FROM troupe/engine:local\nCOPY daemon.json /etc/docker/"),
+    ] {
+        std::fs::write(context.path().join(name), text).unwrap();
+    }
+    docker(&format!("build --tag {engine} {}", context.path().display()));
     let workflow = format!(
         "on: push
 jobs:
@@ -122,7 +131,7 @@ jobs:
     let project = Project::start(&workflow, |config| {
         // With `container:`, the job would not reach its registry at localhost.
         config.runner.default_image = "troupe/engine:local".to_owned();
-        config.runner.engine_image = "troupe/engine:local".to_owned();
+        config.runner.engine_image.clone_from(&engine);
         config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
     })
     .await;
@@ -130,5 +139,5 @@ jobs:
     assert_eq!(line(&project.push().await, "has"), "end");
     assert_eq!(line(&project.push().await, "has"), "registry.test:5000/base registry.test:5000/pulled end");
     project.stop().await;
-    docker(&format!("rmi {pulled} {base} {built}"));
+    docker(&format!("rmi {pulled} {base} {built} {engine}"));
 }

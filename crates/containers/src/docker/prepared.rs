@@ -63,10 +63,12 @@ impl Engine {
     async fn pulled_images(&self, engine: &ContainerId) -> Result<Vec<String>, Error> {
         // Its list of images would include those that the job has built, and lack the bases of BuildKit.
         const SCRIPT: &str =
-            "docker events --since 1 --until 0s --filter event=pull --format 'pulled from {{.Actor.ID}}'
+            "docker events --since 1 --until $1 --filter event=pull --format 'pulled from {{.Actor.ID}}'
             docker system df --verbose --format '{{range .BuildCache}}{{println .Description}}{{end}}' |
                 grep '^pulled from ' | cut -d@ -f1 | grep ':[^/]*$' | sort -u";
-        let (_, listed) = self.exec(engine, &["sh", "-c", SCRIPT]).await?;
+        // The client rounds a relative time down to seconds, which would miss the last pulls.
+        let now = format!("{:.3}", std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64());
+        let (_, listed) = self.exec(engine, &["sh", "-c", SCRIPT, "sh", &now]).await?;
         let pulled = listed.lines().filter_map(|line| line.strip_prefix("pulled from "));
         // An image that was pulled by its digest has no name to be saved under.
         Ok(pulled.filter(|name| !name.contains('@')).map(str::to_owned).collect())
