@@ -165,7 +165,10 @@ async fn broken_provider_is_named_and_its_pool_can_be_removed() {
         (name.to_owned(), node::config::Provider { command: vec![program.to_owned()], ..Default::default() })
     };
     let providers = [("typo", "/no/such"), ("broken", "false")].map(provider).into();
-    let node = Alone::with_worker(|config| config.pools.providers = providers).await;
+    let node = Alone::with_worker(|config| {
+        (config.pools.providers, config.node.labels) = (providers, vec!["bad".to_owned()])
+    })
+    .await;
     assert_has(&troupe(&node, "pool set bad --provider typo").await.stderr, &["cannot use /no/such"]);
     assert_eq!(troupe(&node, "pool set bad --provider broken --labels bad --max 0").await.code, 0);
     let reason = async |memory: u32| {

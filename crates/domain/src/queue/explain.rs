@@ -121,7 +121,9 @@ impl<'a> WaitExplainer<'a> {
 
     fn reason(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
         let wanted = Amount::required_by(job);
-        let closest = (self.capacities().iter())
+        // Peers without slots count as full, which would hide what the pools do.
+        let counts = |room: &&NodeCapacity| room.host.total.slots > 0 || self.state.pools.is_empty();
+        let closest = (self.capacities().iter().filter(counts))
             .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
         let Some(closest) = closest else { return self.limit(id, job, repo) };
         let limit_or_reservation = || {
