@@ -146,7 +146,7 @@ async fn each_level_gets_the_resources_of_its_column() {
             [level == TrustLevel::Branch, level == TrustLevel::ProtectedRef]
         );
     }
-    let node = format!("label=troupe.node={}", team.node.store().state().nodes.iter().next().unwrap().0);
+    let node = format!("label=troupe.node={}", team.node.runner_id());
     team.node.stop().await;
     for kind in ["network", "volume"] {
         let listed =

@@ -30,9 +30,9 @@ pub(crate) async fn prepare(
             });
             unpacked.await.map(drop).map_err(|e| e.to_string())
         }
-        Recipe::Snapshot { blob, layer_offset, base_image, builder, .. } => {
+        Recipe::Snapshot { blob, layer_offset, base_image, origin, .. } => {
             let image = files::ensure_image(node, blob, layer_offset, &base_image).await?;
-            node.warm.snapshot_is_ready(builder, image).await;
+            node.warm.snapshot_is_ready(origin, image).await;
             files::unpack_trees(node, blob, directory).await
         }
     }

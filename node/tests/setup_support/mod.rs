@@ -131,16 +131,13 @@ impl Project {
     }
 
     pub fn docker(&self, words: &str) -> Vec<String> {
-        let id = *self.team.node.store().state().nodes.iter().next().unwrap().0;
+        let id = self.team.node.runner_id();
         docker(&format!("{words} --filter label=troupe.node={id}"))
     }
 
     /// Stops the node, checks that it leaves no warm container, and removes the rest.
     pub async fn stop(self) {
-        let filter = format!(
-            "--filter label=troupe.node={}",
-            self.team.node.store().state().nodes.iter().next().unwrap().0
-        );
+        let filter = format!("--filter label=troupe.node={}", self.team.node.runner_id());
         until(|| {
             docker(&format!("ps -a --format {{{{.Names}}}} {filter}"))
                 .iter()

@@ -225,6 +225,10 @@ impl Alone {
         if self.worker.is_some() { "worker" } else { "alone" }
     }
 
+    pub fn runner_id(&self) -> domain::NodeId {
+        self.store().state().find_member(&self.runner_name().parse().unwrap()).unwrap()
+    }
+
     pub fn peer_dir(&self) -> std::path::PathBuf {
         self.dir.path().join("data")
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use containers::eviction::{Budget, DiskSpace};
-use domain::{Blob, Digest, RepoId, RunId};
+use domain::{Blob, Digest, JobId, RepoId};
 use rustix::fs::{AtFlags, statat};
 use storage::caches::Paths;
 use storage::traced::blocking;
@@ -47,7 +47,8 @@ pub(crate) enum Recipe {
     },
     Snapshot {
         repo: RepoId,
-        builder: RunId,
+        /// The job that has asked for the snapshot.
+        origin: Option<JobId>,
         blob: Blob,
         layer_offset: u64,
         base_image: String,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use containers::sidecar::Volume;
 use containers::{ContainerId, ContainerSpec, Error, Executor, PreparingExecutor};
-use domain::RunId;
+use domain::JobId;
 use storage::traced::blocking;
 use tokio::sync::{Notify, RwLock};
 use tokio_util::sync::CancellationToken;
@@ -86,8 +86,8 @@ pub(crate) struct WarmContainers {
     executor: Arc<dyn Executor>,
     /// The most recently asked for comes first.
     wanted: Mutex<Vec<Wanted>>,
-    /// For each run that builds a snapshot, the container that will need its image. The newest comes first.
-    without_image: Mutex<Vec<(RunId, Template)>>,
+    /// For each job that has asked for a snapshot, the container that will need its image. The newest comes first.
+    without_image: Mutex<Vec<(JobId, Template)>>,
     asked: Notify,
     claiming: RwLock<()>,
     /// Containers are left over after a restart, and possibly after a request that failed.
@@ -162,16 +162,17 @@ impl WarmContainers {
         self.asked.notify_one();
     }
 
-    /// Remembers the container of a job whose snapshot `builder` will build, so that the first hit can start warm.
-    pub(crate) fn expect_snapshot(&self, builder: RunId, template: Template) {
+    /// Remembers the container of a job that has asked for a snapshot, so that the first hit can start warm. The
+    /// builder's id would not do as the key, because a worker's peer replaces it.
+    pub(crate) fn expect_snapshot(&self, origin: JobId, template: Template) {
         let mut all = lock(&self.without_image);
-        all.insert(0, (builder, template));
+        all.insert(0, (origin, template));
         all.truncate(self.limit);
     }
 
     /// Asks for the container that [`Self::expect_snapshot`] has remembered, if this node ran that job.
-    pub(crate) async fn snapshot_is_ready(&self, builder: RunId, image: String) {
-        let found = lock(&self.without_image).extract_if(.., |(run, _)| *run == builder).next();
+    pub(crate) async fn snapshot_is_ready(&self, origin: Option<JobId>, image: String) {
+        let found = lock(&self.without_image).extract_if(.., |(job, _)| Some(*job) == origin).next();
         if let Some(((_, mut template), engine)) = found.zip(self.executor.sidecars())
             && let Ok(image_id) = engine.image_id(&image).await
         {

@@ -128,9 +128,12 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
 fn expect_similar_job(running: &mut RunningAttempt) {
     let Some(template) = running.template.take() else { return };
     let setup = running.log.driver().and_then(|driver| driver.setup.as_ref());
-    if let Some(Reuse::Miss { builder: Some(builder), .. }) = setup.map(|setup| &setup.report.reuse) {
+    if let Some(Reuse::Miss { builder: Some(_), .. }) = setup.map(|setup| &setup.report.reuse) {
         // A job that may get a snapshot has no volume but that of its tools.
-        running.node.warm.expect_snapshot(*builder, template.clone().with_volumes(actions::for_copying));
+        running
+            .node
+            .warm
+            .expect_snapshot(running.task.attempt.job, template.clone().with_volumes(actions::for_copying));
     }
     running.node.warm.expect(template);
 }

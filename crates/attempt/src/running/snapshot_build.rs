@@ -83,7 +83,7 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
     }
     node.spares.expect(Recipe::Snapshot {
         repo: access.repo(),
-        builder: job.run,
+        origin: state.snapshot_origin(job.run),
         blob: files,
         layer_offset,
         base_image,

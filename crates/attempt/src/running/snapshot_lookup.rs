@@ -240,7 +240,8 @@ impl Lookup<'_> {
         let _pinned = node.pinned_images.pin(&image);
         let (trash, earlier) = (Arc::clone(&node.trash), trees.clone());
         blocking(move || trash.discard([&earlier])).await.map_err(|error| error.to_string())?;
-        let recipe = Recipe::Snapshot { repo, builder, blob: *blob, layer_offset: *layer_offset, base_image };
+        let origin = node.replica.state().snapshot_origin(builder);
+        let recipe = Recipe::Snapshot { repo, origin, blob: *blob, layer_offset: *layer_offset, base_image };
         if node.spares.take(recipe, trees.clone(), Again::Likely).await.is_none() {
             files::unpack_trees(node, *blob, trees).await?;
         }
