@@ -15,11 +15,11 @@ seeds=${2:-1000}
 repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspace --exclude domain --profile long --no-capture -E "$1"; }
 
 echo "== alerts, until they fire"
-TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
+TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)'
 echo "== the tests that scripts/test.sh leaves out"
 scripts/test.sh --ignore-default-filter -E 'not default()'
 echo "== what jobs do, on a worker"
-TROUPE_TEST_WORKER=1 scripts/test.sh -E 'package(node) and (
+TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
     test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
     or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells|docker_trust)::/))'
 echo "== $kills kills"
