@@ -126,11 +126,14 @@ async fn expired_or_damaged_snapshot_is_a_miss() {
 
     let project = Project::reusing(WORKFLOW, |config| config.runner.spares_mib = 0).await;
     push_and_build(&project).await;
-    let (state, data) = (project.team.node.store().state(), project.team.node.data_dir());
+    let state = project.team.node.store().state();
     let (_, files) =
         state.caches.iter().find(|(_, entry)| entry.version == domain::CacheEntry::SNAPSHOT_FILES).unwrap();
-    let path = storage::blobs::Blobs::new(data.join("blobs")).path(&files.digest);
-    std::fs::write(&path, vec![0; files.size as usize]).unwrap();
+    // A worker would fetch its peer's copy.
+    for data in [project.team.node.data_dir(), project.team.node.peer_dir()] {
+        let path = storage::blobs::Blobs::new(data.join("blobs")).path(&files.digest);
+        std::fs::write(&path, vec![0; files.size as usize]).unwrap();
+    }
     let damaged = push_and_build(&project).await;
     assert_eq!(setup(&damaged)["reuse"], "miss");
     assert_hit(&project.push().await);
