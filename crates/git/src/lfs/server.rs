@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -194,12 +194,10 @@ impl Server {
             if answer.status() != StatusCode::TOO_MANY_REQUESTS || waits.next().is_none() {
                 return Ok(answer);
             }
-            let seconds =
-                answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-            tokio::time::sleep(
-                seconds.map_or(MAX_RATE_LIMIT_WAIT, Duration::from_secs).min(MAX_RATE_LIMIT_WAIT),
-            )
-            .await;
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            let header = answer.headers().get(RETRY_AFTER);
+            let asked = header.and_then(|value| common::retry_after::parse(value.to_str().ok()?, now));
+            tokio::time::sleep(asked.unwrap_or(MAX_RATE_LIMIT_WAIT).min(MAX_RATE_LIMIT_WAIT)).await;
         }
     }
 

@@ -102,7 +102,7 @@ impl Hub {
             Err(Failure::Propose(error)) => return Err(error),
             Err(Failure::Output(why)) => why,
             Err(Failure::DiskFull) => {
-                "the worker reaches no peer with room for it (raft.min_free_mib)".to_owned()
+                "cannot reach a peer that has room for it (raft.min_free_mib)".to_owned()
             }
         };
         Ok(Reply::Refused(Refusal::Invalid { field: "the upload".to_owned(), why }))
