@@ -10,7 +10,7 @@ use node::server::RunningNode as _;
 use serde_json::Value;
 
 use crate::run_support::{Checkout, done};
-use crate::setup_support::{MAIN, Project, docker, line, setup};
+use crate::setup_support::{MAIN, Project, docker, line, setup, until};
 use crate::trust_support::Team;
 
 /// Built from the real definition by scripts/base-image.sh.
@@ -98,10 +98,10 @@ async fn image_with(team: &Team, field: &str) -> Value {
 }
 
 async fn until_health_says(team: &Team, words: &str) {
-    // The verdict is computed at intervals. nextest ends a test that waits forever.
-    while !team.cli("health").await.text().split_whitespace().collect::<Vec<_>>().join(" ").contains(words) {
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-    }
+    until(async || {
+        Vec::from_iter(team.cli("health").await.text().split_whitespace()).join(" ").contains(words)
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -127,7 +127,7 @@ impl Project {
             let count = kinds.iter().filter(|other| *other == kind).count();
             METRICS.render().contains(&format!("troupe_prepared_ready{{kind=\"{kind}\"}} {count}"))
         };
-        until(|| kinds.iter().all(is_ready)).await;
+        until(async || kinds.iter().all(is_ready)).await;
     }
 
     pub fn docker(&self, words: &str) -> Vec<String> {
@@ -138,7 +138,7 @@ impl Project {
     /// Stops the node, checks that it leaves no warm container, and removes the rest.
     pub async fn stop(self) {
         let filter = format!("--filter label=troupe.node={}", self.team.node.runner_id());
-        until(|| {
+        until(async || {
             docker(&format!("ps -a --format {{{{.Names}}}} {filter}"))
                 .iter()
                 .all(|name| !name.starts_with("troupe-"))
@@ -163,8 +163,8 @@ pub fn docker(words: &str) -> Vec<String> {
 }
 
 /// Waits for something outside the replicated state. nextest ends a test that waits forever.
-pub async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
+pub async fn until(holds: impl AsyncFn() -> bool) {
+    while !holds().await {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

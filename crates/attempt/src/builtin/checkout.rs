@@ -163,11 +163,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         return check_out_other_repository(ctx, request).await;
     }
     let url = ctx.node.mirrors.clone_url(repo)?;
-    let owner = ctx
-        .directories
-        .owner()
-        .await
-        .map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
+    let owner = ctx.directories.owner().await.map_err(|error| error.to_string())?;
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } =
         request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), owner).await?;
@@ -384,11 +380,7 @@ async fn check_out_other_repository(
     })?;
     let git_ref = pinned.map_or(git_ref, |at| at.git_ref);
     record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
-    let owner = ctx
-        .directories
-        .owner()
-        .await
-        .map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
+    let owner = ctx.directories.owner().await.map_err(|error| error.to_string())?;
     let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url, owner).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();

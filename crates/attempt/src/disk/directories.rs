@@ -217,7 +217,12 @@ impl AttemptDirectory {
     /// until the init has started.
     pub(crate) async fn owner(&self) -> io::Result<Option<(u32, u32)>> {
         // The init created the spool as the job's user.
-        let spool = tokio::fs::symlink_metadata(&self.spool).await?;
+        let spool = tokio::fs::symlink_metadata(&self.spool).await.map_err(|error| {
+            io::Error::new(
+                error.kind(),
+                format!("cannot find the job's user from {}: {error}", self.spool.display()),
+            )
+        })?;
         Ok((spool.uid() != rustix::process::geteuid().as_raw()).then(|| (spool.uid(), spool.gid())))
     }
 
