@@ -81,7 +81,10 @@ impl Connector {
     }
 }
 
-async fn with_timeout<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+pub(crate) async fn with_timeout<T>(
+    limit: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
     let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for an answer"));
     tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out)
 }
@@ -101,7 +104,7 @@ pub(crate) struct Connection {
 /// An open link and the time of its last use.
 type IdleLink = (Channel, Instant);
 
-/// An in-progress connect or request that outlives the call that started it. Raft abandons a heartbeat after
+/// An in-progress connect or request that outlives the call that started it. A vote or a heartbeat is abandoned after
 /// one interval, but on a slow network or a busy machine the exchange can take several. If each call started
 /// over with a new link, no heartbeat would ever succeed.
 #[derive(Default)]

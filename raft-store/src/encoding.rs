@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EntryPayload, LogId as RaftLogId, Membership as RaftMembership};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::types::{NodeAddress, Proposal, TypeConfig};
+use crate::wire::AppendAnswer;
 
 /// Converts an openraft type to and from Troupe's stable format.
 pub(crate) trait Encodable: Sized {
@@ -253,7 +254,7 @@ pub(crate) enum AppendResult {
     HigherVote(Vote),
 }
 
-impl Encodable for AppendEntriesResponse<TypeConfig> {
+impl Encodable for AppendAnswer {
     type Encoded<'a> = AppendResult;
     type Read = AppendResult;
 
@@ -289,16 +290,18 @@ impl Encodable for VoteRequest<TypeConfig> {
 
     fn to_encoded(&self) -> EncodedVoteRequest {
         let (vote, last_log_id) = (self.vote.to_encoded(), self.last_log_id.to_encoded());
-        EncodedVoteRequest { vote, last_log_id, leadership_transfer: self.leadership_transfer }
+        EncodedVoteRequest { vote, last_log_id, leadership_transfer: self.leadership_transfer_from.is_some() }
     }
 
     fn from_encoded(
         EncodedVoteRequest { vote, last_log_id, leadership_transfer }: EncodedVoteRequest,
     ) -> Result<Self, String> {
+        let vote: VoteOf<TypeConfig> = Encodable::from_encoded(vote)?;
         Ok(Self {
-            vote: Encodable::from_encoded(vote)?,
+            vote,
             last_log_id: Encodable::from_encoded(last_log_id)?,
-            leadership_transfer,
+            // The format does not name the leader that hands over. `Server::name_previous_leader` puts it in.
+            leadership_transfer_from: leadership_transfer.then_some(vote),
         })
     }
 }

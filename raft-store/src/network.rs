@@ -13,18 +13,18 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::connection::{CallError, Connection, Connector, unexpected};
+use crate::connection::{CallError, Connection, Connector, unexpected, with_timeout};
 use crate::metrics::{HEARTBEAT_SECONDS, REPLICATE_SECONDS};
 use crate::quarantine::Quarantine;
 use crate::snapshot::SnapshotFile;
 use crate::types::{NodeAddress, TypeConfig};
-use crate::wire::{Request, Response};
+use crate::wire::{AppendAnswer, Request, Response};
 use acknowledged::AcknowledgedEntry;
 
 #[derive(Debug)]
@@ -106,8 +106,10 @@ impl Client {
         if !self.quarantine.may_elect(rpc.last_log_id) {
             return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
         }
-        let mut votes = self.peer.votes.lock().await;
-        expect!(votes.call_and_keep_link(&kind(rpc), option.hard_ttl()).await, Response::Vote)
+        let ask =
+            async { self.peer.votes.lock().await.call_and_keep_link(&kind(rpc), option.hard_ttl()).await };
+        // Openraft never drops a vote. Without this limit, those of past elections would queue up for a silent node.
+        expect!(with_timeout(option.hard_ttl(), ask).await, Response::Vote)
     }
 }
 
@@ -118,9 +120,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (since, is_heartbeat) = (Instant::now(), rpc.entries.is_empty());
         let sent = self.peer.acknowledged.on_send(&rpc);
+        let previous = rpc.prev_log_id;
         let (request, interval) = (Request::Append(rpc), option.hard_ttl());
         let result = if is_heartbeat {
             self.replication.call_and_keep_link(&request, interval).await
@@ -132,7 +135,15 @@ impl RaftNetworkV2<TypeConfig> for Client {
         // Record heartbeats separately: they carry no entries, so their latency excludes the disk.
         let name = if is_heartbeat { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
         metrics::histogram!(name).record(since.elapsed());
-        Ok(answer)
+        Ok(match answer {
+            AppendAnswer::Success => Ok(sent.last),
+            AppendAnswer::PartialSuccess(last) => Ok(last),
+            AppendAnswer::Conflict => {
+                let log_id = previous.ok_or_else(|| unreachable(&unexpected(Response::Append(answer))))?;
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 
     async fn vote(

@@ -10,7 +10,6 @@ use openraft::{Config, SnapshotPolicy};
 use crate::clock::SharedClock;
 use crate::disk::SharedDisk;
 use crate::members::Voting;
-use crate::planted::{self, Bug};
 use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
 use crate::{LogDoubt, LogSizes};
@@ -135,9 +134,8 @@ pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config,
         replication_lag_threshold: 1_000_000,
         max_in_snapshot_log_to_keep: compaction.keep,
         enable_pre_vote: Some(true),
-        // A restarted leader must not resume its old term. It may have lost entries that it replicated before
-        // syncing them locally, and the other nodes may have committed those entries.
-        enable_leader_restore: Some(planted::is(Bug::RestoreLeader)),
+        // A restarted leader must not campaign without a pre-vote. It would unseat a successor that works.
+        enable_leader_restore: Some(false),
         // Let the leader resend entries to a member that lost them. The `quarantine` module keeps that member
         // from voting unsafely in the meantime.
         allow_log_reversion: Some(true),

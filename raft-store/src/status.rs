@@ -53,7 +53,7 @@ impl Status {
             snapshot: metrics.snapshot.map_or(0, |id| id.index),
             voters: membership.voter_ids().map(NodeId).collect(),
             changing: membership.get_joint_config().len() > 1,
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             lag: replication.map(|(id, at)| (NodeId(*id), behind(at.map(|at| at.index)))).collect(),
             fatal: metrics.running_state.as_ref().err().map(ToString::to_string),
         }

@@ -27,7 +27,9 @@ fn open(dir: &Path, bytes: &[u8]) -> Result<LogStore> {
 }
 
 /// The purpose of an entry.
-fn kind(payload: &EntryPayload<raft_store::Proposal, u64, raft_store::NodeAddress>) -> &'static str {
+fn kind(
+    payload: &EntryPayload<raft_store::Proposal, openraft::Membership<u64, raft_store::NodeAddress>>,
+) -> &'static str {
     match payload {
         EntryPayload::Blank => "leads",
         EntryPayload::Membership(_) => "members",

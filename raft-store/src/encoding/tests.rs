@@ -64,9 +64,13 @@ fn requests_are_sent_as_ever() -> Result<(), codec::Error> {
         let leader_commit = Some(log_id(3, 5));
         Request::Append(AppendEntriesRequest { vote: vote(), prev_log_id, entries, leader_commit })
     };
-    let candidacy = |leadership_transfer| {
+    let candidacy = |is_transfer: bool| {
         let vote = VoteOf::<TypeConfig>::new(4, 1);
-        VoteRequest { vote, last_log_id: Some(log_id(3, 9)), leadership_transfer }
+        VoteRequest {
+            vote,
+            last_log_id: Some(log_id(3, 9)),
+            leadership_transfer_from: is_transfer.then_some(vote),
+        }
     };
     let requests = [
         ("Request.Append", append(entries, Some(log_id(2, 6)))),
@@ -94,13 +98,13 @@ fn answers_are_sent_as_ever() -> Result<(), codec::Error> {
     let changed = TransferLeaderError::VoteChanged { expected: vote(), actual: vote() };
     let behind = TransferLeaderError::LogNotFlushed { expected: Some(log_id(3, 9)), actual: None };
     let answers = [
-        ("Response.Append.Success", Response::Append(AppendEntriesResponse::Success)),
+        ("Response.Append.Success", Response::Append(AppendAnswer::Success)),
         (
             "Response.Append.PartialSuccess",
-            Response::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(3, 8)))),
+            Response::Append(AppendAnswer::PartialSuccess(Some(log_id(3, 8)))),
         ),
-        ("Response.Append.Conflict", Response::Append(AppendEntriesResponse::Conflict)),
-        ("Response.Append.HigherVote", Response::Append(AppendEntriesResponse::HigherVote(vote()))),
+        ("Response.Append.Conflict", Response::Append(AppendAnswer::Conflict)),
+        ("Response.Append.HigherVote", Response::Append(AppendAnswer::HigherVote(vote()))),
         ("Response.Vote", Response::Vote(VoteResponse::new(vote(), Some(log_id(3, 9)), true))),
         ("Response.TransferLeader.Ok", Response::TransferLeader(Ok(()))),
         ("Response.TransferLeader.VoteChanged", Response::TransferLeader(Err(changed))),

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::alias::{LogIdOf, VoteOf};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use crate::types::{NodeAddress, TypeConfig};
+use crate::wire::AppendAnswer;
 
 /// The leader's vote at the time of an acknowledgement, and the id of the acknowledged entry.
 type LastAck = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
@@ -25,7 +26,8 @@ pub(super) struct AcknowledgedEntry {
 /// acknowledgements that arrive in the meantime may be newer than the response.
 pub(super) struct SentAppend {
     vote: VoteOf<TypeConfig>,
-    last: Option<LogIdOf<TypeConfig>>,
+    /// The request's last entry, or its previous one if it has none.
+    pub(super) last: Option<LogIdOf<TypeConfig>>,
     /// The member's last acknowledged entry, if that covers the request's previous entry. A conflict response
     /// then proves that the member lost data.
     promised: Option<LogIdOf<TypeConfig>>,
@@ -47,17 +49,17 @@ impl AcknowledgedEntry {
         SentAppend { vote: request.vote, last, promised: before.map(|(_, last)| last) }
     }
 
-    pub(super) fn on_response(&self, sent: &SentAppend, response: &AppendEntriesResponse<TypeConfig>) {
+    pub(super) fn on_response(&self, sent: &SentAppend, response: &AppendAnswer) {
         let mut known = self.lock();
         match (response, sent.last, sent.promised) {
-            (AppendEntriesResponse::Success, Some(last), _)
+            (AppendAnswer::Success, Some(last), _)
                 if known
                     .is_none_or(|(vote, before)| vote < sent.vote || vote == sent.vote && before < last) =>
             {
                 *known = Some((sent.vote, last));
             }
             // Clear the acknowledgement, so that concurrent requests report the same loss only once.
-            (AppendEntriesResponse::Conflict, _, Some(promised)) if known.take().is_some() => {
+            (AppendAnswer::Conflict, _, Some(promised)) if known.take().is_some() => {
                 self.losses.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(
                     node = %self.member,

@@ -45,7 +45,7 @@ async fn answer(mut link: DuplexStream, refuses_after: Option<Duration>) -> io::
     loop {
         let response = match wire::receive(&mut link).await? {
             Request::Vote(rpc) => Response::Vote(VoteResponse::new(rpc.vote, None, true)),
-            _ => Response::Append(AppendEntriesResponse::Success),
+            _ => Response::Append(AppendAnswer::Success),
         };
         wire::send(&mut link, &response).await?;
     }
@@ -72,7 +72,7 @@ enum Call {
 
 /// Calls until a call succeeds. Returns how many calls failed and how many links were opened.
 ///
-/// Like openraft, it drops a call that takes too long, and makes a new client for each vote.
+/// It drops a call that takes too long. Like openraft, it makes a new client for each vote.
 async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
     let (dir, far) = (tempfile::tempdir()?, Arc::new(far));
     let caller = Connector {
