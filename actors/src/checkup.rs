@@ -1,6 +1,6 @@
 //! The health report that a node sends to the others.
 
-use domain::{NodeId, Timestamp};
+use domain::{NodeId, SinceFormat, Timestamp};
 use raft_store::StateHashes;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,8 @@ pub struct Checkup {
     /// Members that the node has not heard from. Only the leader reports them.
     pub silent: Vec<NodeId>,
     pub workers: WorkerTroubles,
+    /// How far the machine's clock is ahead of the cluster's time. 0 if they agree.
+    pub clock_error_millis: SinceFormat<4, i64>,
 }
 
 /// What is wrong with the workers that have linked to a peer.
@@ -31,4 +33,6 @@ pub struct Checkup {
 pub struct WorkerTroubles {
     pub unlinked: Vec<NodeId>,
     pub obstacles: Vec<(NodeId, Obstacle)>,
+    /// The workers with wrong clocks. See [`Checkup::clock_error_millis`].
+    pub clock_errors: SinceFormat<4, Vec<(NodeId, i64)>>,
 }

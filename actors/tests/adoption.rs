@@ -116,6 +116,7 @@ async fn adopted_attempts_keep_their_slots() {
             heartbeat: Duration::from_millis(20),
             traits: Arc::default(),
             first_lease: Duration::from_secs(10),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_millis(100),
             reaper: runner::reaper::Options::default(),
         },

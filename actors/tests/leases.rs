@@ -113,6 +113,7 @@ fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> ActorDepend
             heartbeat: Duration::from_millis(20),
             traits: Arc::default(),
             first_lease: Duration::from_secs(600),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_secs(1),
             reaper: runner::reaper::Options::default(),
         },

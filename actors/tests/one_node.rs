@@ -63,6 +63,7 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Acto
             heartbeat: Duration::from_millis(20),
             traits: Arc::default(),
             first_lease: Duration::from_secs(10),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_millis(100),
             reaper: reaper::Options { every: Duration::from_millis(10), ..reaper::Options::default() },
         },

@@ -87,6 +87,7 @@ fn parts(
             heartbeat: Duration::from_millis(20),
             traits: Arc::default(),
             first_lease: Duration::from_secs(10),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_millis(100),
             reaper: reaper::Options::default(),
         },

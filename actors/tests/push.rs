@@ -155,6 +155,7 @@ async fn start_on(
             heartbeat: Duration::from_millis(20),
             traits: Arc::default(),
             first_lease: Duration::from_secs(10),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_millis(100),
             storage: shelf.clone(),
             reaper,

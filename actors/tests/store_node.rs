@@ -93,6 +93,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
             heartbeat: Duration::from_millis(100),
             traits: Arc::default(),
             first_lease: Duration::from_secs(10),
+            safe_job_time: Duration::ZERO,
             margin: Duration::from_secs(1),
             reaper: runner::reaper::Options::default(),
         },

@@ -313,6 +313,18 @@ tests:
         eval_time: 27m
         exp_samples: [{ value: 1 }]
 
+  - name: TroupeClockWrong
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="clocks"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeClockWrong",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeClockWrong",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]
+
   - name: TroupeKeysDiffer
     interval: 1m
     input_series:

@@ -61,6 +61,14 @@ groups:
           summary: "A setting differs between the nodes of {{ $labels.job }}"
           description: Find it with `troupe health`, and set the same value on all nodes.
 
+      - alert: TroupeClockWrong
+        expr: max by (job) (troupe_health_problems{check="clocks"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A clock is wrong in {{ $labels.job }}"
+          description: Find the node with `troupe health`, and synchronize its clock.
+
       - alert: TroupeKeysDiffer
         expr: max by (job) (troupe_health_problems{check="keys"}) > 0
         for: 1m

@@ -164,6 +164,7 @@ pub(crate) async fn start(
     });
     let boot = BootId(rand::random());
     let lease = Duration::from_millis(config.leases.leader_ms);
+    let safe_job_time = Duration::from_millis(config.leases.safe_job_ms);
     let facts = NodeRegistration {
         node,
         name: name.clone(),
@@ -183,6 +184,7 @@ pub(crate) async fn start(
         gateway: gateway::Options::new(node, name, boot),
         queue: queue::Options {
             lease,
+            safe_job_time,
             retention: Duration::from_secs(config.queue.retention_hours * 3600),
             statement_retention: Duration::from_secs(config.artifacts.provenance_days * 24 * 3600),
             // Use a separate set of child processes, so that job decisions do not queue behind workflow
@@ -198,6 +200,7 @@ pub(crate) async fn start(
             attempts,
             heartbeat: heartbeat_interval(config),
             first_lease: lease,
+            safe_job_time,
             margin: lease - Duration::from_millis(config.leases.node_ms),
             storage: storage.clone(),
             reaper: reaper::Options::default(),

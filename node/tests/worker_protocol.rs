@@ -148,6 +148,7 @@ async fn requests_reach_only_the_workers_open_attempts() {
         Request::CatchUp,
         Request::RevokeForgeToken("unknown".to_owned()),
         Request::Repositories,
+        Request::Time { clock_error_millis: 0 },
         request_of("foreign"),
     ];
     for request in requests_about(other.attempt).into_iter().chain(more) {
@@ -160,6 +161,9 @@ async fn requests_reach_only_the_workers_open_attempts() {
             }
             Request::IncludeRun(by, _) if by == own.attempt => uplink.call(request).await.unwrap(),
             Request::CatchUp | Request::RevokeForgeToken(_) => uplink.call(request).await.unwrap(),
+            Request::Time { .. } => {
+                assert!(uplink.call::<Option<domain::Timestamp>>(request).await.unwrap().is_some())
+            }
             Request::Repositories => {
                 assert_eq!(uplink.call(request).await, Ok(BTreeSet::from([own.repo, other.repo])))
             }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::authorization::Bearer;
-use crate::clock::SystemClock;
+use crate::clock::{ClusterClock, SystemClock};
 use crate::connection::{Connection, Connector};
 use crate::disk::LocalDisk;
 use crate::disk_space::Space;
@@ -97,7 +97,7 @@ impl Client {
         let proposer = Proposer {
             raft: None,
             // Unused: the leader timestamps the commands.
-            clock: Arc::new(SystemClock),
+            clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
             caller,
             leadership: leadership.clone(),
             // Free space on this machine does not matter: the leader checks its own disk.

@@ -1,16 +1,23 @@
-//! The wall clock as a trait, so that a simulation can have clocks that differ and jump.
+//! The machine's wall clock, and the cluster's time as this node knows it (docs/adr/0053).
 //!
-//! Must not be used for order or timeouts: those use log indexes and the clock of the runtime.
+//! Neither may be used for order or timeouts: those use log indexes and the clock of the runtime.
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use domain::Timestamp;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Clocks that differ by no more than this agree.
+pub const TOLERANCE_MILLIS: u64 = 10_000;
+/// A reading of another node's clock counts only if its answer comes within this time.
+pub const MAX_READING_TIME: Duration = Duration::from_secs(2);
 
 pub type SharedClock = Arc<dyn Clock>;
 
-/// A wall clock. Its time may be wrong and may jump backwards.
+/// A wall clock. Its time may be wrong and may jump. A trait, so that a simulation can have such clocks.
 pub trait Clock: Debug + Send + Sync {
     fn now(&self) -> Timestamp;
 }
@@ -22,5 +29,164 @@ impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Timestamp(since.as_millis() as u64)
+    }
+}
+
+/// What a clock showed at one instant.
+#[derive(Debug, Clone, Copy)]
+pub struct Reading {
+    time: Timestamp,
+    at: Instant,
+}
+
+impl Reading {
+    #[must_use]
+    pub fn taken_now(time: Timestamp) -> Self {
+        Self { time, at: Instant::now() }
+    }
+
+    /// Dates an answer that has just arrived for a question sent at `asked`. None if it took too long to be of use.
+    #[must_use]
+    pub fn from_answer(time: Timestamp, asked: Instant) -> Option<Self> {
+        let took = asked.elapsed();
+        (took <= MAX_READING_TIME).then_some(Self { time, at: asked + took / 2 })
+    }
+
+    /// Returns what that clock shows now, unless it has jumped.
+    pub(crate) fn now(self) -> Timestamp {
+        self.time.plus_millis(self.at.elapsed().as_millis() as u64)
+    }
+}
+
+/// The cluster's time. It is the machine's as long as the two agree. Otherwise it runs on steadily from the last
+/// comparison, so a jump of the machine's clock has no effect until the voters confirm it.
+#[derive(Debug)]
+pub struct ClusterClock {
+    machine: SharedClock,
+    /// None until the first comparison.
+    confirmed: watch::Sender<Option<Reading>>,
+}
+
+impl ClusterClock {
+    #[must_use]
+    pub fn new(machine: SharedClock) -> Self {
+        Self { machine, confirmed: watch::Sender::new(None) }
+    }
+
+    /// Takes a reading for the cluster's time.
+    pub fn set(&self, reading: Reading) {
+        let was_wrong = self.confirmed_error().is_some();
+        self.confirmed.send_replace(Some(reading));
+        match self.confirmed_error() {
+            Some(ahead_millis) if !was_wrong => {
+                tracing::warn!(
+                    ahead_millis,
+                    "this machine's clock is wrong; using the cluster's time instead"
+                );
+            }
+            None if was_wrong => tracing::info!("this machine's clock agrees with the cluster's time"),
+            _ => {}
+        }
+    }
+
+    /// Returns by how many milliseconds the machine's clock is ahead of the cluster's time, or 0 if they agree.
+    #[must_use]
+    pub fn error_millis(&self) -> i64 {
+        self.confirmed_error().unwrap_or(0)
+    }
+
+    /// Converts a recent time that another process on this machine has read. The machine's clock may have been right
+    /// then.
+    #[must_use]
+    pub fn correct(&self, at: Timestamp) -> Timestamp {
+        let Some(error) = self.confirmed_error() else { return at };
+        let is_wrong = at.0.abs_diff(self.machine_time().0) < error.unsigned_abs() / 2;
+        if is_wrong { Timestamp(at.0.saturating_add_signed(-error)) } else { at }
+    }
+
+    #[must_use]
+    pub fn machine_time(&self) -> Timestamp {
+        self.machine.now()
+    }
+
+    /// Returns the cluster's time, or None before the first comparison.
+    #[must_use]
+    pub fn confirmed_time(&self) -> Option<Timestamp> {
+        let steady = self.confirmed.borrow().map(Reading::now)?;
+        let machine = self.machine_time();
+        Some(if agree(machine, steady) { machine } else { steady })
+    }
+
+    /// Waits for the first comparison.
+    pub(crate) async fn until_confirmed(&self) {
+        if self.confirmed.borrow().is_none() {
+            // The sender is a field of `self`, so waiting cannot fail.
+            drop(self.confirmed.subscribe().wait_for(Option::is_some).await);
+        }
+    }
+
+    fn confirmed_error(&self) -> Option<i64> {
+        let steady = self.confirmed.borrow().map(Reading::now)?;
+        let machine = self.machine_time();
+        (!agree(machine, steady)).then(|| machine.0.wrapping_sub(steady.0).cast_signed())
+    }
+}
+
+impl Clock for ClusterClock {
+    fn now(&self) -> Timestamp {
+        self.confirmed_time().unwrap_or_else(|| self.machine_time())
+    }
+}
+
+pub(crate) fn agree(one: Timestamp, other: Timestamp) -> bool {
+    one.0.abs_diff(other.0) <= TOLERANCE_MILLIS
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+
+    const START: u64 = 1_800_000_000_000;
+    const YEAR: u64 = 365 * 24 * 3600 * 1000;
+
+    #[derive(Debug)]
+    struct Manual(AtomicU64);
+
+    impl Clock for Manual {
+        fn now(&self) -> Timestamp {
+            Timestamp(self.0.load(Ordering::Relaxed))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn jump_of_the_machine_has_no_effect_until_it_is_confirmed() {
+        let machine = Arc::new(Manual(START.into()));
+        let clock = ClusterClock::new(machine.clone());
+        assert_eq!((clock.now(), clock.confirmed_time()), (Timestamp(START), None));
+        clock.set(Reading::taken_now(Timestamp(START + 500)));
+        assert_eq!((clock.now(), clock.error_millis()), (Timestamp(START), 0));
+
+        tokio::time::advance(Duration::from_millis(1500)).await;
+        machine.0.store(START + 2000 + YEAR, Ordering::Relaxed);
+        assert_eq!((clock.now(), clock.error_millis()), (Timestamp(START + 2000), YEAR.cast_signed()));
+        assert_eq!(clock.correct(Timestamp(START + 1900 + YEAR)), Timestamp(START + 1900));
+        assert_eq!(clock.correct(Timestamp(START + 100)), Timestamp(START + 100), "read before the jump");
+
+        clock.set(Reading::taken_now(machine.now()));
+        assert_eq!((clock.now(), clock.error_millis()), (machine.now(), 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_answer_is_no_reading() {
+        let asked = Instant::now();
+        tokio::time::advance(Duration::from_millis(400)).await;
+        assert_eq!(
+            Reading::from_answer(Timestamp(START), asked).map(Reading::now),
+            Some(Timestamp(START + 200))
+        );
+        tokio::time::advance(MAX_READING_TIME).await;
+        assert!(Reading::from_answer(Timestamp(START), asked).is_none());
     }
 }

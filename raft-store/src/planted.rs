@@ -31,8 +31,8 @@ pub enum Bug {
     TrustClock,
     /// A cluster is formed with whichever nodes answer.
     BeginWithFewer,
-    /// A restarted leader continues in its old term.
-    RestoreLeader,
+    /// A leader sets the time by its own clock alone.
+    LeadByOwnClock,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -65,7 +65,7 @@ mod planting {
         Bug::SkipSnapshotSync,
         Bug::TrustClock,
         Bug::BeginWithFewer,
-        Bug::RestoreLeader,
+        Bug::LeadByOwnClock,
     ];
 
     static PLANTED: AtomicU8 = AtomicU8::new(0);

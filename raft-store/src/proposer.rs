@@ -11,6 +11,7 @@ use domain::{ClusterState, Command, Entry, LogIndex, Reply, limits};
 use futures::StreamExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
+use openraft::raft::WriteOption;
 use openraft::{ReadPolicy, ServerState};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::authorization::{
     Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, Sender, group,
 };
-use crate::clock::{Clock, SharedClock};
+use crate::clock::{Clock as _, ClusterClock, MAX_READING_TIME};
 use crate::connection::{CallError, Connection, Connector};
 use crate::disk_space::Space;
 use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
@@ -116,7 +117,7 @@ impl Proposals {
 pub(crate) async fn write(
     raft: &RaftHandle,
     view: &View,
-    clock: &dyn Clock,
+    clock: &ClusterClock,
     space: Space,
     source: CommandOrigin,
     groups: Vec<CommandGroup>,
@@ -178,7 +179,7 @@ fn check_admission(
 
 async fn append(
     raft: &RaftHandle,
-    clock: &dyn Clock,
+    clock: &ClusterClock,
     commands: Vec<AuthorizedCommand>,
     deadline: Instant,
 ) -> Vec<ProposalResult> {
@@ -186,14 +187,19 @@ async fn append(
     if count == 0 {
         return Vec::new();
     }
-    // The wall clock may jump backwards. The state machine keeps replicated time monotonic.
+    // A node that has just started must not date entries by its own clock alone.
+    if clock.confirmed_time().is_none()
+        && tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed()).await.is_err()
+    {
+        return vec![ProposalResult::NotLeader; count];
+    }
     let at = clock.now();
     let proposals = commands.into_iter().map(|(command, sender)| {
         let (by, from) = sender.unzip();
         Proposal::new(Entry { at, command, by: by.into(), from: from.flatten().into() })
     });
     let (mut answers, since) = (Vec::with_capacity(count), Instant::now());
-    if let Ok(mut results) = raft.client_write_many(proposals).await {
+    if let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await {
         if planted::is(Bug::AnswerBeforeQuorum)
             && raft.metrics().borrow_watched().state == ServerState::Leader
         {
@@ -232,7 +238,7 @@ pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
 pub(crate) struct Proposer {
     /// None in a client outside the cluster, which forwards every command to the leader.
     pub raft: Option<RaftHandle>,
-    pub clock: SharedClock,
+    pub clock: Arc<ClusterClock>,
     pub caller: Connector,
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's disk has room for new commands. Checked only while this node leads.
@@ -303,7 +309,7 @@ async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
 }
 
 struct BatchSender {
-    clock: SharedClock,
+    clock: Arc<ClusterClock>,
     caller: Connector,
     space: watch::Receiver<Space>,
     leadership: watch::Receiver<Leadership>,

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{broadcast, watch};
 
 use crate::Store;
+use crate::clock::MAX_READING_TIME;
 pub use crate::{Leadership, NodeAddress, ProposeError};
 
 pub trait Replica: Send + Sync + 'static {
@@ -57,6 +58,11 @@ impl Replica for Store {
             };
             let before = term().ok_or(ProposeError::Unavailable)?;
             self.linearizable().await?;
+            // The leader's timers must not run by this machine's clock alone.
+            let clock = self.clock();
+            tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed())
+                .await
+                .map_err(|_| ProposeError::Unavailable)?;
             if term() == Some(before) { Ok(()) } else { Err(ProposeError::Unavailable) }
         })
     }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::authorization::CommandOrigin;
-use crate::clock::SharedClock;
+use crate::clock::ClusterClock;
 use crate::disk::blocking;
 use crate::disk_space::Space;
 use crate::members::Members;
@@ -26,7 +26,7 @@ use crate::snapshot_dir::SnapshotDir;
 use crate::state_machine::{RaftHandle, View};
 use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
-use crate::wire::{self, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
+use crate::wire::{self, Clocks, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
 
 /// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ pub(crate) struct Server {
     pub snapshots: Arc<SnapshotDir>,
     pub receiver: SnapshotReceiver,
     /// Timestamps the commands that other nodes forward to this node.
-    pub clock: SharedClock,
+    pub clock: Arc<ClusterClock>,
     /// Whether this node's disk has room for more entries.
     pub space: watch::Receiver<Space>,
     /// Timeout for forwarded commands.
@@ -142,14 +142,21 @@ impl Server {
             Request::Append(rpc) => {
                 self.leader_contact.send_replace(Instant::now());
                 self.quarantine.note_committed(rpc.leader_commit);
-                self.raft.append_entries(rpc).await.map_or_else(|e| failed(&e), Response::Append)
+                self.raft
+                    .append_entries(rpc)
+                    .await
+                    .map_or_else(|e| failed(&e), |result| Response::Append(result.into()))
             }
             Request::Vote(rpc) | Request::PreVote(rpc)
                 if quarantine::is_status_query(&rpc) || !self.quarantine.may_elect(rpc.last_log_id) =>
             {
                 self.withhold_vote(&rpc).await
             }
-            Request::Vote(rpc) => self.raft.vote(rpc).await.map_or_else(|e| failed(&e), Response::Vote),
+            Request::Vote(rpc) => self
+                .raft
+                .vote(self.name_previous_leader(rpc))
+                .await
+                .map_or_else(|e| failed(&e), Response::Vote),
             Request::PreVote(rpc) => {
                 self.raft.pre_vote(rpc).await.map_or_else(|e| failed(&e), Response::Vote)
             }
@@ -185,6 +192,10 @@ impl Server {
                 Response::ProposalResult(self.propose(source, groups, link).await)
             }
             Request::Standing => Response::Standing(self.raft_status()),
+            Request::Clocks => Response::Clocks(Clocks {
+                machine: self.clock.machine_time(),
+                cluster: self.clock.confirmed_time(),
+            }),
             Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
             Request::Members(ask) => Response::Members(self.members.answer(ask, from, None).await),
             Request::MembersFor(bearer, ask) => {
@@ -196,6 +207,15 @@ impl Server {
                 Response::Probe(Probe { initialized, visible_nodes, ..self.me.clone() })
             }
         })
+    }
+
+    /// Completes the request of a candidate to which a leader hands over. That leader's term is the one before the
+    /// candidate's, so a hand-over that arrives late cannot unseat a later leader.
+    fn name_previous_leader(&self, request: VoteRequest<TypeConfig>) -> VoteRequest<TypeConfig> {
+        let followed = self.raft.metrics().borrow_watched().vote;
+        let is_previous = request.vote.leader_id.term.checked_sub(1) == Some(followed.leader_id.term);
+        let leadership_transfer_from = request.leadership_transfer_from.and(is_previous.then_some(followed));
+        VoteRequest { leadership_transfer_from, ..request }
     }
 
     /// Replies with this node's current vote and last log id, without granting the vote.

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::authorization::Bearer;
 use crate::changes::Changes;
+use crate::clock::ClusterClock;
 use crate::connection::{Connection, Connector};
 use crate::disk::{self, SharedDisk};
 use crate::markers;
@@ -103,6 +104,7 @@ impl Store {
             connect_timeout,
             guest: false,
         };
+        let clock = Arc::new(ClusterClock::new(options.clock));
         let quarantine = Quarantine::new(log.doubt());
         let network = Network::new(caller.clone(), quarantine.clone());
         let losses = network.losses();
@@ -153,7 +155,7 @@ impl Store {
             raft: raft.clone(),
             view: view.clone(),
             caller: caller.clone(),
-            clock: options.clock.clone(),
+            clock: Arc::clone(&clock),
             leadership: leadership.clone(),
             timings,
             rules: VotingRules::new(options.voting, timings.heartbeat),
@@ -166,6 +168,7 @@ impl Store {
         });
         tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
         tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));
+        tasks.spawn(until_shutdown(shutdown.clone(), members::keep_time(Arc::clone(&members))));
         if let Some(doubt) = log.doubt() {
             let inquiry = quarantine::run(quarantine.clone(), doubt, Arc::clone(&members), log);
             tasks.spawn(until_shutdown(shutdown.clone(), inquiry));
@@ -178,7 +181,7 @@ impl Store {
             founders: founders_receiver,
             receiver: SnapshotReceiver::new(Arc::clone(&snapshots)),
             snapshots,
-            clock: options.clock.clone(),
+            clock: Arc::clone(&clock),
             space: space.clone(),
             propose_timeout: timings.propose,
             members: Arc::clone(&members),
@@ -188,7 +191,7 @@ impl Store {
         tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
         let proposer = Proposer {
             raft: Some(raft.clone()),
-            clock: options.clock.clone(),
+            clock: Arc::clone(&clock),
             caller: caller.clone(),
             leadership: leadership.clone(),
             space: space.clone(),
@@ -220,7 +223,7 @@ impl Store {
             raft,
             caller,
             me: probe,
-            clock: options.clock,
+            clock,
             disk,
             visible_nodes,
             founders,
@@ -275,6 +278,12 @@ impl Store {
     #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.inner.view.current().state)
+    }
+
+    /// Returns the clock that tells the cluster's time on this node.
+    #[must_use]
+    pub fn clock(&self) -> Arc<ClusterClock> {
+        Arc::clone(&self.inner.members.clock)
     }
 
     /// Returns a handle for reading the state together with its log index.

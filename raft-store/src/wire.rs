@@ -4,10 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{ClusterId, Command, LogIndex, Release, Reply};
-use openraft::alias::{SnapshotMetaOf, VoteOf};
+use domain::{ClusterId, Command, LogIndex, Release, Reply, Timestamp};
+use openraft::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 use serde::de::DeserializeOwned;
@@ -73,11 +73,13 @@ pub(crate) enum Request {
     ProposeFor(Vec<CommandGroup>),
     /// A membership request with the token of the user who made it.
     MembersFor(Bearer, MembersRequest),
+    /// Asks what the node's clocks show. Releases before 0.4 close the link.
+    Clocks,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    Append(#[serde(with = "crate::encoding")] AppendEntriesResponse<TypeConfig>),
+    Append(#[serde(with = "crate::encoding")] AppendAnswer),
     Vote(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
     TransferLeader(#[serde(with = "crate::encoding")] openraft::raft::TransferLeaderResponse<TypeConfig>),
     Snapshot(#[serde(with = "crate::encoding")] SnapshotResponse<TypeConfig>),
@@ -94,6 +96,34 @@ pub(crate) enum Response {
     /// A quarantined node's reply to another quarantined node's status query. Earlier releases never send
     /// that query, so they never receive this variant.
     InQuarantine(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
+    Clocks(Clocks),
+}
+
+/// A follower's answer to an append. It leaves out the log ids that the leader knows from its request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AppendAnswer {
+    Success,
+    /// Only the entries up to this one were appended. No release sends this, but all can read it.
+    PartialSuccess(Option<LogIdOf<TypeConfig>>),
+    Conflict,
+    HigherVote(VoteOf<TypeConfig>),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendAnswer {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Clocks {
+    pub machine: Timestamp,
+    /// None until the node has compared its clock.
+    pub cluster: Option<Timestamp>,
 }
 
 /// The result of one forwarded command.

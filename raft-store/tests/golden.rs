@@ -68,7 +68,7 @@ fn new_run() -> NewRun {
         labels: labels(),
         resources: Resources { cpu_millis: 500, memory_mib: 256 },
         priority: -3,
-        retry: Retry { attempts: 2, backoff_seconds: 3, lost: true, failed: true, timed_out: false },
+        retry: Retry { backoff_seconds: 3, failed: true, ..Retry::only_on_loss(2) },
         spread: true,
         environment: Some("live".to_owned()),
         contexts: "{}".to_owned(),
@@ -660,6 +660,7 @@ fn commands_of_machines() -> Vec<Command> {
             .into(),
         domain::ReportImage { node: NodeId(1), image, report: domain::ImageReport::Built(built) }.into(),
         domain::RefreshImages.into(),
+        domain::SetTime { to: Timestamp(7) }.into(),
     ]
 }
 

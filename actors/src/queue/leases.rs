@@ -30,8 +30,8 @@ pub(super) struct Leases {
 
 impl Leases {
     /// `confirmed` is when this node began the quorum check that confirmed its leadership for `term`.
-    pub(super) fn new(term: u64, lease: Duration, confirmed: Instant) -> Self {
-        Self { term, began: confirmed, table: Mutex::new(LeaseTable::new(lease)), changed: Notify::new() }
+    pub(super) fn new(term: u64, table: LeaseTable, confirmed: Instant) -> Self {
+        Self { term, began: confirmed, table: Mutex::new(table), changed: Notify::new() }
     }
 
     /// Calls `decide` with the locked table and the current time. The clock is read under the lock; otherwise
@@ -166,11 +166,11 @@ mod tests {
         let ago = Duration::from_secs(1);
         let confirmed = Instant::now().checked_sub(ago).ok_or("this machine has only just started")?;
         // This leader has led for longer than a lease without another confirmation.
-        let leases = Leases::new(1, ago, confirmed);
+        let leases = Leases::new(1, LeaseTable::new(ago), confirmed);
         assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(RenewError::NotLeader));
         leases.confirm(Instant::now() + LEASE);
         assert!(leases.renew(NODE, BOOT, Vec::new(), 1).is_ok());
-        let granted = Leases::new(1, LEASE, confirmed).renew(NODE, BOOT, Vec::new(), 1);
+        let granted = Leases::new(1, LeaseTable::new(LEASE), confirmed).renew(NODE, BOOT, Vec::new(), 1);
         assert!(granted.is_ok_and(|granted| granted <= LEASE - ago), "{granted:?}");
         Ok(())
     }

@@ -40,6 +40,8 @@ pub use timer::next_time;
 pub struct Options {
     /// How long a lease lasts. Nodes stop their containers earlier, by a safety margin.
     pub lease: Duration,
+    /// How long the jobs of a silent node go on if they are safe to run twice.
+    pub safe_job_time: Duration,
     /// Time that a node has to acknowledge a new placement. If a later heartbeat does not list the attempt,
     /// the placement is revoked.
     pub acknowledge: Duration,
@@ -68,6 +70,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             lease: Duration::from_secs(15),
+            safe_job_time: Duration::ZERO,
             acknowledge: Duration::from_secs(10),
             reconcile: Duration::from_millis(500),
             debounce: Duration::from_millis(2),

@@ -57,11 +57,15 @@ pub(super) fn retention(state: &ClusterState, own: Duration) -> Option<Duration>
 }
 
 fn old_runs(state: &ClusterState, now: Timestamp, keep: Duration) -> Vec<RunId> {
-    let is_old = |at: Timestamp| at.0 > 0 && u128::from(now.millis_since(at)) > keep.as_millis();
+    let keep_millis = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
+    let is_old = |at: Timestamp| at.0 > 0 && state.has_passed(at.plus_millis(keep_millis), now);
     state.runs.iter().filter(|(_, run)| is_old(run.finished_at)).map(|(id, _)| *id).take(MAX_BATCH).collect()
 }
 
 fn expired_artifacts(state: &ClusterState, now: Timestamp) -> Vec<ArtifactKey> {
-    let expired = state.artifacts.iter().filter(|(_, entry)| entry.expires_at.is_some_and(|at| at <= now));
+    let expired = state
+        .artifacts
+        .iter()
+        .filter(|(_, entry)| entry.expires_at.is_some_and(|at| state.has_passed(at, now)));
     expired.map(|(key, _)| key.clone()).take(MAX_BATCH).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use domain::LeaseTable;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use replication::ClusterStorage;
@@ -167,12 +168,14 @@ impl State {
         confirmed: Instant,
     ) -> Result<(), ActorProcessingErr> {
         let (term, arguments) = (self.leadership.term, &self.arguments);
+        let table =
+            LeaseTable::new(arguments.options.lease).with_safe_job_time(arguments.options.safe_job_time);
         let queue = QueueContext {
             replica: Arc::clone(&arguments.replica),
             storage: arguments.storage.clone(),
             gateway: arguments.gateway.clone(),
             options: arguments.options.clone(),
-            leases: Arc::new(Leases::new(term, arguments.options.lease, confirmed)),
+            leases: Arc::new(Leases::new(term, table, confirmed)),
         };
         let supervisor = Supervisor::new(arguments.policy.clone());
         let (supervisor, _) =

@@ -7,6 +7,7 @@ use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
 use domain::{AttemptId, AttemptReport, Fence};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span, error_span};
 
@@ -38,6 +39,8 @@ pub(super) struct Arguments {
     pub attempt: AttemptId,
     pub fence: Fence,
     pub paused: bool,
+    /// When the attempt must stop, unless the node's lease is renewed.
+    pub deadline: watch::Receiver<Option<Instant>>,
     pub kill: CancellationToken,
     pub duty: Duty,
     pub backlog: Backlog,
@@ -61,7 +64,7 @@ impl Actor for Runner {
         myself: ActorRef<Self::Msg>,
         arguments: Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let Arguments { context, attempt, fence, paused, kill, duty, backlog } = arguments;
+        let Arguments { context, attempt, fence, paused, deadline, kill, duty, backlog } = arguments;
         let mut state = State {
             tasks: Tasks::new("runner", Address::new(myself, backlog)),
             span: error_span!(parent: None, "attempt", id = %attempt),
@@ -80,7 +83,7 @@ impl Actor for Runner {
                 attempt,
                 fence,
             },
-            lease: context.deadline.subscribe(),
+            lease: deadline,
             paused: state.paused.subscribe(),
             cancel: state.cancel.clone(),
             kill,

@@ -32,6 +32,8 @@ pub(super) struct RunnerContext {
     pub(super) held: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
     /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
+    /// Like `deadline`, for the attempts of jobs that are safe to run twice. Never earlier than that.
+    pub(super) safe_job_deadline: watch::Sender<Option<Instant>>,
     /// Calculates how much earlier than the leader this node treats its lease as expired.
     pub(super) margin: Margin,
     /// Whether this process has registered with the cluster. If so, the local state includes the
@@ -57,6 +59,8 @@ pub(super) struct ActiveRunner {
     pub(super) runner: Address<RunnerMessage>,
     pub(super) paused: bool,
     pub(super) cancelled: bool,
+    /// Whether the attempt ends at `safe_job_deadline` instead of `deadline`.
+    pub(super) is_safe: bool,
     /// Kills the attempt immediately. A mailbox message could arrive only after the lease is renewed, which
     /// would let the attempt keep running.
     pub(super) kill: CancellationToken,

@@ -56,6 +56,7 @@ impl Runners {
             options: Arc::new(options),
             held: Arc::default(),
             deadline: watch::channel(None).0,
+            safe_job_deadline: watch::channel(None).0,
             registered: watch::channel(false).0,
             drained: Arc::default(),
             traits_announced: Arc::default(),
@@ -200,6 +201,7 @@ impl Runners {
     /// Kills all attempts and removes all slot networks, after this node has been removed from the cluster.
     /// Returns when the cleanup is complete. The attempts' results are not reported.
     pub async fn kill_all_attempts(&self) {
+        self.context.safe_job_deadline.send_replace(Some(Instant::now()));
         self.context.deadline.send_replace(Some(Instant::now()));
         // The pause between rounds keeps a cleanup that always fails from using a whole processor.
         let mut rounds = tokio::time::interval(POLL_INTERVAL);

@@ -130,7 +130,9 @@ fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
         return;
     }
     let deadline = sent + faults::perceived_lease(left);
-    runners.context.deadline.send_modify(|d| *d = Some(d.map_or(deadline, |d| d.max(deadline))));
+    let for_safe_jobs = deadline.max(sent + runners.context.options.safe_job_time);
+    runners.context.safe_job_deadline.send_modify(|old| *old = Some(for_safe_jobs).max(*old));
+    runners.context.deadline.send_modify(|old| *old = Some(deadline).max(*old));
 }
 
 /// Sends one heartbeat to the current leader. Gives up when the leader changes.

@@ -25,6 +25,8 @@ pub struct Options {
     /// How long attempts may run after registration before the first heartbeat is answered. At most the lease
     /// that the leader grants (`queue::Options::lease`).
     pub first_lease: Duration,
+    /// How long after the last lease began attempts go on if their jobs are safe to run twice.
+    pub safe_job_time: Duration,
     /// Minimum safety margin: this node treats its lease as expired this much earlier than the leader does.
     pub margin: Duration,
     pub storage: replication::ClusterStorage,

@@ -272,6 +272,8 @@ impl State {
             return Ok(());
         }
         let paused = context.replica.state().paused_runs.contains(&attempt.job.run);
+        let is_safe = context.replica.state().is_safe_to_run_twice(attempt.job);
+        let deadline = if is_safe { &context.safe_job_deadline } else { &context.deadline };
         let kill = CancellationToken::new();
         let backlog = Backlog::default();
         let arguments = attempt_runner::Arguments {
@@ -279,6 +281,7 @@ impl State {
             attempt,
             fence,
             paused,
+            deadline: deadline.subscribe(),
             kill: kill.clone(),
             duty,
             backlog: backlog.clone(),
@@ -286,7 +289,7 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill };
+        let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, is_safe, kill };
         context.active_runners().insert(attempt, held);
         Ok(())
     }
@@ -336,8 +339,10 @@ impl State {
 
     fn watch_lease(&mut self) {
         let mut deadline = self.runners.context.deadline.subscribe();
+        // Whoever moves `safe_job_deadline` changes `deadline` afterwards, which wakes this task.
+        let safe_job_deadline = self.runners.context.safe_job_deadline.subscribe();
         self.tasks.spawn(async move {
-            let limit = *deadline.borrow_and_update();
+            let limit = deadline.borrow_and_update().or(*safe_job_deadline.borrow());
             let run_out = async {
                 match limit {
                     Some(limit) => tokio::time::sleep_until(limit).await,
@@ -353,26 +358,33 @@ impl State {
         });
     }
 
-    /// Kills all attempts if the lease has expired. They must be gone before their jobs may run elsewhere.
+    /// Kills the attempts whose deadline has passed. Unless a job is safe to run twice, its attempt must be gone
+    /// before it may run elsewhere.
     fn kill_if_lease_expired(&self) {
-        // Check the deadline again, because the lease may have been renewed since the timer fired.
+        // Check the deadlines again, because the lease may have been renewed since the timer fired.
         let now = Instant::now();
-        let expired = |deadline: &mut Option<Instant>| {
-            let expired = deadline.is_some_and(|deadline| deadline <= now);
-            if expired {
-                *deadline = None;
-            }
-            expired
-        };
-        if !self.runners.context.deadline.send_if_modified(expired) {
+        let expired =
+            |deadline: &mut Option<Instant>| deadline.take_if(|deadline| *deadline <= now).is_some();
+        let context = &self.runners.context;
+        let has_lease_expired = context.deadline.send_if_modified(expired);
+        let is_safe_time_over = context.safe_job_deadline.send_if_modified(expired);
+        if !has_lease_expired && !is_safe_time_over {
             return;
         }
-        let held = self.runners.context.active_runners();
+        let held = context.active_runners();
         let running = held.values().filter(|held| !held.kill.is_cancelled());
-        let killed = running.map(|held| held.kill.cancel()).count();
-        if killed > 0 {
-            tracing::error!(attempts = killed, "lease expired: killing all attempts");
+        let (going_on, ending): (Vec<_>, Vec<_>) =
+            running.partition(|held| held.is_safe && !is_safe_time_over);
+        ending.iter().for_each(|held| held.kill.cancel());
+        if !ending.is_empty() {
+            tracing::error!(attempts = ending.len(), "lease expired: killing attempts");
             counter!(SELF_FENCED).increment(1);
+        }
+        if !going_on.is_empty() {
+            tracing::warn!(
+                attempts = going_on.len(),
+                "lease expired: attempts that are safe to run twice go on"
+            );
         }
     }
 

@@ -187,7 +187,13 @@ impl Api {
                     }
                     continue;
                 }
-                let expiry = store.state().tokens.get(&caller.token).and_then(|token| token.expires_at);
+                let expiry = {
+                    let state = store.state();
+                    state
+                        .tokens
+                        .get(&caller.token)
+                        .and_then(|token| Some(state.credential_end(token.expires_at?)))
+                };
                 let left = expiry.map_or(Duration::MAX, |end| Duration::from_millis(end.millis_since(now())));
                 if let Ok(Err(_closed)) = tokio::time::timeout(left, applied.changed()).await {
                     return;

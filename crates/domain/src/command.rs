@@ -24,12 +24,12 @@ use crate::{
     ReplaceCredentials, ReplaceSegments, ReportConnection, ReportContact, ReportImage, ReportNotification,
     ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared,
     Reserve, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey,
-    RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun, SwitchEdition, Tick,
-    Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SetTime, SignIn, SinceFormat, SubmitRun,
+    SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
-/// but never moves it back.
+/// but only [`SetTime`] moves it back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The proposer's clock.
@@ -169,7 +169,7 @@ commands! {
             ReplaceSegments, RebuildJob, CreateWorkerToken, LinkWorker, RemoveWorker, PutPool, RemovePool, AddMachines,
             RetireMachine, ForgetMachine, ReportPool,
         }
-        FOURTH { SwitchEdition, ReportImage, RefreshImages, }
+        FOURTH { SwitchEdition, ReportImage, RefreshImages, SetTime, }
     }
 }
 

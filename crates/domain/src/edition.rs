@@ -88,6 +88,8 @@ pub enum NewDefault {
     ListedActionUsers,
     RunnerImage,
     RootlessDocker,
+    SafeJobsGoOn,
+    LostDeploymentsEnd,
 }
 
 /// The settings of a repository that an edition sets.
@@ -99,7 +101,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -107,6 +109,8 @@ impl NewDefault {
         Self::ListedActionUsers,
         Self::RunnerImage,
         Self::RootlessDocker,
+        Self::SafeJobsGoOn,
+        Self::LostDeploymentsEnd,
     ];
 
     #[must_use]
@@ -117,7 +121,9 @@ impl NewDefault {
             | Self::SeparateVolumes
             | Self::ListedSubmodules
             | Self::ListedActionUsers => Edition::V0_3,
-            Self::RunnerImage | Self::RootlessDocker => Edition::V0_4,
+            Self::RunnerImage | Self::RootlessDocker | Self::SafeJobsGoOn | Self::LostDeploymentsEnd => {
+                Edition::V0_4
+            }
         }
     }
 
@@ -132,6 +138,8 @@ impl NewDefault {
             Self::ListedActionUsers => "listed_action_users",
             Self::RunnerImage => "runner_image",
             Self::RootlessDocker => "rootless_docker",
+            Self::SafeJobsGoOn => "safe_jobs_go_on",
+            Self::LostDeploymentsEnd => "lost_deployments_end",
         }
     }
 
@@ -143,7 +151,11 @@ impl NewDefault {
             Self::SeparateVolumes => trust.separates_volumes = true,
             Self::ListedSubmodules => drop(trust.submodules.get_or_insert_default()),
             Self::ListedActionUsers if shares_actions => trust.share_actions_with_owner(name),
-            Self::ListedActionUsers | Self::RunnerImage | Self::RootlessDocker => {}
+            Self::ListedActionUsers
+            | Self::RunnerImage
+            | Self::RootlessDocker
+            | Self::SafeJobsGoOn
+            | Self::LostDeploymentsEnd => {}
         }
     }
 
@@ -154,7 +166,7 @@ impl NewDefault {
             Self::SeparateVolumes => repo.trust.separates_volumes,
             Self::ListedSubmodules => repo.trust.submodules.is_some(),
             Self::ListedActionUsers => repo.trust.action_users.is_some(),
-            Self::RunnerImage => repo.edition().has(self),
+            Self::RunnerImage | Self::SafeJobsGoOn | Self::LostDeploymentsEnd => repo.edition().has(self),
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }
     }

@@ -68,6 +68,7 @@ pub fn check_step(before: &ClusterState, after: &ClusterState) -> Check {
     capacity_is_never_exceeded(before, after)?;
     queue::limits_are_never_exceeded(before, after)?;
     time_never_goes_back(before, after)?;
+    lost_deployments_end(before, after)?;
     storage::sealed_logs_never_shrink(before, after)?;
     teams::audit_records_never_change(before, after)?;
     removal_is_permanent(before, after)
@@ -463,9 +464,24 @@ pub fn fences_only_grow(before: &ClusterState, after: &ClusterState) -> Check {
     Ok(())
 }
 
-/// C-2: replicated time never goes back.
+/// J-4: a deployment that has started is not tried again after a loss, unless its retry setting asks for that.
+pub fn lost_deployments_end(before: &ClusterState, after: &ClusterState) -> Check {
+    for ((_, id), ()) in before.held.iter() {
+        let Some(job) = before.jobs.get(id).filter(|job| before.ends_if_lost(*id, job)) else { continue };
+        let ended = after.attempts.get(&job.attempt_id(*id)).and_then(|attempt| attempt.outcome);
+        if ended == Some(crate::Outcome::Lost)
+            && after.jobs.get(id).is_some_and(|job| job.outcome().is_none())
+        {
+            return violation("J-4", format!("the deployment {id} was lost, and is open again"));
+        }
+    }
+    Ok(())
+}
+
+/// C-2: replicated time goes back only in an entry that records this.
 pub fn time_never_goes_back(before: &ClusterState, after: &ClusterState) -> Check {
-    if after.now >= before.now {
+    let mut new_jumps = after.time_jumps.iter().filter(|(index, _)| !before.time_jumps.contains(index));
+    if after.now >= before.now || new_jumps.any(|(_, jump)| jump.to < jump.from) {
         Ok(())
     } else {
         violation("C-2", format!("{:?} after {:?}", after.now, before.now))

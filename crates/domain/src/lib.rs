@@ -26,6 +26,7 @@ mod planted_bugs;
 mod query;
 mod queue;
 mod release;
+mod repetition;
 mod replicas;
 mod reply;
 mod run_index;
@@ -33,6 +34,7 @@ pub mod settings;
 mod sharing;
 mod state;
 mod table;
+mod time;
 mod token_index;
 mod trust;
 
@@ -71,6 +73,7 @@ pub use reply::{Refusal, Reply};
 pub use run_index::RunIndex;
 pub use state::{ClusterState, Devices, Outputs, QueueKey};
 pub use table::Table;
+pub use time::TimeJump;
 pub use token_index::TokenIndex;
 pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope, full_refs};
 

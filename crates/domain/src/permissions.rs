@@ -66,7 +66,7 @@ impl ClusterState {
     /// Fails if the token is unknown or expired, or if its person has lost access.
     pub fn permissions(&self, token: TokenId, now: Timestamp) -> Result<Permissions, Denial> {
         let record = self.tokens.get(&token).ok_or(Denial::UnknownToken)?;
-        if record.expires_at.is_some_and(|end| end <= now) {
+        if record.expires_at.is_some_and(|end| self.credential_end(end) <= now) {
             return Err(Denial::UnknownToken);
         }
         let roles = record.person().map(|person| self.roles_of(person, now)).transpose()?.flatten();

@@ -243,6 +243,8 @@ macro_rules! tables {
             /// The cluster's edition. Read it with `ClusterState::edition`.
             recorded_edition: RecordedEdition(() => $crate::Edition),
             runner_images: RunnerImage($crate::ImageKey => $crate::RunnerImage),
+            /// The jumps of replicated time that still matter, by the index of their entry.
+            time_jumps: TimeJump($crate::LogIndex => $crate::TimeJump),
         }
     };
 }
@@ -255,7 +257,7 @@ macro_rules! cluster_state {
         pub struct ClusterState {
             /// Set by the first command.
             pub cluster: Option<ClusterId>,
-            /// Replicated time: the greatest time applied so far.
+            /// Replicated time: the greatest time applied since it was last set back.
             pub now: Timestamp,
             /// The number of the last ad hoc run.
             pub ad_hoc_number: u64,

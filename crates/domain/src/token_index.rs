@@ -49,8 +49,11 @@ impl ClusterState {
         ids.filter_map(|((_, id), ())| Some((*id, self.tokens.get(id)?)))
     }
 
-    pub(crate) fn tokens_expired_before(&self, time: Timestamp) -> impl Iterator<Item = TokenId> {
-        self.token_index.by_expiry.range(..(time, TokenId(0))).map(|((_, id), ())| *id)
+    pub(crate) fn tokens_expired_before(
+        &self,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Timestamp, TokenId)> {
+        self.token_index.by_expiry.range(..(time, TokenId(0))).map(|(key, ())| *key)
     }
 
     pub(crate) fn sessions_of(&self, token: TokenId) -> impl Iterator<Item = (Digest, &Session)> {

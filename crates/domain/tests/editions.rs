@@ -1,17 +1,16 @@
 //! Which defaults clusters and repositories have, and how they get newer ones.
 
 use domain::{
-    DockerAccess, DockerDenial, Edition, Event, NewDefault, PutRepo, RaiseRelease, Release, Repo, RepoId,
-    RootlessDocker, SwitchEdition,
+    DockerAccess, DockerDenial, Edition, Event, NewDefault, PutRepo, Repo, RepoId, RootlessDocker,
+    SwitchEdition,
 };
 
-use crate::support::{Cluster, NODE, REPO, node_facts, push_to_main, put_named_repo, put_repo};
+use crate::support::{Cluster, REPO, push_to_main, put_named_repo, put_repo};
 
 const OTHER: RepoId = RepoId(2);
 
 fn upgraded(mut cluster: Cluster) -> Cluster {
-    cluster.register(node_facts(NODE.0, "0.4.0"));
-    cluster.done(RaiseRelease { to: Release::FOURTH });
+    cluster.upgrade_to_fourth_release();
     cluster
 }
 
@@ -67,7 +66,13 @@ fn going_back_lifts_no_protection() {
     let mut cluster = upgraded(Cluster::of_third_release());
     let switch = |to| SwitchEdition { to, includes_cluster: true, repos: vec![REPO] };
     cluster.done(switch(Edition::V0_4));
-    let lost = [(NewDefault::RunnerImage, false), (NewDefault::RootlessDocker, false)];
+    let lost = [
+        NewDefault::RunnerImage,
+        NewDefault::RootlessDocker,
+        NewDefault::SafeJobsGoOn,
+        NewDefault::LostDeploymentsEnd,
+    ]
+    .map(|default| (default, false));
     assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);
     cluster.done(switch(Edition::V0_3));
     assert!(repo(&cluster, REPO).trust.separates_volumes);

@@ -9,7 +9,14 @@ use domain::{
 use crate::support;
 use crate::support::{Cluster, NODE, REPO, job, run};
 
-const RETRY: Retry = Retry { attempts: 3, backoff_seconds: 10, lost: true, failed: true, timed_out: false };
+const RETRY: Retry = Retry {
+    attempts: 3,
+    backoff_seconds: 10,
+    lost: true,
+    failed: true,
+    timed_out: false,
+    is_explicit: domain::SinceFormat(false),
+};
 
 fn with_retry(retry: Retry) -> NewJob {
     NewJob { retry, ..NewJob::named("a") }

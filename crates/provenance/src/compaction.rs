@@ -57,12 +57,15 @@ pub(crate) async fn store(
 
 /// Removes the segments older than `retention`, or else merges some. Returns whether there was anything to do.
 pub async fn step(storage: &ClusterStorage, now: Timestamp, retention: Option<Duration>) -> io::Result<bool> {
-    let table = storage.parts().replica.state().statement_segments.clone();
+    let state = storage.parts().replica.state();
+    let table = state.statement_segments.clone();
     let segments = Vec::from_iter(table.iter().map(|(_, segment)| *segment));
     let is_expired = |one: &&StatementSegment| {
-        retention.is_some_and(|keep| Duration::from_millis(now.millis_since(one.signed_at)) > keep)
+        retention
+            .is_some_and(|keep| state.has_passed(one.signed_at.plus_millis(keep.as_millis() as u64 + 1), now))
     };
     let expired = segments.iter().take(MAX_REPLACED).take_while(is_expired).count();
+    drop(state);
     let (range, merged) = if expired > 0 {
         (0..expired, None)
     } else {

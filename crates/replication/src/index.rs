@@ -7,9 +7,9 @@ use raft_store::ProposeError;
 
 use crate::ClusterStorage;
 
-/// How long an index update waits for the cluster to have a leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+/// Limits an index update. A worker's includes the upload, and any may have to wait for a leader. The attempt's lease
+/// usually ends that wait first.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// Delay before a failed proposal is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -70,9 +70,9 @@ impl ClusterStorage {
             }
             Ok(retry_without_leader(|| replica.current()).await?)
         };
-        // A worker's proposal includes the upload, which may take long. Its lease limits a wait for a leader.
-        let limit = if self.is_worker() { UPLOAD_TIMEOUT } else { LEADER_TIMEOUT };
-        tokio::time::timeout(limit, change).await.unwrap_or(Err(IndexError::TimedOut(limit)))
+        tokio::time::timeout(UPDATE_TIMEOUT, change)
+            .await
+            .unwrap_or(Err(IndexError::TimedOut(UPDATE_TIMEOUT)))
     }
 }
 

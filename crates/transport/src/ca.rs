@@ -48,7 +48,7 @@ pub fn generate() -> Result<(String, String), Error> {
     params.distinguished_name.push(DnType::CommonName, "Troupe cluster CA");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, CA_DAYS);
+    set_validity(&mut params, OffsetDateTime::now_utc(), CA_DAYS);
     let certificate = params.self_signed(&key).map_err(issue_error)?;
     Ok((certificate.pem(), key.serialize_pem()))
 }
@@ -148,11 +148,11 @@ fn files(out: &Path, name: &PeerName) -> Files {
     }
 }
 
-/// Makes the certificate valid for `days` from now. Backdates the start by one hour to allow for clock skew.
-fn set_validity(params: &mut CertificateParams, days: i64) {
-    let now = OffsetDateTime::now_utc();
+/// Makes the certificate valid until `days` after `now`. It is valid from 1970 on: a later start protects nothing
+/// within one cluster, and would lock out machines whose clocks are behind the signer's.
+fn set_validity(params: &mut CertificateParams, now: OffsetDateTime, days: i64) {
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.not_after = now + Duration::days(days);
-    params.not_before = (now - Duration::hours(1)).min(params.not_after - Duration::hours(1));
 }
 
 /// Fails if either file exists, even as a dangling symbolic link. Call this before writing, so that a

@@ -198,7 +198,7 @@ fn load(
     let authorities = certificates(&files.ca)?;
     let mut ends = Vec::new();
     for ca in &authorities {
-        ends.push(check_validity(&files.ca, ca)?);
+        ends.push(check_end(&files.ca, ca)?);
         roots.add(ca.clone()).map_err(|e| bad_file(&files.ca, e))?;
     }
     let ca = ends.into_iter().min().ok_or_else(|| bad_file(&files.ca, "holds no certificate"))?;
@@ -358,9 +358,20 @@ fn check_key(
 /// Returns the certificate's expiry time. Fails if the certificate has expired or is not valid yet.
 fn check_validity(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad_file(path, e))?;
+    let from = certificate.validity().not_before;
+    if SystemTime::now() < SystemTime::from(from.to_datetime()) {
+        return Err(Error::NotValidYet { path: path.to_owned(), from: from.to_string() });
+    }
+    check_end(path, der)
+}
+
+/// Like [`check_validity`], but accepts a start in the future, as TLS does for a CA.
+fn check_end(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad_file(path, e))?;
     let validity = certificate.validity();
-    if validity.is_valid() {
-        return Ok(validity.not_after.to_datetime().into());
+    let end = SystemTime::from(validity.not_after.to_datetime());
+    if SystemTime::now() <= end {
+        return Ok(end);
     }
     let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
     Err(Error::NotValidNow { path: path.to_owned(), from, to })

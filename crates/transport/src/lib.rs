@@ -50,9 +50,11 @@ pub enum Error {
     Exists { path: PathBuf },
     #[error("{}: {why}", path.display())]
     BadFile { path: PathBuf, why: String },
-    /// The certificate has expired or is not valid yet.
-    #[error("the certificate in {} is not valid now (from {from} to {to}); issue a new one with `troupe ca issue`", path.display())]
+    /// The certificate has expired.
+    #[error("the certificate in {} is not valid now (from {from} to {to}); check this machine's clock, or issue a new one with `troupe ca issue`", path.display())]
     NotValidNow { path: PathBuf, from: String, to: String },
+    #[error("the certificate in {} is valid only from {from}; check this machine's clock", path.display())]
+    NotValidYet { path: PathBuf, from: String },
     /// Other members would refuse this certificate.
     #[error(
         "the certificate in {} was not issued by the CA in {}: {why}; issue it with that CA (`troupe ca \

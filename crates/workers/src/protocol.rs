@@ -65,6 +65,8 @@ pub enum Request {
     Repositories,
     /// `(String, String)`: a new certificate for this request, and the CA's.
     Certificate(String),
+    /// `Option<Timestamp>`: the cluster's time, if the peer knows it. Says how far the worker's clock is ahead of that.
+    Time { clock_error_millis: i64 },
 }
 
 /// The encoded answer to a [`Request`].

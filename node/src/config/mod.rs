@@ -218,7 +218,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 36] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 37] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -237,6 +237,7 @@ impl Config {
             ("raft.log_segment_mib", self.raft.log_segment_mib, 1, 1024),
             ("queue.max_open_jobs", u64::from(self.queue.max_open_jobs), 1, 10_000_000),
             ("leases.node_ms", self.leases.node_ms, 100, 600_000),
+            ("leases.safe_job_ms", self.leases.safe_job_ms, 0, 86_400_000),
             ("runner.pull_after_seconds", self.runner.pull_after_seconds, 0, 365 * 86_400),
             ("runner.pids", u64::from(self.runner.pids), 16, 1_000_000),
             ("runner.grace_ms", self.runner.grace_ms, 100, 600_000),

@@ -180,11 +180,14 @@ pub struct Leases {
     /// Milliseconds without a renewed lease after which a node kills its own containers, 100 to 600000; at
     /// most four fifths of `leader_ms`.
     pub node_ms: u64,
+    /// Milliseconds without a renewed lease for which jobs that are safe to run twice go on, at most 86400000. Those
+    /// are jobs without an environment or a concurrency group. 0 ends them after `node_ms`, like all others.
+    pub safe_job_ms: u64,
 }
 
 impl Default for Leases {
     fn default() -> Self {
-        Self { leader_ms: 30_000, node_ms: 20_000 }
+        Self { leader_ms: 30_000, node_ms: 20_000, safe_job_ms: 1_800_000 }
     }
 }
 

@@ -49,6 +49,7 @@ impl Config {
         let compared = [
             Setting::new("leases.leader_ms").with(leases.leader_ms),
             Setting::new("leases.node_ms").with(leases.node_ms),
+            Setting::new("leases.safe_job_ms").with(leases.safe_job_ms),
             Setting::new("mail.from").with(mail.from),
             Setting::new("mail.url").with(mail.url),
             Setting::new("mail.user").with(mail.user),

@@ -9,7 +9,8 @@ use workers::protocol::Welcome;
 use super::{Config, Error, MASK, Role, Scalar, setting};
 
 /// A worker's own values would let its jobs outlive its lease, or write logs that no peer takes.
-const BINDING: [&str; 3] = ["leases.leader_ms", "leases.node_ms", "runner.max_log_bytes"];
+const BINDING: [&str; 4] =
+    ["leases.leader_ms", "leases.node_ms", "leases.safe_job_ms", "runner.max_log_bytes"];
 /// These, and the section `image`, apply unless the worker has another value than the default.
 const SUGGESTED: [&str; 9] = [
     "actions.source",

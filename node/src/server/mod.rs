@@ -119,6 +119,7 @@ impl Server {
             compaction: Compaction::default(),
         }))
         .await?;
+        expansion::clock::follow(store.clock());
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             process.spawn(renewal.repeat());

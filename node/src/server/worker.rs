@@ -49,6 +49,7 @@ impl Worker {
         let (mut process, http) = Process::open(config).await?;
         let unless_started = process.shutdown.clone().drop_guard();
         let (node, uplink) = uplink(config, process.identity.clone())?;
+        expansion::clock::follow(uplink.clock());
         process.spawn(Arc::clone(&uplink).run());
         let (started, link) = (Arc::new(OnceLock::new()), Arc::clone(&uplink));
         let parts = Arc::clone(&started);
@@ -71,7 +72,7 @@ impl Worker {
                 config::Error::Invalid { field: "node.name", found: name.to_string(), expected }.into()
             );
         }
-        uplink.set_lease_millis(config.leases.leader_ms);
+        uplink.set_lease_millis(config.leases.leader_ms, config.leases.safe_job_ms);
         let (http_addr, access) =
             (process.advertised_http_addr(&config), ClusterAccess::Worker(Arc::clone(&uplink)));
         let context = NodeContext { node, name, http_addr, fitness: disk_fitness(&config), access };

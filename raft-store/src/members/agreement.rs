@@ -7,6 +7,7 @@ use domain::{AdoptSettings, Command, Entry, NodeId, RaiseRelease, Reply};
 
 use super::Members;
 use super::rules::LeaderView;
+use crate::clock::Clock as _;
 use crate::types::Proposal;
 
 impl Members {
@@ -48,7 +49,8 @@ impl Members {
 
     /// Writes a command to the log and returns whether it was applied. Failures need no retry here, because
     /// the leader's next periodic check proposes the command again.
-    async fn commit_command(&self, command: Command) -> bool {
+    pub(super) async fn commit_command(&self, command: Command) -> bool {
+        self.clock.until_confirmed().await;
         let entry = Entry::new(self.clock.now(), command);
         let mut leadership = self.leadership.clone();
         tokio::select! {

@@ -6,6 +6,7 @@ use domain::{ClusterState, NodeId, Timestamp};
 
 use super::Members;
 use super::rules::{LeaderView, VotingRules};
+use crate::clock::Clock as _;
 
 impl Members {
     /// Removes at most one member that was admitted but never started, which frees its name.

@@ -17,6 +17,7 @@ use transport::join::JoinConnection;
 use super::join_token::{JoinTicket, hash};
 use super::{Members, MembersError, MembersReply, MembersRequest};
 use crate::authorization::Bearer;
+use crate::clock::Clock as _;
 use crate::connection::Connection;
 use crate::outcome::ProposeError;
 use crate::store::Store;
@@ -149,7 +150,9 @@ impl Store {
     ) {
         if let Some(signer) = signer {
             // Keep the first signer if this is called twice: the CA key does not change while the node runs.
-            let _ = self.membership().signer.set(signer);
+            let clock = self.clock();
+            let now = move || std::time::UNIX_EPOCH + Duration::from_millis(clock.now().0);
+            let _ = self.membership().signer.set(signer.with_clock(now));
         }
         let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
         self.tasks().spawn(async move {

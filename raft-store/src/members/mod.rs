@@ -16,10 +16,11 @@ mod removal;
 mod requests;
 mod rules;
 mod store;
+mod timekeeper;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use domain::NodeId;
@@ -45,8 +46,9 @@ pub use removal::RemovalNotice;
 pub(crate) use removal::run as watch_for_removal;
 pub use rules::Voting;
 pub(crate) use rules::VotingRules;
+pub(crate) use timekeeper::run as keep_time;
 
-use crate::clock::SharedClock;
+use crate::clock::ClusterClock;
 use crate::connection::Connector;
 use crate::options::Timings;
 use crate::state_machine::{RaftHandle, View};
@@ -59,7 +61,7 @@ pub(crate) struct Members {
     pub raft: RaftHandle,
     pub view: View,
     pub caller: Connector,
-    pub clock: SharedClock,
+    pub clock: Arc<ClusterClock>,
     pub leadership: watch::Receiver<Leadership>,
     pub timings: Timings,
     pub rules: VotingRules,

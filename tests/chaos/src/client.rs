@@ -69,6 +69,11 @@ impl Client {
         answer.bytes().await.ok().filter(|_| is_ok).map(Vec::from)
     }
 
+    /// Returns the node's verdict on the cluster's health, or `None` if there is no answer.
+    pub async fn health(&self) -> Option<Value> {
+        self.get("/v1/health").await.map(|(_, verdict)| verdict)
+    }
+
     pub async fn metrics(&self) -> Option<String> {
         self.http.get(format!("http://{}/metrics", self.metrics)).send().await.ok()?.text().await.ok()
     }

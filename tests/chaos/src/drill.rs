@@ -117,7 +117,8 @@ struct Attempt {
 
 /// Runs the drill.
 pub async fn run(what: What, trials: usize, lease_ms: u64) -> Drill {
-    let more = format!("leases = {{ leader_ms = {lease_ms}, node_ms = {} }}\n", lease_ms * 2 / 3);
+    let more =
+        format!("leases = {{ leader_ms = {lease_ms}, node_ms = {}, safe_job_ms = 0 }}\n", lease_ms * 2 / 3);
     let mut cluster = Cluster::start_with(&Plan { more, ..Plan::docker(3) }).await;
     let evidence = Evidence::start(cluster.docker());
     let load = Load::start(&cluster, what.pause());

@@ -46,6 +46,22 @@ pub async fn gather(world: &World) {
     outputs(world).await;
     copies(world).await;
     gauges(world).await;
+    well_again(world).await;
+}
+
+/// Checks that every peer calls the cluster well, without anybody's help.
+async fn well_again(world: &World) {
+    for (number, client) in (1..).zip(&world.clients[..world.peers]) {
+        let mut last = Value::Null;
+        let is_well = within(time_limit(world, SOON), async || {
+            last = client.health().await?;
+            (last["well"] == true).then_some(())
+        });
+        match is_well.await {
+            Some(()) => kept(world, "unfinished"),
+            None => world.history().unfinished.push(format!("node-{number} still says {}", last["findings"])),
+        }
+    }
 }
 
 /// Returns the time limit to use. After one wait has timed out, the limits are short: what depends on it will

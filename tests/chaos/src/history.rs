@@ -119,6 +119,16 @@ pub struct Claim {
     pub at: Nanos,
 }
 
+/// What a peer said when it was asked for the cluster's health.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct HealthAnswer {
+    /// Index of the node.
+    pub node: usize,
+    pub asked: Nanos,
+    pub answered: Nanos,
+    pub is_well: bool,
+}
+
 /// An injected fault.
 #[derive(Debug, Clone, Serialize)]
 pub struct Fault {
@@ -282,6 +292,8 @@ pub struct History {
     pub workers: usize,
     /// The leader's lease in milliseconds.
     pub lease_ms: u64,
+    /// For how many milliseconds jobs that are safe to run twice go on without a lease.
+    pub safe_job_ms: u64,
     /// When the machine booted. Scripts measure time from then.
     pub booted: Nanos,
     pub began: Nanos,
@@ -291,6 +303,7 @@ pub struct History {
     pub operations: Vec<Operation>,
     pub sightings: Vec<Sighting>,
     pub claims: Vec<Claim>,
+    pub health: Vec<HealthAnswer>,
     pub faults: Vec<Fault>,
     /// When nodes' processes were dead or stopped.
     pub gaps: Vec<Gap>,

@@ -30,6 +30,8 @@ const SLOTS: usize = 2;
 pub(crate) const WARM_CONTAINERS: u16 = 2;
 /// Leases of the leader and the nodes. They are short, so that attempts are lost within a run.
 const LEASES_MS: [u64; 2] = [5_000, 2_500];
+/// `leases.safe_job_ms` in half of the runs. Some faults last longer, and some do not. In the other runs it is 0.
+const SAFE_JOB_MS: u64 = 10_000;
 /// Size of each node's disk in MiB. One more is added for each second of faults, to hold their uploads.
 const DISK_MIB: u64 = 384;
 /// Time limit for the users to finish their requests.
@@ -109,6 +111,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
     let evidence = Evidence::start(&docker);
     let fills_disks =
         settings.classes.iter().any(|class| matches!(class, Class::FullDisk | Class::FullDuringUpload));
+    let safe_job_ms = if settings.seed % 4 >= 2 { SAFE_JOB_MS } else { 0 };
     let plan = Plan {
         workers: settings.workers,
         wires: true,
@@ -118,7 +121,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
         warm_containers: if settings.seed % 2 == 1 { WARM_CONTAINERS } else { 0 },
         raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"),
         more: format!(
-            "{NO_ACTIONS}leases = {{ leader_ms = {}, node_ms = {} }}\n",
+            "{NO_ACTIONS}leases = {{ leader_ms = {}, node_ms = {}, safe_job_ms = {safe_job_ms} }}\n",
             LEASES_MS[0], LEASES_MS[1]
         ),
         ..Plan::docker(settings.nodes)
@@ -135,6 +138,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
         nodes: cluster.nodes.iter().map(node).collect(),
         workers: settings.workers,
         lease_ms: LEASES_MS[0],
+        safe_job_ms,
         booted: booted(),
         began: now_nanos(),
         ..History::default()
@@ -147,7 +151,7 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
 
 async fn phases(settings: &Settings, world: &World, work: &Workload, evidence: &Evidence) {
     let watched = async {
-        tokio::join!(world.watch_leaders(), world.watch_processes());
+        tokio::join!(world.watch_leaders(), world.watch_health(), world.watch_processes());
     };
     let course = async {
         disturb(settings, world, work).await;

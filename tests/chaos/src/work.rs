@@ -59,6 +59,8 @@ pub enum Kind {
     Diamond,
     /// One job that fails, one that is skipped because of it, and one that always runs.
     Broken,
+    /// One job in a concurrency group that takes longer than a lease. It is not safe to run twice.
+    Exclusive,
 }
 
 impl Kind {
@@ -66,7 +68,7 @@ impl Kind {
     /// frequent, because only long jobs can outlive a lease.
     pub const AD_HOC: [Self; 5] = [Self::Short, Self::Long, Self::Long, Self::Fails, Self::Keeps];
     /// Kinds that are pushed. Each has a branch with its name.
-    pub const GRAPHS: [Self; 3] = [Self::Chain, Self::Diamond, Self::Broken];
+    pub const GRAPHS: [Self; 4] = [Self::Chain, Self::Diamond, Self::Broken, Self::Exclusive];
 
     /// The name of the kind. For a graph, also that of its branch and workflow file.
     #[must_use]
@@ -80,6 +82,7 @@ impl Kind {
             Self::Chain => "chain",
             Self::Diamond => "diamond",
             Self::Broken => "broken",
+            Self::Exclusive => "exclusive",
         }
     }
 
@@ -89,6 +92,7 @@ impl Kind {
         match self {
             Self::Short | Self::Stuck => vec![PLAIN],
             Self::Long => vec![Job { lines: 120, ..PLAIN }],
+            Self::Exclusive => vec![Job { lines: 60, ..PLAIN }],
             Self::Fails => vec![Job { exit: 3, ..PLAIN }],
             Self::Keeps => vec![Job { keeps: true, ..PLAIN }],
             Self::Chain => vec![
@@ -135,6 +139,9 @@ impl Kind {
             text += &format!("  {}:\n    runs-on: linux\n    timeout-minutes: {minutes}\n", job.key);
             if !job.needs.is_empty() {
                 text += &format!("    needs: [{}]\n", job.needs.join(", "));
+            }
+            if self == Self::Exclusive {
+                text += "    concurrency: ${{ github.run_id }}-${{ github.run_attempt }}\n";
             }
             if job.after == After::Always {
                 text += "    if: always()\n";

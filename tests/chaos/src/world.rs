@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::engine::Engine;
-use crate::history::{Claim, Fault, Gap, History, Operation, Sighting};
+use crate::history::{Claim, Fault, Gap, HealthAnswer, History, Operation, Sighting};
 use crate::node::Node;
 use crate::now_nanos;
 
@@ -124,6 +124,20 @@ impl World {
             }
             tokio::time::sleep(LOOK).await;
         }
+    }
+
+    /// Asks each peer for the cluster's health about once a second. Runs until it is dropped.
+    pub async fn watch_health(&self) {
+        let watch = async |(node, client): (usize, &Client)| {
+            loop {
+                let asked = now_nanos();
+                if let Some(is_well) = client.health().await.and_then(|seen| seen["well"].as_bool()) {
+                    self.history().health.push(HealthAnswer { node, asked, answered: now_nanos(), is_well });
+                }
+                tokio::time::sleep(LOOK * 5).await;
+            }
+        };
+        futures::future::join_all(self.clients[..self.peers].iter().enumerate().map(watch)).await;
     }
 
     /// Watches for processes that exit by themselves and for panics in their logs. Runs until it is dropped.

@@ -42,8 +42,8 @@ async fn holds(seed: u64, classes: &[Class]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_survives_killed_processes_and_cut_links() {
-    use Class::{Clock, Freeze, Kill, KillAll, OneWay, SlowDisk, Split};
-    holds(561, &[Kill, KillAll, Freeze, Split, OneWay, SlowDisk, Clock]).await;
+    use Class::{FarClock, Freeze, Kill, KillAll, OneWay, SlowDisk, Split};
+    holds(561, &[Kill, KillAll, Freeze, Split, OneWay, SlowDisk, FarClock]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,11 @@ use rustix::process::Signal;
 use serde_json::json;
 
 fn plan() -> Plan {
-    Plan { wires: true, more: "leases = { leader_ms = 3000, node_ms = 2000 }\n".to_owned(), ..Plan::fake(3) }
+    Plan {
+        wires: true,
+        more: "leases = { leader_ms = 3000, node_ms = 2000, safe_job_ms = 0 }\n".to_owned(),
+        ..Plan::fake(3)
+    }
 }
 
 /// Waits until both other nodes name the same new leader, and returns its index.

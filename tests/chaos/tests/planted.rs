@@ -50,7 +50,7 @@ async fn end(cluster: &Cluster, ask: usize, run: &str) -> Value {
 async fn cluster(tools: &tempfile::TempDir, size: usize) -> Cluster {
     let plan = Plan {
         binary: Some(faulty::binary(tools.path())),
-        more: "leases = { leader_ms = 5000, node_ms = 4000 }".to_owned(),
+        more: "leases = { leader_ms = 5000, node_ms = 4000, safe_job_ms = 0 }".to_owned(),
         wires: size > 1,
         ..Plan::docker(size)
     };

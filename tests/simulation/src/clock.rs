@@ -23,6 +23,11 @@ impl WallClock {
         self.now.store(millis as i64, Ordering::Relaxed);
     }
 
+    #[must_use]
+    pub fn true_time(&self) -> Timestamp {
+        Timestamp((BEGIN + self.now.load(Ordering::Relaxed)) as u64)
+    }
+
     /// Sets the difference between this clock and true time. It may be negative.
     pub fn skew(&self, millis: i64) {
         self.off.store(millis, Ordering::Relaxed);

@@ -18,7 +18,6 @@ use crate::node::SimNode;
 /// The pause between two commands in milliseconds.
 const INTERVAL: u64 = 25;
 const TOKEN: TokenId = TokenId(u128::MAX);
-/// Outlasts all jumps of clocks.
 const TOKEN_MILLIS: u64 = 24 * 3_600_000;
 const CAPACITY: Capacity = Capacity { resources: Resources { cpu_millis: 1000, memory_mib: 1000 }, slots: 1 };
 
@@ -113,14 +112,15 @@ impl Fleet {
 
 /// Returns the next command that the cluster needs before workers can join.
 fn preparation(state: &ClusterState) -> Option<Command> {
-    if state.release < Release::THIRD {
+    if state.release < Release::current() {
         let registered = state.nodes.iter().map(|(id, node)| (id, &node.name, &node.cluster_addr));
         let admitted = state.admitted.iter().map(|(id, node)| (id, &node.name, &node.cluster_addr));
-        let is_old =
-            |id| state.nodes.get(id).is_none_or(|node| Release::from_version(&node.version) < Release::THIRD);
+        let is_old = |id| {
+            state.nodes.get(id).is_none_or(|node| Release::from_version(&node.version) < Release::current())
+        };
         return Some(match registered.chain(admitted).find(|(id, ..)| is_old(*id)) {
             Some((id, name, addr)) => registration(*id, name, addr),
-            None => RaiseRelease { to: Release::THIRD }.into(),
+            None => RaiseRelease { to: Release::current() }.into(),
         });
     }
     if !state.join_tokens.contains(&TOKEN) {
@@ -158,7 +158,7 @@ fn registration(node: NodeId, name: &NodeName, cluster_addr: &str) -> Command {
         http_addr: String::new(),
         labels: Labels::default(),
         capacity: CAPACITY,
-        version: Release::THIRD.to_string(),
+        version: Release::current().to_string(),
     })
 }
 

@@ -9,6 +9,9 @@ use raft_store::Store;
 use crate::counts::Counts;
 use crate::node::SimNode;
 
+/// A node that corrects its clock counts the time itself, and may do so at twice the true rate.
+const MAX_LEAD_MILLIS: u64 = 60_000;
+
 /// `seen` is the index at which this process was checked last.
 fn check_workers(store: &Store, seen: LogIndex, counts: &Counts) -> Result<(), String> {
     let (state, status) = (store.state(), store.status());
@@ -84,8 +87,12 @@ impl InvariantChecker {
         if view.index < process.seen {
             return Err(format!("n{index} went back from index {} to {}", process.seen, view.index));
         }
-        if view.state.now < process.time {
+        let was_set_back = view.state.time_jumps.iter().any(|(at, _)| *at > process.seen);
+        if view.state.now < process.time && !was_set_back {
             return Err(format!("replicated time went back on n{index} to {:?}", view.state.now));
+        }
+        if view.state.now < process.time {
+            counts.add("workers: time set back");
         }
         process.time = view.state.now;
         let snapshot = store.status().snapshot;
@@ -118,6 +125,17 @@ impl InvariantChecker {
                 Ok(())
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Checks that a single wrong clock has not moved replicated time into the future.
+    pub fn check_time(node: &SimNode) -> Result<(), String> {
+        let Some(process) = &node.process else { return Ok(()) };
+        match process.time.millis_since(node.clock.true_time()) {
+            0..=MAX_LEAD_MILLIS => Ok(()),
+            lead => {
+                Err(format!("one wrong clock has set replicated time {lead} ms ahead on n{}", node.index))
+            }
         }
     }
 

@@ -21,6 +21,9 @@ use crate::operator::Operator;
 use crate::trace::Trace;
 use crate::watch::InvariantChecker;
 
+const HOUR: f64 = 3_600_000.0;
+const YEAR: f64 = 365.0 * 24.0 * HOUR;
+
 /// Time limit in milliseconds for the cluster to recover after the last fault.
 const RECOVERY: u64 = 60_000;
 /// A process that was told to stop is killed after this many milliseconds.
@@ -55,6 +58,8 @@ pub struct World {
     watch: InvariantChecker,
     operator: Operator,
     lives: u64,
+    /// Whether only the first node's clock jumps. It must then never set the cluster's time.
+    has_one_wrong_clock: bool,
     clock: Arc<AtomicU64>,
     panicked: Arc<Mutex<Option<String>>>,
 }
@@ -130,6 +135,7 @@ impl World {
             watch,
             operator,
             lives,
+            has_one_wrong_clock: seed.is_multiple_of(2),
             clock,
             panicked,
         }
@@ -198,6 +204,9 @@ impl World {
             self.nodes[index].tick(self.now);
             self.turn(index)?;
             self.watch.look(&mut self.nodes[index], &self.counts)?;
+            if self.has_one_wrong_clock {
+                InvariantChecker::check_time(&self.nodes[index])?;
+            }
         }
         match self.panicked.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(panicked) => Err(format!("a panic: {panicked}")),
@@ -307,7 +316,11 @@ impl World {
             Class::Blackout => (0..self.nodes.len()).for_each(|index| self.lose_power(index)),
             Class::Restart if runs => self.nodes[index].stop(self.now),
             Class::Pause if runs => self.nodes[index].paused_until = self.now + millis,
-            Class::ClockJump => self.nodes[index].clock.skew(((strength - 0.5) * 7_200_000.0) as i64),
+            Class::ClockJump => {
+                let index = if self.has_one_wrong_clock { 0 } else { index };
+                let range = [2.0 * HOUR, 2.0 * YEAR][(*millis as usize / 100) % 2];
+                self.nodes[index].clock.skew(((strength - 0.5) * range) as i64);
+            }
             Class::ClockRate => self.nodes[index].rate = 500 + (strength * 1500.0) as u64,
             Class::SlowDisk => self.nodes[index].disk.set_latency(1, 5 + (strength * 500.0) as u64),
             Class::SyncError => self.nodes[index].disk.fail_syncs(1),
@@ -368,7 +381,7 @@ impl World {
         }
     }
 
-    /// Whether all members run, follow one leader, and have applied everything that was acknowledged.
+    /// Whether all members run, follow one leader, tell the true time, and have applied everything that was acknowledged.
     fn has_recovered(&self) -> bool {
         let Some(leader) =
             self.nodes.iter().filter_map(SimNode::store).find(|store| store.leadership().borrow().is_me)
@@ -386,6 +399,8 @@ impl World {
                     && mine.leadership.term == status.leadership.term
                     && view.index == status.last_log
                     && view.state.cluster.is_some()
+                    && store.clock().error_millis() == 0
+                    && !view.state.needs_time(node.clock.true_time())
             })
         };
         status.last_log >= self.clients.records.acknowledged.max(self.watch.last())

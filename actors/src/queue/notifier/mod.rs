@@ -92,7 +92,10 @@ async fn send(
 ) -> SendOutcome {
     let max_age = if reached.is_empty() { NOTIFICATION_MILLIS } else { PARTLY_SENT_MILLIS };
     let sent = queue.notify_settings().send(&id, &message, &target, &mut reached).await;
-    let is_recent = clock::now().max(queue.replica.state().now).millis_since(message.at) < max_age;
+    let is_recent = {
+        let state = queue.replica.state();
+        !state.has_passed(message.at.plus_millis(max_age), clock::now().max(state.now))
+    };
     let (outcome, result, mut retry_after) = match sent {
         Ok(()) => ("told", SendResult::Sent, None),
         Err(Failure { why, retry_after: Some(wait) }) if is_recent => {

@@ -110,5 +110,11 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::RootlessDocker => {
             "jobs get a rootless Docker engine, except those for forks and outside events (--rootless-docker)"
         }
+        NewDefault::SafeJobsGoOn => {
+            "jobs without an environment or a concurrency group go on while their node has no leader, and may then run twice"
+        }
+        NewDefault::LostDeploymentsEnd => {
+            "a job with an environment that is lost after its start is not tried again (x-troupe.retry)"
+        }
     }
 }

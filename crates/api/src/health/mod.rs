@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
 //! therefore needs neither a leader nor free disk space.
 
+mod clock_checks;
 mod image_checks;
 mod metrics;
 mod monitor;
@@ -23,7 +24,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 23] = [
+const CHECKS: [(&str, Check); 24] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -34,6 +35,7 @@ const CHECKS: [(&str, Check); 23] = [
     ("actors", node_checks::actors),
     ("quarantine", node_checks::quarantine),
     ("lag", node_checks::lag),
+    ("clocks", clock_checks::clocks),
     ("certificates", node_checks::certificates),
     ("settings", node_checks::settings),
     ("workers", worker_checks::workers),

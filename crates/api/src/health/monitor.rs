@@ -43,8 +43,11 @@ impl LocalNode {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
+        // Nodes of release 0.3 could not read the checkup.
+        let may_report_clock = self.store.state().release >= Release::FOURTH;
         Checkup {
             workers,
+            clock_error_millis: if may_report_clock { self.store.clock().error_millis() } else { 0 }.into(),
             obstacles: self.fitness.obstacles(),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -246,7 +249,7 @@ impl Monitor {
         let silent: BTreeSet<_> = checkups.flat_map(|checkup| checkup.silent.clone()).collect();
         members.iter_mut().for_each(|member| member.answers &= !silent.contains(&member.id));
         let highest = members.iter().filter_map(MemberFacts::applied).max().unwrap_or(0);
-        let (now, blobs) = (timestamp(SystemTime::now()), self.storage.surveyed_health());
+        let (now, blobs) = (expansion::clock::now(), self.storage.surveyed_health());
         let since = history.copies_missing_since.or(Some(now));
         history.copies_missing_since = since.filter(|_| blobs.under_replicated > 0);
         Facts {

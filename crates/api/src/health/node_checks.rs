@@ -59,7 +59,7 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         Some(Finding::new(Warning, problem, advice).with_nodes(&[&member.name]))
     });
     let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
-        let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
+        let advice = "start the node, or check its log, its clock, its Docker engine and the links to its cluster port; if it \
                       is gone for good, use `troupe cluster remove`";
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
     });

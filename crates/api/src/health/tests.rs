@@ -107,6 +107,34 @@ fn found(facts: &Facts) -> Vec<String> {
 }
 
 #[test]
+fn wrong_clocks_and_jumps_of_the_time_are_named() {
+    let mut facts = well(3);
+    let of_clocks =
+        |facts: &Facts| Vec::from_iter(found(facts).into_iter().filter(|line| line.contains(" clocks: ")));
+    checkup(&mut facts, 1).clock_error_millis = (-90_000).into();
+    assert_eq!(of_clocks(&facts), ["warning clocks: the clock of n2 is 1m30s behind the cluster's time"]);
+    checkup(&mut facts, 1).clock_error_millis = 0.into();
+
+    facts.now = Timestamp(START - DAY);
+    assert_eq!(
+        of_clocks(&facts),
+        ["warning clocks: the cluster's stored time is 1d00h ahead, so its timers stand still"]
+    );
+
+    Arc::make_mut(&mut facts.state).release = domain::Release::FOURTH;
+    for (days, severity) in [(3, "notice"), (40, "warning")] {
+        let mut facts = Facts { now: Timestamp(START + days * DAY), ..facts.clone() };
+        let to = facts.now;
+        apply(&mut facts, domain::SetTime { to });
+        let skipped =
+            format!("the cluster's time skipped {days}d00h just now, by the clock of n1, n2 and n3");
+        assert_eq!(of_clocks(&facts), [format!("{severity} clocks: {skipped}")]);
+        facts.now = to.plus_millis(DAY);
+        assert_eq!(of_clocks(&facts), [""; 0]);
+    }
+}
+
+#[test]
 fn tolerated_failures_count_the_voters_that_answer_and_keep_up() {
     let tolerated = |facts: &Facts| Verdict::from_facts(facts).tolerated_failures;
     assert_eq!([1, 3, 5].map(|voters| tolerated(&well(voters))), [0, 1, 2]);

@@ -34,7 +34,20 @@ pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
     let unfit = unfit.into_iter().filter_map(|((why, advice), names)| {
         finding_for(&names, |names| Finding::new(Warning, format!("no jobs on {names}: {why}"), advice))
     });
-    gone.into_iter().chain(unfit).collect()
+    gone.into_iter().chain(awaited(facts)).chain(unfit).collect()
+}
+
+/// The leader may leave a worker its jobs for much longer than a lease, and the worker is not lost until then.
+fn awaited(facts: &Facts) -> Option<Finding> {
+    let checkups = facts.members.iter().flat_map(|peer| &peer.checkup);
+    let unlinked = checkups.flat_map(|checkup| &checkup.workers.unlinked);
+    let busy = unlinked.filter(|id| facts.state.held_jobs(**id).next().is_some());
+    let names = Vec::from_iter(busy.filter_map(|id| Some(facts.state.member_name(*id)?.as_str())));
+    finding_for(&names, |names| {
+        let advice = "start the worker, or check its way to the peers' cluster ports; jobs that no other node suits wait \
+                      for it for up to leases.safe_job_ms, unless you cancel them";
+        Finding::new(Warning, format!("no link to {names}, where jobs were running"), advice)
+    })
 }
 
 pub(super) fn pools(facts: &Facts) -> Vec<Finding> {

@@ -36,7 +36,9 @@ pub async fn find(api: &Api, code: &str, address: Option<IpAddr>) -> Result<Opti
     if !api.store.state().sessions.contains(&key) {
         api.store.linearizable().await?;
     }
-    let session = api.store.state().sessions.get(&key).filter(|session| session.is_valid(now())).cloned();
+    let state = api.store.state();
+    let session = state.sessions.get(&key).filter(|session| session.is_valid(&state, now())).cloned();
+    drop(state);
     let secret =
         |session: &Session| String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok();
     let Some((secret, session)) = session.and_then(|session| Some((secret(&session)?, session))) else {

@@ -144,7 +144,8 @@ impl LogPump {
         let state = blocking(move || {
             let mut replayed = Vec::new();
             let copier = store
-                .copier(attempt, &spool, events, listening.as_ref(), &mut |event| replayed.push(event))?;
+                .copier(attempt, &spool, events, listening.as_ref(), &mut |event| replayed.push(event))?
+                .with_corrected_times(clock::correct);
             let mut state =
                 Box::new(PumpState { copier, driver, logged_notes: 0, is_replaying: !replayed.is_empty() });
             state.advance()?;

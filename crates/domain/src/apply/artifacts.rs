@@ -143,7 +143,7 @@ impl ApplyCommand for ExpireArtifacts {
         let state = &mut *context.state;
         for key in &self.artifacts {
             let Some(last) = state.artifacts.get(key).copied() else { continue };
-            if last.expires_at.is_some_and(|at| at <= state.now) {
+            if last.expires_at.is_some_and(|at| state.has_passed(at, state.now)) {
                 // Also remove the older uploads that this artifact replaced, or they would reappear.
                 state.remove_artifacts(key.0.job.run, |name, id| name == &*key.1 && id <= last.id);
             }

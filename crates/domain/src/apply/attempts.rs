@@ -13,6 +13,8 @@ impl ApplyContext<'_> {
     ///
     /// An attempt that a node ends at its drain deadline does not count as a loss, because the job did not
     /// cause it. This cannot repeat forever, because a draining node takes no new jobs.
+    ///
+    /// A deployment that has started ends here, because nobody knows how far it got.
     pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
         let (fence, now) = (self.fence, self.state.now);
         let job = self.state.jobs.get(&id);
@@ -20,6 +22,7 @@ impl ApplyContext<'_> {
         let is_endless =
             job.is_some_and(|job| job.attempts >= MAX_DRAINED_ATTEMPTS && self.state.is_worker(job.node));
         let counts = is_endless || !node.is_some_and(|node| node.is_past_drain_deadline(now));
+        let is_deployment = job.is_some_and(|job| self.state.ends_if_lost(id, job));
         let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
             job.losses += u16::from(counts);
             job.fence = fence;
@@ -28,7 +31,12 @@ impl ApplyContext<'_> {
         }) else {
             return;
         };
-        if lost_too_often && !cancelled {
+        if is_deployment && !cancelled {
+            let reason = format!(
+                "{reason}; a deployment that has started is not tried again: check what it has done, then rerun it"
+            );
+            self.end_attempt(id, Outcome::Lost, &reason);
+        } else if lost_too_often && !cancelled {
             let reason = format!(
                 "lost {losses} times, on whichever node it was tried, and not tried again; last: {reason}"
             );
@@ -39,7 +47,7 @@ impl ApplyContext<'_> {
         if counts {
             self.effects.push(Effect::AttemptLost { node });
         }
-        match (cancelled, lost_too_often) {
+        match (cancelled, lost_too_often || is_deployment) {
             (true, _) => self.move_job(id, JobState::Finished(Outcome::Cancelled)),
             (false, true) => self.move_job(id, JobState::Finished(Outcome::Lost)),
             (false, false) => self.admit(id),

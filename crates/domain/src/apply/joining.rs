@@ -132,7 +132,7 @@ impl ApplyCommand for Join {
                 };
             }
             Some(_) => return Err(already_used(id)),
-            None if token.expires_at <= state.now => {
+            None if state.credential_end(token.expires_at) <= state.now => {
                 return Err(wrong_state(format!("join token {id}"), "expired", "joining with it"));
             }
             None => {}
@@ -212,7 +212,10 @@ impl ApplyContext<'_> {
     /// Removes tokens that expired more than a day ago.
     fn forget_old_join_tokens(&mut self) {
         let now = self.state.now;
-        let old = |token: &JoinToken| token.expires_at.plus_millis(KEY_WINDOW_MILLIS) <= now;
+        let old = |token: &JoinToken| {
+            let end = self.state.credential_end(token.expires_at);
+            end.plus_millis(KEY_WINDOW_MILLIS) <= now
+        };
         let gone: Vec<_> =
             self.state.join_tokens.iter().filter(|(_, token)| old(token)).map(|(id, _)| *id).collect();
         for id in gone {

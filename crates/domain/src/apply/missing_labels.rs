@@ -51,7 +51,7 @@ impl ClusterState {
     /// Returns the job's labels if it is a workflow job that has been queued for at least 24 hours.
     fn overdue_labels(&self, id: JobId, now: Timestamp) -> Option<&Labels> {
         let job = self.jobs.get(&id).filter(|job| job.state == JobState::Queued)?;
-        let is_overdue = now.millis_since(job.queued_at) >= MISSING_LABELS_MILLIS;
+        let is_overdue = self.has_passed(job.queued_at.plus_millis(MISSING_LABELS_MILLIS), now);
         (is_overdue && self.repo_of(id.run).is_some()).then_some(&job.labels)
     }
 

@@ -76,6 +76,7 @@ mod secret_keys;
 mod secret_limits;
 mod secrets;
 mod sessions;
+mod set_time;
 mod settings;
 mod shells;
 mod side_runs;
@@ -149,6 +150,7 @@ pub use secret_keys::*;
 pub use secret_limits::*;
 pub use secrets::*;
 pub use sessions::*;
+pub use set_time::*;
 pub use settings::*;
 pub use shells::*;
 pub use statements::*;
@@ -183,7 +185,7 @@ impl ClusterState {
         entry: &Entry,
         changes: &mut Vec<Change>,
     ) -> (Reply, Vec<Effect>) {
-        self.now = self.now.max(entry.at);
+        self.advance_time(index, entry.at);
         let (fence, by) = (Fence(index), *entry.by);
         let mut context = ApplyContext {
             state: self,

@@ -52,7 +52,7 @@ impl ApplyContext<'_> {
     pub(super) fn forget_old_keys(&mut self, max: usize) {
         for _ in 0..max {
             let Some((oldest, ())) = self.state.key_ages.first() else { return };
-            if self.state.now.millis_since(oldest.0) <= limits::KEY_WINDOW_MILLIS {
+            if !self.state.has_passed(oldest.0.plus_millis(limits::KEY_WINDOW_MILLIS + 1), self.state.now) {
                 return;
             }
             let age = oldest.clone();

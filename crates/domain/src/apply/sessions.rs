@@ -61,7 +61,7 @@ impl ApplyCommand for CloseSession {
         let Some(&Session { token, family, .. }) = context.own_session(&self.key) else {
             return Ok(Reply::Done);
         };
-        context.end_sessions(token, |session| session.family == family);
+        context.end_sessions(token, |_, session| session.family == family);
         if context.state.tokens.get(&token).is_some_and(Token::is_sign_in) {
             context.state.remove_token(token);
         }
@@ -72,11 +72,11 @@ impl ApplyCommand for CloseSession {
 impl ApplyContext<'_> {
     fn own_session(&self, key: &Digest) -> Option<&Session> {
         let session = self.state.sessions.get(key)?;
-        (Some(session.token) == self.token && session.is_valid(self.state.now)).then_some(session)
+        (Some(session.token) == self.token && session.is_valid(self.state, self.state.now)).then_some(session)
     }
 
-    fn end_sessions(&mut self, token: TokenId, ends: impl Fn(&Session) -> bool) {
-        let ended = self.state.sessions_of(token).filter(|(_, session)| ends(session));
+    fn end_sessions(&mut self, token: TokenId, ends: impl Fn(&crate::ClusterState, &Session) -> bool) {
+        let ended = self.state.sessions_of(token).filter(|(_, session)| ends(self.state, session));
         for key in Vec::from_iter(ended.map(|(key, _)| key)) {
             self.state.remove_session(&key);
         }
@@ -86,11 +86,11 @@ impl ApplyContext<'_> {
     /// session.
     fn evict_sessions(&mut self, token: TokenId) {
         let now = self.state.now;
-        self.end_sessions(token, |session| !session.is_valid(now));
+        self.end_sessions(token, |state, session| !session.is_valid(state, now));
         // Release 0.2 removes those of all tokens here, and all nodes must reach the same state.
         if !self.has_release_0_3() {
             for (key, session) in self.state.sessions.clone().iter() {
-                if !session.is_valid(now) || !self.state.tokens.contains(&session.token) {
+                if !session.is_valid(self.state, now) || !self.state.tokens.contains(&session.token) {
                     self.state.remove_session(key);
                 }
             }

@@ -65,8 +65,9 @@ impl ApplyContext<'_> {
     pub(super) fn prune_snapshots(&mut self, repo: RepoId, added: &CacheEntry) {
         let Some(job) = added.snapshot_key().map(SnapshotKey::job) else { return };
         let all = self.state.caches_of(repo).filter(|(_, entry)| entry.snapshot_key().is_some());
-        let (expired, mut rest): (Vec<_>, Vec<_>) =
-            all.partition(|(_, entry)| self.state.now.millis_since(entry.created_at) >= SNAPSHOT_MILLIS);
+        let (expired, mut rest): (Vec<_>, Vec<_>) = all.partition(|(_, entry)| {
+            self.state.has_passed(entry.created_at.plus_millis(SNAPSHOT_MILLIS), self.state.now)
+        });
         rest.retain(|(_, entry)| {
             (&entry.scope, entry.version, *entry.trust) == (&added.scope, added.version, *added.trust)
                 && entry.snapshot_key().map(SnapshotKey::job) == Some(job)

@@ -100,7 +100,9 @@ impl ApplyContext<'_> {
     /// a token is refused.
     pub(super) fn forget_expired_tokens(&mut self) {
         let day_ago = Timestamp(self.state.now.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MILLIS));
-        for id in Vec::from_iter(self.state.tokens_expired_before(day_ago)) {
+        let state = &*self.state;
+        let expired = state.tokens_expired_before(day_ago).filter(|(end, _)| state.has_passed(*end, day_ago));
+        for id in Vec::from_iter(expired.map(|(_, id)| id)) {
             self.state.remove_token(id);
         }
     }

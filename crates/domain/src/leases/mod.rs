@@ -5,7 +5,8 @@
 //! later leader takes over after that moment and waits a full lease duration. A node's lease therefore ends
 //! before a later leader declares the node lost.
 //!
-//! An expired lease is never renewed, because `LoseNode` may already have been proposed.
+//! A lease that the leader has given up is never renewed, because `LoseNode` may already have been proposed. The
+//! leader gives it up when it expires, or later if the node's jobs go on without it (docs/adr/0054).
 //!
 //! All times in this module are on the leader's monotonic clock, and count from the start of its first quorum
 //! check.
@@ -35,10 +36,16 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// change or a short cooldown from costing a job its reservation.
 const STRANDED_RESERVATION_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A new leader waits this many leases for a worker whose jobs go on. After all peers were away, the worker may first
+/// wait for the timeouts of those that still are.
+const LEASES_TO_FIND_A_LEADER: u32 = 3;
+
 /// The node leases that the leader tracks during one Raft term.
 #[derive(Debug)]
 pub struct LeaseTable {
     duration: Duration,
+    /// How long after a node's last lease began its jobs that are safe to run twice go on.
+    safe_job_time: Duration,
     /// When the leader's last successful quorum check began.
     confirmed: Duration,
     leases: BTreeMap<NodeId, Lease>,
@@ -53,11 +60,12 @@ struct Lease {
     expires: Duration,
     /// None before the node's first heartbeat in this term.
     heartbeat: Option<Arc<Heartbeat>>,
+    is_given_up: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RenewError {
-    /// The lease has expired, and the node is about to be marked as lost.
+    /// The leader has given the lease up, and the node is about to be marked as lost.
     Expired,
     /// The last quorum check is too old, so this node may no longer be the leader.
     NotLeader,
@@ -77,11 +85,18 @@ impl LeaseTable {
     pub fn new(duration: Duration) -> Self {
         Self {
             duration,
+            safe_job_time: Duration::ZERO,
             confirmed: Duration::ZERO,
             leases: BTreeMap::new(),
             cooldowns: BTreeMap::new(),
             absent: BTreeMap::new(),
         }
+    }
+
+    /// Sets for how long jobs that are safe to run twice go on without a new lease.
+    #[must_use]
+    pub fn with_safe_job_time(self, safe_job_time: Duration) -> Self {
+        Self { safe_job_time, ..self }
     }
 
     /// Records a successful quorum check that started at the time `began`.
@@ -92,7 +107,7 @@ impl LeaseTable {
     /// Renews a registered node's lease. Returns the granted duration, measured from the heartbeat's arrival.
     pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, RenewError> {
         let Heartbeat { node, boot, received_at: now, .. } = heartbeat;
-        if self.leases.get(&node).is_some_and(|lease| lease.boot == boot && lease.expires <= now) {
+        if self.leases.get(&node).is_some_and(|lease| lease.boot == boot && lease.is_given_up) {
             return Err(RenewError::Expired);
         }
         let granted = self.duration.saturating_sub(now.saturating_sub(self.confirmed));
@@ -100,23 +115,56 @@ impl LeaseTable {
             return Err(RenewError::NotLeader);
         }
         // The leader counts the full time from now, so the lease never ends earlier here than on the node.
-        let lease = Lease { boot, expires: now + self.duration, heartbeat: Some(Arc::new(heartbeat)) };
+        let lease = Lease {
+            boot,
+            expires: now + self.duration,
+            heartbeat: Some(Arc::new(heartbeat)),
+            is_given_up: false,
+        };
         self.leases.insert(node, lease);
         Ok(granted)
     }
 
-    /// Grants fresh leases to nodes without one. Returns the nodes whose lease has expired. Cost: O(n log n).
+    /// Grants fresh leases to nodes without one. Returns the nodes that it gives up. Cost: O(n log n).
     pub fn expire(&mut self, state: &ClusterState, now: Duration) -> Vec<(NodeId, BootId)> {
         self.leases.retain(|id, lease| state.is_registered(*id, lease.boot));
         self.cooldowns.retain(|id, _| state.nodes.contains(id));
         let mut expired = Vec::new();
         for (id, node) in state.nodes.iter().filter(|(_, node)| !node.lost) {
-            let fresh = Lease { boot: node.boot, expires: now + self.duration, heartbeat: None };
+            let fresh =
+                Lease { boot: node.boot, expires: now + self.duration, heartbeat: None, is_given_up: false };
             if self.leases.entry(*id).or_insert(fresh).expires <= now {
                 expired.push((*id, node.boot));
             }
         }
+        if !expired.is_empty() {
+            let candidates = Vec::from_iter(self.candidates(state, now));
+            expired.retain(|(id, _)| !self.is_waiting_for(state, *id, &candidates, now));
+        }
+        for (id, _) in &expired {
+            self.leases.entry(*id).and_modify(|lease| lease.is_given_up = true);
+        }
         expired
+    }
+
+    /// Returns whether the leader leaves a node its jobs although its lease has expired.
+    fn is_waiting_for(
+        &self,
+        state: &ClusterState,
+        node: NodeId,
+        candidates: &[NodeId],
+        now: Duration,
+    ) -> bool {
+        let Some(lease) = self.leases.get(&node).filter(|lease| !lease.is_given_up) else { return false };
+        let silent_for = (now + self.duration).saturating_sub(lease.expires);
+        let may_be_looking_for_leader = || {
+            lease.heartbeat.is_none()
+                && silent_for < self.duration * LEASES_TO_FIND_A_LEADER
+                && state.is_worker(node)
+                && state.held_jobs(node).any(|(id, job)| state.goes_on_alone(id, job))
+        };
+        silent_for < self.safe_job_time
+            && (may_be_looking_for_leader() || state.is_worth_waiting_for(node, candidates))
     }
 
     /// Drops a lease after the node's loss was committed. If the node registers again, it gets a new lease.

@@ -74,6 +74,9 @@ impl NewJob {
         if release < Release::THIRD {
             self.is_unsized = SinceFormat::default();
         }
+        if release < Release::FOURTH {
+            self.retry.is_explicit = SinceFormat::default();
+        }
         self
     }
 }

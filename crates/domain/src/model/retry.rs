@@ -5,7 +5,7 @@ use std::time::Duration;
 use common::Backoff;
 use serde::{Deserialize, Serialize};
 
-use crate::{Outcome, limits};
+use crate::{Outcome, SinceFormat, limits};
 
 /// A job's settings for retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ pub struct Retry {
     pub failed: bool,
     /// Retry if the attempt timed out, once the backoff has passed.
     pub timed_out: bool,
+    /// True if the workflow file has these settings, false for the defaults.
+    pub is_explicit: SinceFormat<4, bool>,
 }
 
 impl Default for Retry {
@@ -34,7 +36,14 @@ impl Retry {
     /// Retries only lost attempts, up to this many attempts in total.
     #[must_use]
     pub fn only_on_loss(attempts: u16) -> Self {
-        Self { attempts, backoff_seconds: 0, lost: true, failed: false, timed_out: false }
+        Self {
+            attempts,
+            backoff_seconds: 0,
+            lost: true,
+            failed: false,
+            timed_out: false,
+            is_explicit: false.into(),
+        }
     }
 
     /// Returns whether to retry after an attempt that ended with `outcome`. `counted` is the number of

@@ -98,7 +98,7 @@ mod tests {
     /// The expected JSON.
     const JOB: &str = concat!(
         r#"{"key":"build","name":"Build","group":3,"form":"Job","may_fail":true,"concurrency":null,"state":{"Waiting":1},"priority":-2,"condition":"Always","lasting":true,"cancel_requested":true,"#,
-        r#""attempts":1,"retry":{"attempts":3,"backoff_seconds":30,"lost":true,"failed":true,"timed_out":false},"#,
+        r#""attempts":1,"retry":{"attempts":3,"backoff_seconds":30,"lost":true,"failed":true,"timed_out":false,"is_explicit":false},"#,
         r#""spread":true,"environment":"live","losses":2,"failures":1,"node":4,"fence":5,"labels":["big","linux"],"#,
         r#""resources":{"cpu_millis":6,"memory_mib":7},"queued_at":8,"placed_at":9,"started_at":10,"#,
         r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null,"#,

@@ -88,7 +88,7 @@ pub struct Session {
 
 impl Session {
     #[must_use]
-    pub fn is_valid(&self, now: Timestamp) -> bool {
-        now < self.expires_at && self.link_until.is_none_or(|until| now < until)
+    pub fn is_valid(&self, state: &crate::ClusterState, now: Timestamp) -> bool {
+        now < state.credential_end(self.expires_at) && self.link_until.is_none_or(|until| now < until)
     }
 }

@@ -16,7 +16,7 @@ const DECAY: u128 = (1 << 48) - 13_548_860;
 pub struct ShareHistory {
     /// The decaying average of the share's `JobCount::size`, as of the time `at`.
     pub(super) average: u64,
-    pub(super) at: Timestamp,
+    pub(crate) at: Timestamp,
     /// When a job of this share last went ahead of all shares.
     pub out_of_turn_at: Timestamp,
 }

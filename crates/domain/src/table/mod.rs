@@ -65,6 +65,20 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
         Some(result)
     }
 
+    /// Changes every record. Records that stay the same are still shared with clones.
+    pub(crate) fn update_all(&mut self, change: impl Fn(&mut V))
+    where
+        V: PartialEq,
+    {
+        for (key, old) in self.clone().iter() {
+            let mut new = old.clone();
+            change(&mut new);
+            if new != *old {
+                self.insert(key.clone(), new);
+            }
+        }
+    }
+
     /// Iterates over the records in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.map.iter()

@@ -40,8 +40,8 @@ fn expired_lease_is_renewed_only_after_the_loss_is_in_the_state() {
     assert_eq!(table.expire(&state, at(29)), []);
     table.confirm(at(29));
     // A node that was suspended comes back while its loss is on its way into the log.
-    assert_eq!(table.renew(heartbeat(30)), Err(RenewError::Expired));
     assert_eq!(table.expire(&state, at(30)), [(NODE, BOOT)]);
+    assert_eq!(table.renew(heartbeat(30)), Err(RenewError::Expired));
     assert!(table.live(at(30)).is_empty());
     table.forget(NODE, BootId(4));
     assert_eq!(table.renew(heartbeat(30)), Err(RenewError::Expired));

@@ -50,6 +50,22 @@ impl Cluster {
         cluster
     }
 
+    /// A cluster that was created with the fourth release, and so has its edition.
+    pub fn of_fourth_release() -> Self {
+        let mut cluster = Self { now: START, ..Self::default() };
+        cluster.upgrade_to_fourth_release();
+        cluster.reply(put_repo(REPO, "https://example.com/o/r", None));
+        let switch =
+            domain::SwitchEdition { to: domain::Edition::V0_4, includes_cluster: false, repos: vec![REPO] };
+        cluster.done(switch);
+        cluster
+    }
+
+    pub fn upgrade_to_fourth_release(&mut self) {
+        self.register(node_facts(NODE.0, "0.4.0"));
+        self.done(domain::RaiseRelease { to: Release::FOURTH });
+    }
+
     /// Sets the time.
     pub fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;

@@ -45,10 +45,10 @@ async fn propose_runs(
     name: Option<&str>,
 ) {
     for _ in 0..MAX_TRIES {
-        let command = match expansion_command(id, fence, read, &state, delivery.repo)
-            .await
-            .or_else(|error| failure_command(error, id, fence, delivery, now(replica)))
-        {
+        let command = match expansion_command(id, fence, read, &state, delivery.repo).await.or_else(|error| {
+            let now = replica.state().without_jumps(delivery.accepted_at, now(replica));
+            failure_command(error, id, fence, delivery, now)
+        }) {
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
         };

@@ -24,7 +24,9 @@ use super::{MAX_CPU_SECONDS, MAX_MEMORY_MIB};
 /// Fails if the resource limits cannot be set, or if communication with the node fails.
 pub fn serve() -> io::Result<()> {
     limit_self()?;
-    match receive()? {
+    let (clock_error_millis, task) = receive()?;
+    crate::clock::follow_parent(clock_error_millis);
+    match task {
         AnyTask::Expand(task) => perform(*task),
         AnyTask::ReadTriggers(task) => perform(*task),
         AnyTask::FillInputs(task) => perform(*task),

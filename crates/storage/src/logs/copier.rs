@@ -81,9 +81,16 @@ pub struct SpoolCopier {
     progress: CopyProgress,
     /// Time and step of the last frame. Markers for dropped output reuse them.
     last: (Timestamp, u16),
+    correct_time: fn(Timestamp) -> Timestamp,
 }
 
 impl SpoolCopier {
+    /// Converts the times in the spool, which are those of the machine's clock.
+    #[must_use]
+    pub fn with_corrected_times(self, correct_time: fn(Timestamp) -> Timestamp) -> Self {
+        Self { correct_time, ..self }
+    }
+
     /// Opens or creates the log, and resumes where an earlier process stopped. Replays all earlier events to
     /// `seen`.
     pub(super) fn open(
@@ -121,6 +128,7 @@ impl SpoolCopier {
             written,
             progress,
             last,
+            correct_time: |at| at,
         };
         if let Some(filter) = &mut copier.filter {
             for (stream, _) in [Stream::Stdout, Stream::Stderr].into_iter().zip(within).filter(|(_, is)| *is)
@@ -181,7 +189,7 @@ impl SpoolCopier {
             (0, Vec::new(), PumpResult::default(), self.progress);
         let mut found_commands = Vec::new();
         loop {
-            let (frame, len) = match self.decode_frame(&bytes[used..], &progress) {
+            let (mut frame, len) = match self.decode_frame(&bytes[used..], &progress) {
                 Ok(Some(next)) => next,
                 Ok(None) => break,
                 Err(why) if used == 0 => return Err(self.spool.bad(why)),
@@ -189,6 +197,7 @@ impl SpoolCopier {
             };
             used += len;
             progress.read += len as u64;
+            frame.at_ms = (self.correct_time)(Timestamp(frame.at_ms)).0;
             let (at, step) = (Timestamp(frame.at_ms), frame.step);
             match into_output(frame) {
                 Ok((stream, bytes)) => {

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
@@ -27,6 +28,7 @@ pub struct Signer {
     /// When the CA's certificate expires. Issued certificates expire no later than this.
     until: OffsetDateTime,
     bundle: String,
+    now: Box<dyn Fn() -> SystemTime + Send + Sync>,
 }
 
 /// Debug output must not contain the key.
@@ -80,15 +82,21 @@ impl Signer {
             }
             let validity = parsed.validity();
             let until = validity.not_after.to_datetime();
-            if !validity.is_valid() {
+            if until < OffsetDateTime::now_utc() {
                 let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
                 refused = Error::NotValidNow { path: ca.to_owned(), from, to };
                 continue;
             }
             let issuer = Issuer::from_ca_cert_der(&der, pair).map_err(issue_error)?;
-            return Ok(Self { issuer, certificate: der, until, bundle });
+            return Ok(Self { issuer, certificate: der, until, bundle, now: Box::new(SystemTime::now) });
         }
         Err(refused)
+    }
+
+    /// Makes the lifetime of certificates count by this clock, instead of the machine's.
+    #[must_use]
+    pub fn with_clock(self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+        Self { now: Box::new(now), ..self }
     }
 
     /// Returns the fingerprint of the CA certificate that this signer uses.
@@ -104,13 +112,16 @@ impl Signer {
     }
 
     /// Returns a new certificate for a node's name and key if less than a third of the usual lifetime is left, and the
-    /// CA lasts longer. The key stays, so that only one file changes.
+    /// CA lasts longer. Also replaces one that is not valid yet, because a wrong clock has dated it. The key stays, so that only one file changes.
     pub fn renew(&self, Files { cert, key, .. }: &Files) -> Result<Option<String>, Error> {
         let der = CertificateDer::from_pem_slice(read(cert)?.as_bytes())
             .map_err(|e| bad_file(cert, e.to_string()))?;
         let (_, old) = X509Certificate::from_der(&der).map_err(|e| bad_file(cert, e.to_string()))?;
         let until = old.validity().not_after.to_datetime();
-        if until >= self.until || (until - OffsetDateTime::now_utc()).whole_days() >= CERTIFICATE_DAYS / 3 {
+        let now = OffsetDateTime::from((self.now)());
+        let ends_soon = until < self.until && (until - now).whole_days() < CERTIFICATE_DAYS / 3;
+        let is_valid_yet = old.validity().not_before.to_datetime() <= now;
+        if is_valid_yet && !ends_soon {
             return Ok(None);
         }
         let name = old.subject().iter_common_name().find_map(|name| name.as_str().ok()?.parse().ok());
@@ -149,7 +160,7 @@ impl Signer {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, days);
+        set_validity(&mut params, (self.now)().into(), days);
         params.not_after = params.not_after.min(self.until);
         let certificate = params.signed_by(&asked, &self.issuer).map_err(issue_error)?;
         Ok(certificate.pem())

@@ -130,6 +130,7 @@ impl Hub {
                 changed,
                 shell_calls,
                 obstacles,
+                clock_error_millis: 0.into(),
                 other_runs,
             })
         };

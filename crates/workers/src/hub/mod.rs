@@ -9,6 +9,7 @@ mod session;
 mod uploads;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -74,6 +75,7 @@ struct LinkedWorker {
     /// Open while it has a session here.
     shell_calls: Mutex<Option<mpsc::Sender<ShellCall>>>,
     obstacles: Mutex<Vec<Obstacle>>,
+    clock_error_millis: AtomicI64,
     other_runs: Mutex<OtherRuns>,
 }
 
@@ -103,12 +105,15 @@ impl Hub {
                 .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
             {
                 Some(worker) => {
-                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())))
+                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
+                    let error = worker.clock_error_millis.load(Ordering::Relaxed);
+                    troubles.clock_errors.extend((error != 0).then_some((*id, error)));
                 }
                 None => troubles.unlinked.push(*id),
             }
         }
         troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
+        troubles.clock_errors.truncate(MAX_REPORTED_OBSTACLES);
         troubles
     }
 

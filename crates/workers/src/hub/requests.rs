@@ -1,5 +1,7 @@
 //! Answers a worker's requests, as far as its own attempts allow.
 
+use std::sync::atomic::Ordering;
+
 use actors::fitness::Obstacle;
 use domain::{AttemptId, ClusterState, Fence, NodeId, RecordJobSecrets, Resource};
 use raft_store::ProposeError;
@@ -56,6 +58,10 @@ impl Hub {
             }
             Request::IncludeRun(attempt, run) => encode(&include_run(&store.state(), worker, attempt, &run)?),
             Request::Repositories => encode(&Vec::from_iter(store.state().repos.iter().map(|(id, _)| *id))),
+            Request::Time { clock_error_millis } => {
+                worker.clock_error_millis.store(clock_error_millis, Ordering::Relaxed);
+                encode(&store.clock().confirmed_time())
+            }
             Request::Certificate(request) => {
                 encode(&Box::pin(store.renew_certificate(worker.id, &request)).await.map_err(denied)?)
             }

@@ -4,6 +4,7 @@ mod patience;
 mod peers;
 mod services;
 mod session;
+mod time;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use actors::fitness::Fitness;
 use attempt::work::Work;
 use common::Backoff;
 use domain::{ClusterState, LogIndex, NodeId};
+use raft_store::clock::{ClusterClock, SystemClock};
 use raft_store::{Leadership, ProposeError};
 use replication::bulk::BulkService;
 use serde::de::DeserializeOwned;
@@ -65,6 +67,9 @@ pub struct Uplink {
     patience: Mutex<patience::Patience>,
     /// When the first heartbeat was sent that has not renewed the lease.
     unanswered_since: Mutex<Option<Instant>>,
+    /// How long jobs that are safe to run twice go on without a peer.
+    safe_job_time: Mutex<Duration>,
+    clock: Arc<ClusterClock>,
 }
 
 impl std::fmt::Debug for Uplink {
@@ -92,6 +97,8 @@ impl Uplink {
             calls: watch::Sender::new(mpsc::unbounded_channel().0),
             patience: Mutex::default(),
             unanswered_since: Mutex::default(),
+            safe_job_time: Mutex::default(),
+            clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
         })
     }
 
@@ -113,6 +120,13 @@ impl Uplink {
 
     /// Keeps a session until this worker is removed, or the future is dropped.
     pub async fn run(self: Arc<Self>) {
+        tokio::select! {
+            () = self.stay_linked() => {}
+            never = self.keep_time() => match never {},
+        }
+    }
+
+    async fn stay_linked(self: &Arc<Self>) {
         let (mut failed_rounds, mut left_at) = (0_u32, BTreeMap::<String, Instant>::new());
         loop {
             let (mut peers, mut failures) = (self.ranked_peers(), Vec::new());

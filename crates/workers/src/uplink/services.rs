@@ -46,9 +46,36 @@ impl Uplink {
         answer.map(gateway::Answer::Lease)
     }
 
-    /// Sets how long the leader's leases last.
-    pub fn set_lease_millis(&self, millis: u64) {
+    /// Sets how long the leader's leases last, and how long jobs that are safe to run twice go on without one.
+    pub fn set_lease_millis(&self, millis: u64, safe_job_millis: u64) {
         lock(&self.patience).set_lease(Duration::from_millis(millis));
+        *lock(&self.safe_job_time) = Duration::from_millis(safe_job_millis);
+    }
+
+    /// Waits for a link for as long as a job may go on without one, so that a step does not fail for lack of a peer.
+    async fn wait_for_peer(&self) {
+        let limit = *lock(&self.safe_job_time);
+        let mut status = self.status();
+        drop(
+            tokio::time::timeout(limit, status.wait_for(|status| !matches!(status, LinkStatus::Unlinked(_))))
+                .await,
+        );
+    }
+
+    /// Like [`Self::insist`], for a job that cannot go on without the answer.
+    fn insist_for_job<T: DeserializeOwned + Send>(&self, request: Request) -> PeerAnswer<'_, T> {
+        Box::pin(async move {
+            let give_up_at = Instant::now() + *lock(&self.safe_job_time);
+            loop {
+                self.wait_for_peer().await;
+                let mut status = self.status();
+                let link_ends = status.wait_for(|status| matches!(status, LinkStatus::Unlinked(_)));
+                tokio::select! {
+                    answer = self.insist(request.clone()) => return answer,
+                    _ = async { drop(link_ends.await) }, if Instant::now() < give_up_at => {}
+                }
+            }
+        })
     }
 
     /// Repeats a request while this worker changes its peer, or the peers their leader.
@@ -119,6 +146,7 @@ impl Replica for Uplink {
 impl Peers for Uplink {
     fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         Box::pin(async move {
+            self.wait_for_peer().await;
             let addr = self.state().nodes.get(&node).ok_or(FetchError::UnknownNode)?.cluster_addr.clone();
             let link = self.open_at(&addr, &Purpose::Blobs, LINK_TIMEOUT).await.map_err(io::Error::other)?;
             bulk::fetch_once(link.stream, wanted, LINK_TIMEOUT).await
@@ -128,17 +156,20 @@ impl Peers for Uplink {
 
 impl Relay for Uplink {
     fn open(&self, request: RelayRequest) -> BoxFuture<'_, io::Result<Box<dyn RelayStream>>> {
-        Box::pin(async move { Ok(Box::new(self.open(&Purpose::Sources(request)).await?.stream) as _) })
+        Box::pin(async move {
+            self.wait_for_peer().await;
+            Ok(Box::new(self.open(&Purpose::Sources(request)).await?.stream) as _)
+        })
     }
 }
 
 impl PeerServices for Uplink {
     fn secrets(&self, attempt: AttemptId) -> PeerAnswer<'_, JobSecrets> {
-        self.insist(Request::Secrets(attempt))
+        self.insist_for_job(Request::Secrets(attempt))
     }
 
     fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken> {
-        self.insist(Request::ForgeToken(attempt))
+        self.insist_for_job(Request::ForgeToken(attempt))
     }
 
     fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()> {
@@ -146,11 +177,11 @@ impl PeerServices for Uplink {
     }
 
     fn identity_token(&self, attempt: AttemptId, audience: Option<String>) -> PeerAnswer<'_, String> {
-        self.insist(Request::IdentityToken(attempt, audience))
+        self.insist_for_job(Request::IdentityToken(attempt, audience))
     }
 
     fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()> {
-        self.insist(Request::IncludeRun(attempt, run))
+        self.insist_for_job(Request::IncludeRun(attempt, run))
     }
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {

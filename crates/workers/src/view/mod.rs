@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use domain::{
     ArtifactEntry, ArtifactKey, Attempt, AttemptId, CacheEntry, CacheId, ClusterState, Copies, DeliveryId,
-    Devices, Digest, FirstRun, ImageKey, Job, JobId, KeptAttempt, Node, NodeContents, NodeId, NodeProperties,
-    Outputs, Pause, Policy, Rebuild, Repo, RepoId, Run, RunId, RunnerImage, Shell, ShellId, SpecBytes,
-    Timestamp, Token, TokenId, Triggers, Worker, WorkflowPolicy, settings,
+    Devices, Digest, Edition, FirstRun, ImageKey, Job, JobId, KeptAttempt, Node, NodeContents, NodeId,
+    NodeProperties, Outputs, Pause, Policy, Rebuild, Repo, RepoId, Run, RunId, RunnerImage, Shell, ShellId,
+    SpecBytes, Timestamp, Token, TokenId, Triggers, Worker, WorkflowPolicy, settings,
 };
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +92,7 @@ view! {
     caches: Cache(CacheId => CacheEntry),
     copies: Copies(Digest => Copies),
     runner_images: RunnerImage(ImageKey => RunnerImage),
+    recorded_edition: RecordedEdition(() => Edition),
 }
 
 impl View {

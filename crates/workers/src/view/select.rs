@@ -43,6 +43,7 @@ impl View {
             repos.push(state.repo_of(id.run).and_then(|repo| Some(&state.repos.get(&repo)?.name)));
         }
         if !repos.is_empty() {
+            copy!(selector, () => recorded_edition);
             let settings = state
                 .settings
                 .iter()

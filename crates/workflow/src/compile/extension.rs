@@ -189,7 +189,12 @@ fn pattern_problem(pattern: &str) -> Option<String> {
 
 /// Parses `x-troupe.retry`. If it has no `on` key, failed, timed-out and lost attempts are all retried.
 fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
-    let mut read = Retry { failed: true, timed_out: true, ..Retry::only_on_loss(DEFAULT_ATTEMPTS) };
+    let mut read = Retry {
+        failed: true,
+        timed_out: true,
+        is_explicit: true.into(),
+        ..Retry::only_on_loss(DEFAULT_ATTEMPTS)
+    };
     let Some(mut fields) = Fields::from_node(node, "x-troupe.retry", diags) else { return read };
     if let Some(node) = fields.take("attempts") {
         let attempts = number(node, "x-troupe.retry.attempts", 1, limits::MAX_ATTEMPTS, diags);

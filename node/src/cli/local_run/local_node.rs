@@ -230,6 +230,8 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     config.github_app = config::GithubApp::default();
     config.image.is_for_local_run = true;
     config.raft.log_segment_mib = LOG_SEGMENT_MIB;
+    // The containers of a run that was killed must end soon, because no node comes back for them.
+    config.leases.safe_job_ms = 0;
     // This node ends with its run, so there is nothing to prepare for.
     (config.runner.spares_mib, config.runner.warm_containers) = (0, 0);
     // Reduce the number of slots if memory is short, so that builds are not killed for lack of memory.

@@ -14,6 +14,8 @@ use crate::world::{World, within};
 
 /// The free space that nodes require, in MiB (`raft.min_free_mib`).
 pub const MIN_FREE_MIB: u64 = 48;
+/// The error of a clock that the nodes tolerate.
+pub const NEAR_CLOCK_MILLIS: u64 = 2_000;
 /// The longest time that a process may take to exit after SIGTERM.
 const TO_END: Duration = Duration::from_secs(30);
 
@@ -31,7 +33,9 @@ pub(super) struct Done {
 pub async fn act(world: &World, fault: &Planned) {
     let began = now_nanos();
     let done = match fault.class {
-        Class::Kill | Class::KillLeader | Class::KillAll => kill(world, fault, began).await,
+        Class::Kill | Class::KillLeader | Class::KillAll | Class::PeersAway => {
+            kill(world, fault, began).await
+        }
         Class::Freeze => freeze(world, fault, began).await,
         Class::Restart => restart(world, fault, began).await,
         Class::OtherSettings => super::settings::other_settings(world, fault).await,
@@ -40,7 +44,7 @@ pub async fn act(world: &World, fault: &Planned) {
         Class::SlowLinks | Class::LossyLinks => link_quality(world, fault).await,
         Class::SlowDisk => slow_disk(world, fault).await,
         Class::FullDisk => full_disk(world, fault).await,
-        Class::Clock => clock(world, fault).await,
+        Class::Clock | Class::FarClock => clock(world, fault).await,
         Class::FlippedByte => output::flipped_byte(world, fault).await,
         Class::FullDuringUpload => output::full_during_upload(world, fault).await,
         Class::LostDuringCopy => output::lost_during_copy(world, fault).await,
@@ -89,6 +93,7 @@ pub(super) fn some_peer(world: &World, fault: &Planned) -> usize {
 async fn kill(world: &World, fault: &Planned, began: Nanos) -> Done {
     let nodes = match fault.class {
         Class::KillAll => (0..world.clients.len()).collect(),
+        Class::PeersAway => (0..world.peers).collect(),
         Class::KillLeader => vec![world.leader()],
         _ => vec![some_node(world, fault)],
     };
@@ -305,7 +310,8 @@ async fn full_disk(world: &World, fault: &Planned) -> Done {
 
 async fn clock(world: &World, fault: &Planned) -> Done {
     let number = some_node(world, fault);
-    let size = [2_000, 60_000, 3_600_000][(fault.strength * 3.0) as usize % 3];
+    let far = [60_000, 3_600_000, 365 * 24 * 3_600_000][(fault.strength * 3.0) as usize % 3];
+    let size = if fault.class == Class::FarClock { far } else { NEAR_CLOCK_MILLIS.cast_signed() };
     let millis = if fault.whom & (1 << 32) == 0 { size } else { -size };
     let shim = world.cluster.lock().await.nodes[number].shim.clone();
     let Some(shim) = shim else { return Done { nodes: vec![number], words: String::new(), effect: 0 } };

@@ -7,7 +7,7 @@ mod output;
 mod plan;
 mod settings;
 
-pub use act::{MIN_FREE_MIB, act, heal};
+pub use act::{MIN_FREE_MIB, NEAR_CLOCK_MILLIS, act, heal};
 pub use log::shorten_log;
 pub use plan::{Planned, plan};
 
@@ -26,6 +26,8 @@ pub enum Class {
     KillLeader,
     /// Kill all processes at once and start them again later.
     KillAll,
+    /// Kill all peers, and start them again after the workers' leases have ended.
+    PeersAway,
     /// Stop one process (`SIGSTOP`) and continue it later.
     Freeze,
     /// Shut one process down (`SIGTERM`) and start it again.
@@ -50,8 +52,10 @@ pub enum Class {
     SlowDisk,
     /// Fill the disk of one node, completely or nearly.
     FullDisk,
-    /// Move the wall clock of one node, and set it right later.
+    /// Move the wall clock of one node by less than the nodes notice, and set it right later.
     Clock,
+    /// Move the wall clock of one node by a minute, an hour or a year, and set it right later.
+    FarClock,
     /// Flip one byte in a copy of a log or an artifact.
     FlippedByte,
     /// Let the disk of one node fill up in the middle of an upload.
@@ -79,10 +83,11 @@ impl Lane {
 }
 
 impl Class {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Kill,
         Self::KillLeader,
         Self::KillAll,
+        Self::PeersAway,
         Self::Freeze,
         Self::Restart,
         Self::OtherSettings,
@@ -96,6 +101,7 @@ impl Class {
         Self::SlowDisk,
         Self::FullDisk,
         Self::Clock,
+        Self::FarClock,
         Self::FlippedByte,
         Self::FullDuringUpload,
         Self::LostDuringCopy,
@@ -108,6 +114,7 @@ impl Class {
             Self::Kill
             | Self::KillLeader
             | Self::KillAll
+            | Self::PeersAway
             | Self::Freeze
             | Self::Restart
             | Self::OtherSettings
@@ -120,9 +127,12 @@ impl Class {
             | Self::CutAll
             | Self::SlowLinks
             | Self::LossyLinks => Lane::Network,
-            Self::SlowDisk | Self::FullDisk | Self::Clock | Self::FlippedByte | Self::FullDuringUpload => {
-                Lane::Machine
-            }
+            Self::SlowDisk
+            | Self::FullDisk
+            | Self::Clock
+            | Self::FarClock
+            | Self::FlippedByte
+            | Self::FullDuringUpload => Lane::Machine,
         }
     }
 
@@ -132,6 +142,7 @@ impl Class {
             Self::Kill => "kill",
             Self::KillLeader => "kill_leader",
             Self::KillAll => "kill_all",
+            Self::PeersAway => "peers_away",
             Self::Freeze => "freeze",
             Self::Restart => "restart",
             Self::OtherSettings => "other_settings",
@@ -145,6 +156,7 @@ impl Class {
             Self::SlowDisk => "slow_disk",
             Self::FullDisk => "full_disk",
             Self::Clock => "clock",
+            Self::FarClock => "far_clock",
             Self::FlippedByte => "flipped_byte",
             Self::FullDuringUpload => "full_during_upload",
             Self::LostDuringCopy => "lost_during_copy",
@@ -163,9 +175,9 @@ impl Class {
             Self::SlowLinks | Self::LossyLinks | Self::SlowDisk => 3_000..9_000,
             Self::FullDisk => 2_000..8_000,
             Self::OtherSettings => 5_000..10_000,
-            Self::Clock => 2_000..9_000,
+            Self::Clock | Self::FarClock => 2_000..9_000,
             Self::FlippedByte => 100..200,
-            Self::FullDuringUpload | Self::LostDuringCopy => 7_000..13_000,
+            Self::PeersAway | Self::FullDuringUpload | Self::LostDuringCopy => 7_000..13_000,
         }
     }
 }

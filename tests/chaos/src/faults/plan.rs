@@ -59,7 +59,7 @@ pub fn plan(seed: u64, lane: Lane, classes: &[Class], length: Duration) -> Vec<P
 mod tests {
     use super::*;
 
-    const LENGTH: Duration = Duration::from_secs(300);
+    const LENGTH: Duration = Duration::from_secs(400);
 
     #[test]
     fn plan_depends_only_on_the_seed() {

@@ -1,6 +1,6 @@
 //! Compares the containers that Docker reported with the attempts that the cluster recorded.
 
-use crate::faults::Class;
+use crate::faults::{Class, NEAR_CLOCK_MILLIS};
 use crate::history::{Attempt, Container, MILLI, Nanos};
 
 use super::facts::Facts;
@@ -21,8 +21,10 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             one_each(facts, job, containers, verdict);
         }
     }
-    // The cluster's time comes from a node's clock, which a fault may have changed.
-    let clocks_are_right = facts.history.faults.iter().all(|fault| fault.class != Class::Clock);
+    // The cluster's time may come from a clock that is a little wrong, or from a measurement over a slow link.
+    let has_wrong_clock =
+        facts.history.faults.iter().any(|fault| matches!(fault.class, Class::Clock | Class::FarClock));
+    let slack = SLACK + if has_wrong_clock { NEAR_CLOCK_MILLIS * MILLI } else { 0 };
     for job in facts.runs.values().flat_map(|run| &run.jobs) {
         if job.outcome.as_deref() == Some("cancelled") && job.attempts == 0 {
             let started = facts.started(&job.id).count();
@@ -31,8 +33,14 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             });
         }
         for attempt in facts.attempts_of(&job.id) {
-            if clocks_are_right {
-                over(facts, attempt, verdict);
+            over(facts, attempt, slack, verdict);
+            if has_wrong_clock && attempt.outcome.is_some() {
+                let true_times = facts.history.began.saturating_sub(slack)..=facts.history.ended + slack;
+                verdict.check(
+                    Invariant::TrueTime,
+                    true_times.contains(&(attempt.finished_at * MILLI)),
+                    || format!("{} ended at {} ms, outside of this run", attempt.id, attempt.finished_at),
+                );
             }
             if matches!(attempt.outcome.as_deref(), Some("succeeded" | "failed")) {
                 let started = facts.started(&job.id).any(|container| container.attempt == attempt.id);
@@ -49,7 +57,7 @@ fn overlap(facts: &Facts<'_>, earlier: &Container, later: &Container, verdict: &
     let [one, other] = [earlier, later].map(|container| container.ran(facts.history.ended));
     let both = one.iter().flat_map(|a| other.iter().map(|b| a.1.min(b.1).saturating_sub(a.0.max(b.0))));
     let both = both.max().unwrap_or_default();
-    verdict.check(Invariant::NoOverlap, both == 0, || {
+    verdict.check(Invariant::NoOverlap, both <= facts.time_without_lease(earlier), || {
         format!(
             "{} on {} and {} on {} ran at the same time for {} ms",
             earlier.attempt,
@@ -63,9 +71,12 @@ fn overlap(facts: &Facts<'_>, earlier: &Container, later: &Container, verdict: &
 
 /// Checks that the containers of a finished attempt have ended. This applies to every outcome, so that it
 /// also detects an attempt that was finished by a report meant for another one.
-fn over(facts: &Facts<'_>, attempt: &Attempt, verdict: &mut Verdict) {
-    let over = attempt.finished_at * MILLI + SLACK;
+fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, verdict: &mut Verdict) {
     let containers = facts.history.containers.iter().filter(|container| container.attempt == attempt.id);
+    let is_lost = attempt.outcome.as_deref() == Some("lost");
+    let alone =
+        containers.clone().next().filter(|_| is_lost).map_or(0, |first| facts.time_without_lease(first));
+    let over = attempt.finished_at * MILLI + slack + alone;
     let last = containers.flat_map(|container| container.ran(facts.history.ended)).map(|(_, to)| to).max();
     if let Some(last) = last.filter(|_| attempt.outcome.is_some()) {
         verdict.check(Invariant::OverIsOver, last <= over, || {
@@ -138,9 +149,9 @@ mod tests {
     use crate::history::{Fault, TOO_LATE};
     use crate::work::Kind;
 
-    fn overlapping() -> (Sample, String) {
+    fn overlapping(kind: Kind) -> (Sample, String) {
         let mut sample = Sample::new();
-        let run = sample.accepted("k", Kind::Short);
+        let run = sample.accepted("k", kind);
         sample.lost_first(&run, 0);
         let later = sample.container(&run, 0, 2).started;
         sample.container(&run, 0, 1).ended = later.map(|at| at + SECOND / 2);
@@ -149,17 +160,30 @@ mod tests {
 
     #[test]
     fn overlapping_attempts_are_reported() {
-        assert_eq!(found(&overlapping().0), [Invariant::NoOverlap]);
+        assert_eq!(found(&overlapping(Kind::Short).0), [Invariant::NoOverlap]);
+    }
+
+    #[test]
+    fn only_safe_jobs_may_overlap_and_only_for_their_time() {
+        for (kind, safe_job_ms, expected) in [
+            (Kind::Short, 1000, &[][..]),
+            (Kind::Short, 100, &[Invariant::NoOverlap]),
+            (Kind::Exclusive, 1000, &[Invariant::NoOverlap]),
+        ] {
+            let (mut sample, _) = overlapping(kind);
+            sample.history.safe_job_ms = safe_job_ms;
+            assert_eq!(found(&sample), expected, "{kind:?} with {safe_job_ms} ms");
+        }
     }
 
     #[test]
     fn containers_that_ran_nothing_or_were_paused_do_not_overlap() {
-        let (mut sample, run) = overlapping();
+        let (mut sample, run) = overlapping(Kind::Short);
         sample.container(&run, 0, 1).exit = Some(TOO_LATE);
         assert_eq!(found(&sample), [Invariant::OneContainer], "it has output");
         sample.output(&run, 0, 1).log = Some(String::new());
         assert_eq!(found(&sample), []);
-        let (mut sample, run) = overlapping();
+        let (mut sample, run) = overlapping(Kind::Short);
         let start = sample.container(&run, 0, 2).started.expect("it started");
         sample.container(&run, 0, 1).still = vec![(start, start + SECOND)];
         assert_eq!(found(&sample), []);
@@ -184,6 +208,8 @@ mod tests {
         };
         sample.history.faults.push(fault);
         assert_eq!(found(&sample), []);
+        sample.attempt(&run, 0, 1).finished_at += 3_600_000;
+        assert_eq!(found(&sample), [Invariant::TrueTime]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Action, Answer, Attempt, Container, History, Job, Operation, Run};
+use crate::history::{Action, Answer, Attempt, Container, History, Job, MILLI, Nanos, Operation, Run};
 use crate::work::{self, Kind};
 
 /// The prefix of the key in a run's name or title.
@@ -77,6 +77,13 @@ impl<'a> Facts<'a> {
                 Some((run, job, *planned))
             })
         })
+    }
+
+    /// Returns for how long a container may go on without its node's lease.
+    pub fn time_without_lease(&self, container: &Container) -> Nanos {
+        let run = container.attempt.split('.').next().and_then(|id| self.runs.get(id));
+        let is_exclusive = run.and_then(|run| self.kind(run)) == Some(Kind::Exclusive);
+        if is_exclusive { 0 } else { self.history.safe_job_ms * MILLI }
     }
 
     pub fn attempts_of(&self, job: &str) -> &[Attempt] {

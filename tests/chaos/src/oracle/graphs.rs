@@ -36,6 +36,12 @@ fn after(
     let Some(parent) = facts.started(id).find(|container| container.attempt == last) else { return Ok(()) };
     match (parent.ended, started.started) {
         (Some(ended), Some(at)) if ended <= at => Ok(()),
+        // A job that has ended as lost may still run on its node.
+        (Some(ended), Some(at))
+            if outcome.as_deref() == Some("lost") && ended <= at + facts.time_without_lease(parent) =>
+        {
+            Ok(())
+        }
         (ended, at) => {
             let early = ended.zip(at).map(|(ended, at)| format!("{} ms early", (ended - at) / MILLI));
             Err(format!("{child} started before {last} had ended ({})", early.unwrap_or_default()))

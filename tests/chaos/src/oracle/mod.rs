@@ -5,6 +5,7 @@ mod agreement;
 mod attempts;
 mod facts;
 mod graphs;
+mod health;
 mod outcomes;
 mod outputs;
 mod pauses;
@@ -37,7 +38,7 @@ pub enum Invariant {
     OneOutcome,
     /// A job's outcome follows from its script, its needs, a cancel, or too many losses.
     ExpectedOutcome,
-    /// Attempts of a job do not run at the same time.
+    /// Attempts of a job do not run at the same time, unless it is safe to run twice.
     NoOverlap,
     /// When an attempt has ended, so has its container.
     OverIsOver,
@@ -66,7 +67,11 @@ pub enum Invariant {
     NodesAgree,
     /// Metrics match the actual state.
     MetricsAgree,
-    /// After the faults end, all work finishes and every node can run a new job.
+    /// The cluster's time is the true one, although one clock is wrong.
+    TrueTime,
+    /// No peer calls the cluster well while a peer cannot do its work.
+    HealthTells,
+    /// After the faults end, all work finishes, every node can run a new job, and the cluster is well.
     EverythingEnds,
     /// When all work has finished, nothing is left behind.
     NothingLeft,
@@ -126,6 +131,7 @@ pub fn judge(history: &History) -> Verdict {
     outputs::judge(&facts, &mut verdict);
     uploads::judge(&facts, &mut verdict);
     agreement::judge(&facts, &mut verdict);
+    health::judge(&facts, &mut verdict);
     promises::judge(&facts, &mut verdict);
     verdict
 }

@@ -15,6 +15,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
         let containers = &facts.history.containers;
         let went_on = containers.iter().filter(|container| container.attempt.starts_with(&of_run)).find_map(
             |container| {
+                let from = from + facts.time_without_lease(container);
                 let ran = container.ran(facts.history.ended).into_iter();
                 let longest =
                     ran.map(|(began, ended)| to.min(ended).saturating_sub(from.max(began))).max()?;

@@ -8,7 +8,13 @@ use super::{Command, Move, REPO, Reply, Timestamp, World, pick};
 pub(super) fn retry(bits: u64) -> Retry {
     let backoff_seconds = (bits >> 9 & 3) as u32;
     let (failed, timed_out) = (bits & 16 == 0, bits & 32 == 0);
-    Retry { backoff_seconds, failed, timed_out, lost: bits & 448 != 0, attempts: 1 + (bits % 3) as u16 }
+    Retry {
+        backoff_seconds,
+        failed,
+        timed_out,
+        lost: bits & 448 != 0,
+        ..Retry::only_on_loss(1 + (bits % 3) as u16)
+    }
 }
 
 impl World {
