@@ -1,6 +1,6 @@
 //! The health report that a node sends to the others.
 
-use domain::{NodeId, Timestamp};
+use domain::{NodeId, SinceFormat, Timestamp};
 use raft_store::StateHashes;
 use serde::{Deserialize, Serialize};
 
@@ -31,4 +31,6 @@ pub struct Checkup {
 pub struct WorkerTroubles {
     pub unlinked: Vec<NodeId>,
     pub obstacles: Vec<(NodeId, Obstacle)>,
+    /// The size of a worker's log for which the peer has recently had no room, and still has none. Otherwise 0.
+    pub refused_log_bytes: SinceFormat<4, u64>,
 }

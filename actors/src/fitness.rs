@@ -32,7 +32,7 @@ impl Obstacle {
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
-            Self::DiskFull => "free space on the disk of its data directory",
+            Self::DiskFull => "free space or inodes on the disk of its data directory, and on Docker's",
             Self::MissingKey(_) => "give it the key file of the other nodes; it needs no restart",
             Self::Firewall(_) => {
                 "install iptables on its machine, or set runner.reachable = [\"*\"] to let jobs reach everything"

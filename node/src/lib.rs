@@ -4,6 +4,8 @@
 
 pub mod cli;
 pub mod config;
+mod disk_fitness;
+mod headroom;
 mod http;
 mod logging;
 mod managed_keys;

@@ -50,6 +50,8 @@ pub fn start(log: &config::Log) -> Result<(), Error> {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter(&log.level)?)
         .with_writer(std::io::stderr)
+        // A failed write would be reported with `eprintln!`, which panics if stderr is a file on a full disk.
+        .log_internal_errors(false)
         .with_ansi(has_colours);
     let started = match log.format {
         config::LogFormat::Text => builder.try_init(),

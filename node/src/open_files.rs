@@ -2,15 +2,17 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config;
+use crate::config::Config;
 
 /// File descriptors reserved for everything except HTTP connections: the Raft log, connections to other
 /// nodes, git, and container output.
 const RESERVED_FILES: u64 = 1024;
+/// A job can keep 320 connections to its node open, some of them with a file.
+const FILES_PER_SLOT: u64 = 512;
 
 /// Raises the open file limit to the hard limit, and lowers `http.max_connections` if it still does not fit.
 /// Otherwise unauthenticated clients could use up the file descriptors that the Raft log needs.
-pub fn fit_connection_limit(http: &mut config::Http) {
+pub fn fit_connection_limit(Config { http, node, .. }: &mut Config) {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
@@ -18,7 +20,7 @@ pub fn fit_connection_limit(http: &mut config::Http) {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
     let allowed = getrlimit(Resource::Nofile).current;
-    let room = max_connections(allowed);
+    let room = max_connections(allowed, node.slots);
     if room < http.max_connections {
         let (files, wanted) = (allowed.unwrap_or(u64::MAX), http.max_connections);
         tracing::warn!(
@@ -33,10 +35,10 @@ pub fn fit_connection_limit(http: &mut config::Http) {
 }
 
 /// Gives workers half of the files that HTTP leaves. Their logs and uploads need the other half.
-pub(crate) fn cluster_port_limits(http: &config::Http) -> transport::Limits {
+pub(crate) fn cluster_port_limits(Config { http, node, .. }: &Config) -> transport::Limits {
     let (usual, left) = (
         transport::Limits::default(),
-        max_connections(getrlimit(Resource::Nofile).current).saturating_sub(http.max_connections),
+        max_connections(getrlimit(Resource::Nofile).current, node.slots).saturating_sub(http.max_connections),
     );
     transport::Limits {
         worker_links: (left / 2).clamp(usual.worker_links, 10 * domain::limits::MAX_WORKERS),
@@ -44,10 +46,11 @@ pub(crate) fn cluster_port_limits(http: &config::Http) -> transport::Limits {
     }
 }
 
-/// Returns how many HTTP connections an open file limit allows: the limit minus `RESERVED_FILES`, but at
+/// Returns how many HTTP connections an open file limit allows: what the node and its jobs leave, but at
 /// least half the limit.
-fn max_connections(files: Option<u64>) -> usize {
-    let room = |files: u64| files.saturating_sub(RESERVED_FILES).max(files / 2);
+fn max_connections(files: Option<u64>, slots: u16) -> usize {
+    let reserved = RESERVED_FILES + FILES_PER_SLOT * u64::from(slots);
+    let room = |files: u64| files.saturating_sub(reserved).max(files / 2);
     files.map_or(usize::MAX, |files| usize::try_from(room(files)).unwrap_or(usize::MAX))
 }
 
@@ -57,7 +60,9 @@ mod tests {
 
     #[test]
     fn files_are_reserved_for_other_uses() {
-        let room = [None, Some(1 << 20), Some(9216), Some(1024), Some(256)].map(max_connections);
+        let room =
+            [None, Some(1 << 20), Some(9216), Some(1024), Some(256)].map(|files| max_connections(files, 0));
         assert_eq!(room, [usize::MAX, (1 << 20) - 1024, 8192, 512, 128]);
+        assert_eq!(max_connections(Some(9216), 4), 6144);
     }
 }

@@ -17,12 +17,12 @@ use attempt::github_app::App;
 use attempt::nodejs::Runtimes;
 use attempt::{self, ContainerWork};
 use containers::eviction::{Budget, DiskSpace};
-use containers::init_binary;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
 use domain::{BootId, Capacity, NodeId, NodeName, NodeProperties, NodeRegistration, Resources};
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::Mirrors;
 use raft_store::Store;
@@ -40,6 +40,7 @@ use transport::{Dialer, Identity, Link};
 use workers::{LocalServices, Uplink};
 
 use crate::config::{self, Config};
+use crate::disk_fitness::{self, InitInstaller};
 use api::health::obstacles;
 
 /// Timeout for one git command. Long enough to fetch a large repository.
@@ -133,12 +134,12 @@ pub(crate) async fn start(
         ClusterAccess::Worker(uplink) => (uplink.clone(), uplink.clone(), mirrors.with_relay(uplink.clone())),
     };
     let storage = cluster_storage(config, node, &replica, peers, &data)?;
-    let init = init_binary::install(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
+    let init = InitInstaller::try_now(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
     let executor: Arc<dyn Executor> = match config.runner.executor {
         config::Executor::Docker => {
-            Arc::new(DockerExecutor::connect_with(node, init, docker_options(config, &data))?)
+            Arc::new(DockerExecutor::connect_with(node, init.path(), docker_options(config, &data))?)
         }
-        config::Executor::Fake => Arc::new(FakeExecutor::new(init)),
+        config::Executor::Fake => Arc::new(FakeExecutor::new(init.path())),
     };
     let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
     let (fitness, guard) = obstacles::watch(fitness, guarded);
@@ -157,6 +158,9 @@ pub(crate) async fn start(
     };
     let published = published_actions(&config.actions, &data, program);
     let work = work.with_published_actions(published.clone());
+    let fitness = disk_fitness::add(fitness, init.clone(), (config.node.slots > 0).then(|| work.clone()));
+    // The firewall is set up by the init.
+    let guard = init.finish().then(|()| guard);
     let output = Arc::new(ShellsAndStorage {
         work: Arc::new(work.clone()),
         storage: storage.clone(),

@@ -1,18 +1,16 @@
-//! Watches the free space on the disk. When space is low, new work is refused, so that running work can
-//! finish. When the disk is almost full, everything that would make the log grow is refused, so that Raft
-//! itself can still write.
-//!
-//! Votes and purges of the log continue: they fit into the space that the log has reserved.
+//! Watches the free bytes and inodes of the disk. When they are low, new work is refused, so that running work
+//! can finish. Results and cancels are accepted even on a full disk, until the log's reserved space is nearly
+//! used up. Votes and purges of the log get the rest of it.
 
-use std::path::PathBuf;
-
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use domain::Command;
 use tokio::sync::watch;
 
 use crate::LogStore;
-use crate::disk::{SharedDisk, blocking};
+use crate::disk::{Disk, SharedDisk, blocking};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,17 +20,18 @@ pub enum Space {
     Enough,
     /// Free space is below the configured minimum. Commands that add work are refused.
     Low,
-    /// Free space is below a quarter of the minimum. All new log entries are refused.
+    /// Free space is below a quarter of the minimum, and the log has little reserved space. All new log entries are refused.
     Full,
 }
 
 impl Space {
-    /// Classifies the free space. `min_free` is the configured minimum, in bytes.
+    /// Classifies the free space. `min_free` is the configured minimum, in bytes. `has_reserve` says whether the
+    /// log can take entries without free space.
     #[must_use]
-    pub fn from_free_bytes(free: u64, min_free: u64) -> Self {
+    pub fn from_free_bytes(free: u64, min_free: u64, has_reserve: bool) -> Self {
         match free {
             _ if free >= min_free => Self::Enough,
-            _ if free >= min_free / 4 => Self::Low,
+            _ if free >= min_free / 4 || has_reserve => Self::Low,
             _ => Self::Full,
         }
     }
@@ -48,6 +47,21 @@ impl Space {
     }
 }
 
+struct Reading {
+    free: u64,
+    /// Less than `free` if inodes are scarcer than bytes.
+    usable: u64,
+    copies_on_write: bool,
+}
+
+impl Reading {
+    fn take(disk: &dyn Disk, dir: &Path, min_free: u64) -> io::Result<Self> {
+        let free = disk.free_bytes(dir)?;
+        let usable = disk.inodes(dir)?.limit(free, min_free);
+        Ok(Self { free, usable, copies_on_write: disk.copies_on_write(dir)? })
+    }
+}
+
 /// Checks the free space periodically and publishes changes, until every receiver is dropped.
 pub(crate) async fn watch(
     disk: SharedDisk,
@@ -58,11 +72,12 @@ pub(crate) async fn watch(
 ) {
     while !sender.is_closed() {
         let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
-        match blocking(&*disk, move || task_disk.free_bytes(&at)).await {
-            Ok(free) => {
+        match blocking(&*disk, move || Reading::take(&*task_disk, &at, min_free)).await {
+            Ok(Reading { free, usable, copies_on_write }) => {
                 metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::to_f64(free));
-                publish(&sender, Space::from_free_bytes(free, min_free), free, min_free, &dir);
-                log.retry_preallocation();
+                let space = Space::from_free_bytes(usable, min_free, log.has_reserve() && !copies_on_write);
+                publish(&sender, space, free, min_free, &dir);
+                log.retry_preallocation(free);
             }
             Err(error) => {
                 tracing::warn!(%error, dir = %dir.display(), "failed to read the free space of the disk")
@@ -72,14 +87,14 @@ pub(crate) async fn watch(
     }
 }
 
-fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &std::path::Path) {
+fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &Path) {
     let changed = sender.send_if_modified(|before| std::mem::replace(before, space) != space);
     let (dir, free_mib, least_mib) = (dir.display(), free >> 20, min_free >> 20);
     match space {
         _ if !changed => {}
         Space::Enough => tracing::info!(%dir, free_mib, "the disk has room again"),
         Space::Low => {
-            tracing::error!(%dir, free_mib, least_mib, "the disk is nearly full: no new work is accepted")
+            tracing::error!(%dir, free_mib, least_mib, "the disk has few free bytes or inodes: no new work is accepted")
         }
         Space::Full => tracing::error!(%dir, free_mib, least_mib, "the disk is full: nothing is accepted"),
     }
@@ -92,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn low_space_refuses_new_work_and_a_full_disk_everything() {
+    fn low_space_refuses_new_work_and_a_full_disk_without_a_reserve_everything() {
         const LEAST: u64 = 4096;
         let submit = Command::from(domain::Rerun {
             id: RunId(2),
@@ -111,7 +126,8 @@ mod tests {
             (1023, false, false),
             (0, false, false),
         ] {
-            let space = Space::from_free_bytes(free, LEAST);
+            assert!(others.iter().all(|other| Space::from_free_bytes(free, LEAST, true).allows(other)));
+            let space = Space::from_free_bytes(free, LEAST, false);
             assert_eq!(space.allows(&submit), work, "{free} bytes free");
             assert!(others.iter().all(|other| space.allows(other) == rest), "{free} bytes free");
         }

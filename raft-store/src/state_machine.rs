@@ -333,7 +333,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             match blocking(&**self.snapshots.disk(), write).await {
                 // Do not return this error: Raft would stop for good. The incomplete file is already removed,
                 // and the log is not purged until a snapshot succeeds.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                Err(error) if crate::disk::is_out_of_space(&error) => {
                     tracing::error!(%error, "no space for a snapshot; retrying in {}", common::duration::format(DISK_FULL_RETRY_DELAY.as_millis() as u64));
                     tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
                 }

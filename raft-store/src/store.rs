@@ -73,7 +73,9 @@ impl Store {
         let disk = options.disk;
         let sizes = options.log_sizes;
         let open_log = move |disk: SharedDisk, dir: &Path| LogStore::open(disk, dir, sizes);
+        let shutdown = CancellationToken::new();
         let log = open_blocking(&disk, "the log", options.data_dir.join("log"), open_log).await?;
+        let log = log.waiting_for_space(shutdown.clone());
         let mut machine = open_blocking(&disk, "the state", state_dir, StateMachine::open).await?;
         startup_check::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
         // Sync the data directory, so that new subdirectories survive a power failure. A node that lost its
@@ -124,7 +126,7 @@ impl Store {
             let _ = raft.shutdown().await;
             return Err(OpenError::Wiped { path: options.data_dir });
         }
-        let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
         let (proposals, pending) = Proposals::channel(timings.propose);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let snapshot_every = options.compaction.snapshot_every;

@@ -34,7 +34,7 @@ list_skips() {
         tests/chaos/tests/workers.rs::job_goes_on_when_its_peer_or_the_leader_fails \
         tests/chaos/tests/workers.rs::job_of_a_destroyed_worker_runs_elsewhere_and_its_log_stays \
         tests/chaos/tests/workers.rs::killed_worker_adopts_its_job \
-        tests/chaos/tests/workers.rs::log_waits_on_a_full_worker_until_a_peer_has_room
+        tests/chaos/tests/workers.rs::job_ends_with_the_log_so_far_if_no_peer_has_room
     skip_unless can_run_sshd "permission to chroot, which sshd needs as root" \
         crates/git/tests/checkouts.rs::ssh_checkout_needs_the_right_key_and_an_unchanged_host_key \
         node/tests/tokens.rs::step_pushes_a_tag_with_an_ssh_key \
@@ -42,8 +42,13 @@ list_skips() {
     skip_unless can_mount "permission to mount a disk" \
         tests/chaos/tests/chaos.rs::cluster_survives_lost_leaders_bad_links_and_a_stopped_engine \
         tests/chaos/tests/copies.rs::disk_that_fills_refuses_the_upload_and_takes_no_copies \
+        tests/chaos/tests/fillers.rs::job_that_fills_dockers_disk_is_stopped \
+        tests/chaos/tests/fillers.rs::job_that_fills_the_disk_in_any_way_is_stopped_and_its_neighbour_goes_on \
+        tests/chaos/tests/fillers.rs::jobs_that_fill_all_peers_fail_once_and_the_cluster_goes_on \
+        tests/chaos/tests/fillers.rs::log_that_is_too_large_for_the_peer_holds_neither_its_job_nor_the_disk \
         tests/chaos/tests/health.rs::node_with_a_full_disk_takes_no_work \
         tests/chaos/tests/space.rs::a_full_disk_refuses_new_work_and_recovers_without_a_restart \
+        tests/chaos/tests/space.rs::peers_start_elect_and_cancel_without_a_free_byte_or_inode \
         tests/chaos/tests/space.rs::leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues
     skip_unless can_open_many_files "a hard limit of 11,240 open files" \
         tests/chaos/tests/connections.rs::ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds

@@ -23,6 +23,9 @@ use crate::replica::SharedReplica;
 /// have a slower clock.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
+/// Most cleanups take less. The next job waits for those on this node.
+const SLOW_CLEANUP: Duration = Duration::from_secs(1);
+
 /// State shared by all actors and tasks of this module.
 #[derive(Clone)]
 pub(super) struct RunnerContext {
@@ -60,9 +63,16 @@ pub(super) struct ActiveRunner {
     /// Kills the attempt immediately. A mailbox message could arrive only after the lease is renewed, which
     /// would let the attempt keep running.
     pub(super) kill: CancellationToken,
+    /// Since when the replicated state no longer has the attempt on this node, and so counts its slot as free.
+    pub(super) ended_at: Option<Instant>,
 }
 
 impl ActiveRunner {
+    /// Returns whether the attempt has ended a while ago, and its cleanup still takes its slot.
+    pub(super) fn is_slow_to_clean(&self) -> bool {
+        self.slot.is_some() && self.ended_at.is_some_and(|at| at.elapsed() >= SLOW_CLEANUP)
+    }
+
     pub(super) fn cancel(&mut self) {
         if !std::mem::replace(&mut self.cancelled, true) {
             self.runner.send(RunnerMessage::Cancel);

@@ -12,7 +12,7 @@ use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progre
 use faults::{Bug, Point};
 use futures::FutureExt;
 use metrics::counter;
-use storage::traced::spawn_blocking;
+use storage::traced::{blocking, spawn_blocking};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +24,9 @@ use crate::supervisor::panic_message;
 /// If copying an attempt's output takes longer than this, the slot is freed before the attempt's end is
 /// reported. Most copies finish sooner, so they avoid the extra Raft entry.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
+
+/// On a low disk, the report waits this long for the cleanup. A hanging engine must not keep the job from ending.
+const CLEAN_FIRST_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs an attempt, reports its result and cleans up.
 pub(super) async fn run_attempt(
@@ -69,23 +72,37 @@ pub(super) async fn report_end(
     counter!(ATTEMPTS, "outcome" => finished.outcome.as_str()).increment(1);
     let what = final_progress(finished);
     let end = AttemptReport { attempt, fence, node: context.options.facts.node, what };
-    let (root, copy) = (context.options.attempts.clone(), end.clone());
-    let written = spawn_blocking(move || store(&root, &copy)).await;
-    if !matches!(written, Ok(Ok(()))) {
-        // Report the result anyway. If the node crashes first, it finds the container again after the
-        // restart.
-        tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
+    if store_result(&context, &end).await.is_err() {
+        // The attempt's own files may be what leaves no room.
+        drop(tokio::time::timeout(CLEAN_FIRST_LIMIT, context.work.clean(attempt, fence)).await);
+        // Report the result anyway. If the node crashes first, the attempt is lost.
+        if let Err(error) = store_result(&context, &end).await {
+            tracing::error!(%attempt, %error, "cannot store a result on disk; reporting it anyway");
+        }
     }
     faults::at(Point::Kept).await;
     report_and_clean(context, end).await;
 }
 
+async fn store_result(context: &RunnerContext, end: &AttemptReport) -> std::io::Result<()> {
+    let (root, end) = (context.options.attempts.clone(), end.clone());
+    blocking(move || store(&root, &end)).await
+}
+
+/// Cleans up before the result is reported, if a disk is low. Sealing the log and committing the result may need the
+/// space, and the commit gives the slot to the next job.
+pub(super) async fn clean_if_disk_is_low(context: &RunnerContext, end: &AttemptReport) {
+    if context.work.is_disk_low() {
+        drop(tokio::time::timeout(CLEAN_FIRST_LIMIT, context.work.clean(end.attempt, end.fence)).await);
+    }
+}
+
 /// Reports a stored result until it is applied, then cleans up.
 pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
     let (attempt, fence) = (end.attempt, end.fence);
+    clean_if_disk_is_low(&context, &end).await;
     let finish = replicate_output(&context, &end).await;
-    context.wait_for_first_key().await;
-    let mut reported = propose(&context.replica, attempt, finish).await;
+    let mut reported = propose_end(&context, &end, finish).await;
     if let Some(why) = permanent_rejection(&reported) {
         tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
         reported = report(&context.replica, failure_report(end.clone(), &why)).await;
@@ -109,6 +126,23 @@ pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport)
     let root = context.options.attempts.clone();
     if let Err(join) = spawn_blocking(move || remove_stored(&root, attempt)).await {
         tracing::error!(%attempt, %join, "removing a stored result panicked");
+    }
+}
+
+/// Proposes an attempt's end until it is applied. Cleans up meanwhile if that takes long, because freeing space must
+/// not depend on a commit.
+async fn propose_end(context: &RunnerContext, end: &AttemptReport, finish: Command) -> ReportOutcome {
+    let mut proposal = Box::pin(async {
+        context.wait_for_first_key().await;
+        propose(&context.replica, end.attempt, finish).await
+    });
+    let clean = async {
+        tokio::time::sleep(context.options.heartbeat).await;
+        context.work.clean(end.attempt, end.fence).await;
+    };
+    tokio::select! {
+        reported = &mut proposal => reported,
+        () = clean => proposal.await,
     }
 }
 

@@ -72,6 +72,20 @@ impl Runners {
         held.iter().map(|(id, h)| HeldAttempt { job: id.job, number: id.number, fence: h.fence }).collect()
     }
 
+    /// Returns the attempts and the number of free slots for a heartbeat.
+    ///
+    /// The leader places jobs on a node for which the two add up to all slots. So while no slot is free, attempts
+    /// that are slow to clean are left out: a job that was placed on their slots could not start.
+    pub(super) fn offer(&self) -> (Vec<HeldAttempt>, u16) {
+        let slots = usize::from(self.context.options.facts.capacity.slots);
+        let held = self.context.active_runners();
+        let has_free_slot = held.values().filter(|one| one.slot.is_some()).count() < slots;
+        let named = held.iter().filter(|(_, one)| has_free_slot || !one.is_slow_to_clean());
+        let holdings =
+            named.map(|(id, one)| HeldAttempt { job: id.job, number: id.number, fence: one.fence });
+        (holdings.collect(), slots.saturating_sub(held.len()) as u16)
+    }
+
     pub(crate) fn work(&self) -> &dyn Work {
         &*self.context.work
     }
@@ -140,6 +154,7 @@ impl Runners {
         for (attempt, held) in self.context.active_runners().iter_mut() {
             if current_job_state(&state, node, *attempt, held.fence).is_none() {
                 held.kill.cancel();
+                held.ended_at.get_or_insert_with(Instant::now);
             }
             if state.must_stop(attempt.job) {
                 held.cancel();

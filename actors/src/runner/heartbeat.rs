@@ -140,12 +140,12 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
     let now = |l: &Leadership| l.leader.as_ref().map(|(id, _)| NodeId(*id));
     let leader = now(&leadership.borrow_and_update());
     let Some(leader) = leader else { return HeartbeatOutcome::Done };
-    let (facts, holdings) = (&context.options.facts, runners.holdings());
+    let facts = &context.options.facts;
+    let (holdings, free) = runners.offer();
     let sent = Instant::now();
     let has_lease = || context.deadline.borrow().is_some_and(|until| until > sent);
     // Without a lease this node cannot start attempts, so it offers no slots.
     let offers = has_lease();
-    let free = usize::from(facts.capacity.slots).saturating_sub(holdings.len()) as u16;
     let can_work = context.may_offer_slots() && context.options.fitness.obstacles().is_empty();
     let slots = if offers && can_work { free } else { 0 };
     let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::attempt_runner::{self, Duty, Runner};
 use super::context::{ActiveRunner, RunnerContext, current_job_state};
+use super::execution;
 use super::handle::Runners;
 use super::messages::SupervisorMessage;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
@@ -157,9 +158,21 @@ impl Actor for RunnerSupervisor {
 
 /// Finds what an earlier supervisor left behind: results to report, and containers to adopt or remove.
 async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
-    context.registered.subscribe().wait_for(|registered| *registered).await?;
     let root = context.options.attempts.clone();
     let (ends, _) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
+    // The registration is a commit, which may need the space that ended attempts hold.
+    let free_space = async {
+        for end in &ends {
+            execution::clean_if_disk_is_low(&context, end).await;
+        }
+        std::future::pending().await
+    };
+    let mut registered = context.registered.subscribe();
+    tokio::select! {
+        biased;
+        done = async { registered.wait_for(|registered| *registered).await.map(drop) } => done?,
+        () = free_space => {}
+    }
     let mut survivors = loop {
         match context.work.survivors().await {
             Ok(survivors) => break survivors,
@@ -286,7 +299,8 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill };
+        let held =
+            ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill, ended_at: None };
         context.active_runners().insert(attempt, held);
         Ok(())
     }

@@ -68,3 +68,66 @@ async fn next_job_starts_before_the_last_workspace_is_deleted_which_a_restart_fi
     until_gone(&trash, is_empty).await;
     node.shutdown().await;
 }
+
+/// Starts a node with one slot, and ends a job there whose cleanup hangs.
+async fn hang_in_cleanup(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path) -> (Handle, JobId) {
+    let mut parts = parts(copy, bench, dir, 1);
+    parts.runner.facts.capacity.slots = 1;
+    let node = root::start(parts).await.unwrap();
+    let job = submit(copy, 1, &[]);
+    until_state(copy, job, JobState::Running).await;
+    bench.holds_cleanups.send_replace(true);
+    bench.end(first(job), Outcome::Succeeded);
+    until_cleaned(bench, first(job)).await;
+    (node, job)
+}
+
+#[tokio::test]
+async fn slot_is_not_offered_during_a_slow_cleanup() {
+    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
+    let (node, job) = hang_in_cleanup(&copy, &bench, dir.path()).await;
+    until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
+    let no_offer = Ok(gateway::Answer::Absences([(ME, domain::Unavailability::NoOffer)].into()));
+    let withdrawn = async {
+        while node.gateway().call(ME, gateway::Request::Absences).await != no_offer {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(support::PATIENCE, withdrawn).await.unwrap();
+    let next = submit(&copy, 2, &[]);
+    bench.holds_cleanups.send_replace(false);
+    until_state(&copy, next, JobState::Running).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn low_disk_is_cleaned_before_the_result_frees_the_slot() {
+    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    *bench.is_disk_low.lock().unwrap() = true;
+    let (node, job) = hang_in_cleanup(&copy, &bench, dir.path()).await;
+    assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
+    bench.holds_cleanups.send_replace(false);
+    until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn ended_attempt_is_cleaned_while_nothing_can_be_committed() {
+    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let node = start(&copy, &bench, dir.path(), 1).await;
+    let job = submit(&copy, 1, &[]);
+    until_state(&copy, job, JobState::Running).await;
+    copy.cut_off.send_replace(true);
+    bench.end(first(job), Outcome::Succeeded);
+    until_cleaned(&bench, first(job)).await;
+    node.shutdown().await;
+
+    // A restarted node cannot even register.
+    bench.cleaned.lock().unwrap().clear();
+    *bench.is_disk_low.lock().unwrap() = true;
+    let node = start(&copy, &bench, dir.path(), 2).await;
+    until_cleaned(&bench, first(job)).await;
+    copy.cut_off.send_replace(false);
+    until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
+    node.shutdown().await;
+}

@@ -250,6 +250,9 @@ pub struct Bench {
     pub begun: Mutex<HashMap<AttemptId, Begun>>,
     pub cleaned: Mutex<Vec<AttemptId>>,
     pub panics: Mutex<bool>,
+    /// Cleanups do not end while this is set.
+    pub holds_cleanups: watch::Sender<bool>,
+    pub is_disk_low: Mutex<bool>,
     pub contents: Mutex<NodeContents>,
     /// How often the contents were listed.
     pub listings: watch::Sender<u32>,
@@ -304,7 +307,12 @@ impl Work for BenchWork {
     fn clean(&self, attempt: AttemptId, _: Fence) -> BoxFuture<'_, ()> {
         self.0.begun.lock().unwrap().remove(&attempt);
         self.0.cleaned.lock().unwrap().push(attempt);
-        Box::pin(std::future::ready(()))
+        let mut holds = self.0.holds_cleanups.subscribe();
+        Box::pin(async move { drop(holds.wait_for(|holds| !holds).await) })
+    }
+
+    fn is_disk_low(&self) -> bool {
+        *self.0.is_disk_low.lock().unwrap()
     }
 
     fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {

@@ -17,6 +17,7 @@ use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::directories;
+use crate::disk::guard::DiskGuard;
 use crate::disk::trash::Trash;
 use crate::github_app::App;
 use crate::inputs::{secrets, tokens};
@@ -48,6 +49,9 @@ impl ContainerWork {
     ) -> Self {
         let trash = Arc::new(Trash::new(&options.attempts, options.budget));
         let Preparation { spares_bytes, warm_containers } = options.preparation;
+        let min_free = storage.parts().blobs.reserve();
+        let disk_guard =
+            DiskGuard::new(options.name.clone(), options.attempts.clone(), min_free, Arc::clone(&executor));
         Self(Arc::new(NodeServices {
             activity: Activity::default(),
             spares: Spares::new(&options.attempts, spares_bytes, options.budget, Arc::clone(&trash)),
@@ -55,6 +59,7 @@ impl ContainerWork {
             engine_images: EngineImages::default(),
             shells: ShellRegistry::default(),
             trash,
+            disk_guard,
             pinned_images: PinnedImages::default(),
             options,
             replica: Arc::clone(&storage.parts().replica),
@@ -70,6 +75,13 @@ impl ContainerWork {
             runner_images: OnceLock::new(),
             peer: OnceLock::new(),
         }))
+    }
+
+    /// Returns whether a disk that jobs write to has less than `raft.min_free_mib`, or too few inodes.
+    #[must_use]
+    pub fn lacks_disk_space(&self) -> bool {
+        let min_free = self.0.blobs.reserve();
+        self.0.disk_guard.spaces().any(|disk| disk.usable(min_free) < min_free)
     }
 
     /// Removes this node's networks, unless attempts are left for the next start to adopt.
@@ -176,9 +188,17 @@ impl Work for ContainerWork {
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
         let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned_images);
         async move {
-            tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
+            tokio::join!(
+                self.0.trash.keep_empty(stop.clone()),
+                stop.run_until_cancelled(evicting),
+                stop.run_until_cancelled(self.0.disk_guard.run().boxed())
+            );
         }
         .boxed()
+    }
+
+    fn is_disk_low(&self) -> bool {
+        self.0.disk_guard.spaces().any(|disk| self.0.options.budget.is_low(disk))
     }
 
     fn prepare_for_jobs(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
@@ -230,8 +250,13 @@ async fn survivors(node: &NodeServices) -> Result<Vec<Survivor>, SurvivorsError>
 async fn clean(node: &NodeServices, attempt: AttemptId, fence: Fence) {
     node.remove_containers(attempt, fence).await;
     let directory = node.attempt_directory(attempt);
-    tokens::revoke(node, &directory).await;
     let trash = Arc::clone(&node.trash);
+    if node.peer.get().is_some() {
+        // Revoking the token waits for a peer, and freeing space must not. `clear` reports what fails here.
+        let (directory, trash) = (directory.clone(), Arc::clone(&trash));
+        drop(spawn_blocking(move || directories::discard(&directory, fence, &trash)).await);
+    }
+    tokens::revoke(node, &directory).await;
     let removed = spawn_blocking(move || directories::clear(&directory, fence, &trash)).await;
     if !matches!(removed, Ok(Ok(()))) {
         tracing::warn!(%attempt, ?removed, "cannot remove the directories of an attempt");

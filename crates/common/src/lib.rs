@@ -2,6 +2,7 @@
 
 pub mod ansi;
 mod backoff;
+pub mod disk;
 pub mod duration;
 pub mod pattern;
 pub mod retry_after;

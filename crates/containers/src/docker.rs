@@ -12,6 +12,7 @@ mod dockerfile;
 mod engine;
 mod evict;
 mod firewall;
+mod footprint;
 #[cfg(test)]
 mod golden;
 mod images;
@@ -51,7 +52,8 @@ use self::engine::Engine;
 pub use self::options::DockerOptions;
 pub use self::registries::Registry;
 use super::{
-    ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, PreparingExecutor, SidecarExecutor,
+    ContainerId, ContainerSpec, Error, Executor, Exit, Footprint, ListedContainer, PreparingExecutor,
+    SidecarExecutor,
 };
 
 #[derive(Debug)]
@@ -167,6 +169,15 @@ impl Executor for DockerExecutor {
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
         async move { self.engine()?.images.names().await }.boxed()
+    }
+
+    fn data_directory(&self) -> BoxFuture<'_, Result<Option<PathBuf>, Error>> {
+        async move { self.engine()?.data_directory().await.map(Some) }.boxed()
+    }
+
+    fn footprint(&self, id: &ContainerId) -> BoxFuture<'_, Result<Footprint, Error>> {
+        let id = id.clone();
+        async move { self.engine()?.footprint(&id).await }.boxed()
     }
 
     fn sidecars(&self) -> Option<&dyn SidecarExecutor> {

@@ -4,6 +4,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use common::disk::Inodes;
+
 const GIB: u64 = 1 << 30;
 /// Lower bound of the default budget. Fits an image with the tools of GitHub's runners, plus a few tool
 /// caches.
@@ -17,6 +19,7 @@ const MAX_DEFAULT_LOW: u64 = 20 * GIB;
 pub struct DiskSpace {
     pub total: u64,
     pub free: u64,
+    pub inodes: Inodes,
 }
 
 impl DiskSpace {
@@ -24,7 +27,14 @@ impl DiskSpace {
     pub fn measure(path: &Path) -> io::Result<Self> {
         let disk = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Ok(Self { total: bytes(disk.f_blocks), free: bytes(disk.f_bavail) })
+        let inodes = Inodes { total: disk.f_files, free: disk.f_favail };
+        Ok(Self { total: bytes(disk.f_blocks), free: bytes(disk.f_bavail), inodes })
+    }
+
+    /// Returns the free bytes to compare with `min_free`. They are fewer than `free` if inodes are scarcer.
+    #[must_use]
+    pub fn usable(self, min_free: u64) -> u64 {
+        self.inodes.limit(self.free, min_free)
     }
 }
 
@@ -63,7 +73,7 @@ impl Budget {
 
     #[must_use]
     pub fn is_low(&self, disk: DiskSpace) -> bool {
-        disk.free < self.min_free(disk)
+        disk.free < self.min_free(disk) || disk.usable(self.reserve) < self.reserve
     }
 
     /// Returns why eviction is needed at a usage of `used` bytes, or `None` if it is not needed.
@@ -152,7 +162,7 @@ mod tests {
     use super::*;
 
     const fn disk(total: u64, free: u64) -> Option<DiskSpace> {
-        Some(DiskSpace { total: total * GIB, free: free * GIB })
+        Some(DiskSpace { total: total * GIB, free: free * GIB, inodes: Inodes { total: 0, free: 0 } })
     }
 
     #[test]

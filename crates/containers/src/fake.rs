@@ -18,6 +18,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
+use super::footprint::{Footprint, children};
 use super::{ContainerId, ContainerRole, ContainerSpec, Error, Executor, Exit, ListedContainer, ListedState};
 
 /// The control directory's path in a container.
@@ -132,19 +133,6 @@ fn symlink_mounts(spec: &ContainerSpec) -> io::Result<()> {
     Ok(())
 }
 
-/// The children of a process that have not been reaped, as /proc lists them.
-fn children(parent: Pid) -> Vec<Pid> {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
-    let lists = tasks
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|task| std::fs::read_to_string(task.path().join("children")));
-    let lists: Vec<String> = lists.map(Result::unwrap_or_default).collect();
-    let words = lists.iter().flat_map(|list| list.split_whitespace());
-    words.filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()
-}
-
 impl Executor for FakeExecutor {
     fn path_in_job(&self, directory: &Path, _: &str) -> PathBuf {
         directory.to_owned()
@@ -213,6 +201,12 @@ impl Executor for FakeExecutor {
         });
         let found = found.collect();
         futures::future::ready(Ok(found)).boxed()
+    }
+
+    fn footprint(&self, id: &ContainerId) -> BoxFuture<'_, Result<Footprint, Error>> {
+        let processes = self.lock();
+        let process = processes.get(&id.0).filter(|one| one.exit.borrow().is_none()).and_then(|one| one.pid);
+        futures::future::ready(Ok(Footprint { process, ..Footprint::default() })).boxed()
     }
 
     fn forget_slots(&self, _: u16) -> BoxFuture<'_, Result<(), Error>> {

@@ -3,6 +3,7 @@
 mod docker;
 pub mod eviction;
 mod fake;
+mod footprint;
 pub mod init_binary;
 pub mod kernel;
 pub mod options;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use docker::{DockerExecutor, DockerOptions, Registry};
 pub use fake::FakeExecutor;
+pub use footprint::Footprint;
 pub use prepared::PreparingExecutor;
 pub use reachable::Reachable;
 pub use sidecar::{ContainerExtras, ContainerRole, SidecarExecutor, SidecarSpec};
@@ -223,6 +225,14 @@ pub trait Executor: Send + Sync + 'static {
     /// Lists the names of local images. Tags come before digests, and newer images come first.
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+    /// Returns where the engine keeps layers and volumes, or `None` if jobs run as plain processes.
+    fn data_directory(&self) -> BoxFuture<'_, Result<Option<PathBuf>, Error>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+    /// Returns where a container has files of its own.
+    fn footprint(&self, _: &ContainerId) -> BoxFuture<'_, Result<Footprint, Error>> {
+        Box::pin(std::future::ready(Ok(Footprint::default())))
     }
     /// Returns the executor for services and container steps, or `None` if jobs run as plain processes.
     fn sidecars(&self) -> Option<&dyn SidecarExecutor> {

@@ -74,6 +74,7 @@ fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
     let what = args.next().unwrap_or_default();
     sys::raise_open_files_limit();
+    sys::raise_oom_score();
     let mut control = || args.next().map_or_else(|| PathBuf::from("/troupe"), PathBuf::from);
     let (doing, result) = match what.to_str() {
         Some("run") => return run_job(control()),

@@ -6,6 +6,7 @@
 
 mod merge;
 mod remove;
+mod usage;
 
 use std::ffi::{CStr, OsStr};
 use std::io;
@@ -18,6 +19,7 @@ use rustix::io::Errno;
 
 pub use merge::merge_tree;
 pub use remove::{remove_at, remove_tree, remove_tree_until};
+pub use usage::{Usage, measure_tree};
 
 /// Maximum number of directories that one walk or removal keeps open.
 const MAX_OPEN_DIRECTORIES: usize = 32;

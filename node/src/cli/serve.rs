@@ -8,13 +8,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::{Failure, join};
 use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
-use crate::{logging, open_files, telemetry};
+use crate::{headroom, logging, open_files, telemetry};
 
 /// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
 pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
     let mut config = Config::load(path)?;
     logging::start(&config.log)?;
-    open_files::fit_connection_limit(&mut config.http);
+    open_files::fit_connection_limit(&mut config);
+    headroom::fit_process_limit(&mut config);
+    headroom::lower_oom_score();
     if let Some(ticket) = ticket {
         join::forget_removed_worker(&config, ticket).await?;
         join::join(&config, ticket, None).await?;

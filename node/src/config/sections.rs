@@ -27,7 +27,7 @@ pub struct Node {
     /// Memory for jobs, in MiB; 0 means three quarters of the machine's memory.
     pub memory_mib: u32,
     /// Disk space that jobs can reserve, in MiB; 0 means three quarters of the file system with the
-    /// workspaces. Nothing stops a job from writing more than it has reserved.
+    /// workspaces. A job may write more than it has reserved, until the disk is nearly full.
     pub disk_mib: u32,
     /// Maximum number of attempts at the same time, 0 to 1024; 0 means that this node runs no jobs.
     pub slots: u16,
@@ -153,9 +153,9 @@ pub struct Raft {
     /// 503.
     pub propose_timeout_ms: u64,
     /// MiB to keep free on the data directory's disk, 1 to 1048576. Below this, new work is refused with
-    /// status 507. Below a quarter of this, all writes are refused.
+    /// status 507. Below half of this, there or on Docker's disk, the job that fills the disk is stopped.
     pub min_free_mib: u64,
-    /// Size of one Raft log file in MiB, 1 to 1024. Disk space for two files is always reserved.
+    /// Size of one Raft log file in MiB, 1 to 1024. Disk space for the next file is always reserved.
     pub log_segment_mib: u64,
 }
 

@@ -85,7 +85,7 @@ impl Server {
         let port = transport::Port::bind(
             &config.cluster.listen,
             identity.clone(),
-            crate::open_files::cluster_port_limits(&config.http),
+            crate::open_files::cluster_port_limits(config),
         )
         .await?;
         let local = port.local_addr()?.to_string();

@@ -142,7 +142,9 @@ fn disk_fitness(config: &Config) -> Fitness {
     let (data, least) = (config.node.data_dir.clone(), config.raft.min_free_mib << 20);
     Fitness::new(move || {
         Vec::from_iter(
-            DiskSpace::measure(&data).is_ok_and(|disk| disk.free < least).then_some(Obstacle::DiskFull),
+            DiskSpace::measure(&data)
+                .is_ok_and(|disk| disk.usable(least) < least)
+                .then_some(Obstacle::DiskFull),
         )
     })
 }

@@ -201,7 +201,7 @@ impl DiskFile for PartFile {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    fn reserve(&self, _: u64) -> io::Result<()> {
+    fn reserve(&self, _: std::ops::Range<u64>) -> io::Result<()> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 

@@ -102,7 +102,7 @@ impl<W: Write + Send> DiskFile for Stream<W> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn reserve(&self, _: u64) -> io::Result<()> {
+    fn reserve(&self, _: std::ops::Range<u64>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -2,12 +2,18 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use common::disk::Inodes;
+
 use super::{Disk, DiskFile, Job};
+
+/// The magic numbers of Btrfs, ZFS and bcachefs.
+const COPYING_FILE_SYSTEMS: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0xca45_1a4e];
 
 /// The real file system. [`Disk::spawn_blocking`] needs a tokio runtime.
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,6 +63,15 @@ impl Disk for LocalDisk {
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
+    fn inodes(&self, dir: &Path) -> io::Result<Inodes> {
+        let found = rustix::fs::statvfs(dir)?;
+        Ok(Inodes { total: found.f_files, free: found.f_favail })
+    }
+
+    fn copies_on_write(&self, dir: &Path) -> io::Result<bool> {
+        Ok(COPYING_FILE_SYSTEMS.contains(&(rustix::fs::statfs(dir)?.f_type as u32)))
+    }
+
     fn spawn_blocking(&self, job: Job) {
         // Detach the task: the job reports its own result.
         drop(tokio::task::spawn_blocking(job));
@@ -80,8 +95,9 @@ impl DiskFile for File {
         File::set_len(self, bytes)
     }
 
-    fn reserve(&self, bytes: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, bytes)?)
+    fn reserve(&self, bytes: Range<u64>) -> io::Result<()> {
+        let length = bytes.end.saturating_sub(bytes.start);
+        Ok(rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), bytes.start, length)?)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -9,9 +9,11 @@ mod local;
 
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use common::disk::Inodes;
 pub use local::LocalDisk;
 
 pub type SharedDisk = Arc<dyn Disk>;
@@ -44,6 +46,16 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns the available space on the file system that holds `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
+    /// Returns the inodes of the file system that holds `dir`. The default is for disks without a limit.
+    fn inodes(&self, _dir: &Path) -> io::Result<Inodes> {
+        Ok(Inodes::default())
+    }
+
+    /// Returns whether the file system that holds `dir` needs free space even for a write into reserved space.
+    fn copies_on_write(&self, _dir: &Path) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Runs a blocking operation in the background: on another thread, or in simulated time.
     fn spawn_blocking(&self, job: Job);
 }
@@ -62,9 +74,9 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Allocates disk space for the file's first `bytes` bytes, and extends the file with zeros if needed.
+    /// Allocates disk space for these bytes of the file, and extends the file with zeros if needed.
     /// Fails with `StorageFull` if there is not enough space.
-    fn reserve(&self, bytes: u64) -> io::Result<()>;
+    fn reserve(&self, bytes: Range<u64>) -> io::Result<()>;
 
     /// Makes the file's data and length durable.
     ///
@@ -77,6 +89,10 @@ pub trait DiskFile: Debug + Send + Sync {
     fn identity(&self) -> io::Result<u64> {
         Ok(0)
     }
+}
+
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Runs a blocking operation on the disk's threads and waits for its result.

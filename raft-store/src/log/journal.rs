@@ -1,5 +1,7 @@
 //! The journal: the append-only files that hold the Raft log and vote. Writes are synchronous but reach only
 //! the page cache. The caller makes them durable by running the result of [`Journal::begin_sync`].
+//!
+//! Space is allocated before each write. So a full disk refuses a write as a whole, and the journal stays open.
 
 use std::collections::VecDeque;
 use std::io;
@@ -9,10 +11,12 @@ use std::sync::Arc;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 
 use super::cache::Cache;
+use super::index::{FramePosition, JournalIndex};
 use super::mark::{self, LogDoubt, MarkFile};
 use super::record::{LogSummary, Record, encode_entry};
+use super::spare::Spare;
 use super::{frame, recover};
-use crate::disk::{DiskFile, SharedDisk};
+use crate::disk::{DiskFile, SharedDisk, is_out_of_space};
 use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
 
@@ -24,63 +28,6 @@ pub(super) struct Segment {
     pub file: Arc<dyn DiskFile>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct FramePosition {
-    pub at: u64,
-    pub bytes: u32,
-}
-
-/// The journal's in-memory index. It is rebuilt from the files at startup and updated with every write.
-#[derive(Debug, Default)]
-pub(super) struct JournalIndex {
-    pub summary: LogSummary,
-    /// The log index of the entry at `positions[0]`.
-    pub first: u64,
-    pub positions: VecDeque<FramePosition>,
-}
-
-impl JournalIndex {
-    /// Records where a newly appended entry is stored.
-    pub(super) fn push(&mut self, id: LogIdOf<TypeConfig>, position: FramePosition) {
-        if self.positions.is_empty() {
-            self.first = id.index;
-        }
-        self.positions.push_back(position);
-        self.summary.last = Some(id);
-    }
-
-    pub(super) fn follows(&self, index: u64) -> bool {
-        self.summary.last.is_none_or(|last| last.index + 1 == index)
-    }
-
-    /// Drops the entries after `last`.
-    pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) {
-        let kept = last.map_or(0, |last| last.index + 1).saturating_sub(self.first);
-        self.positions.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
-        self.summary.last = last;
-    }
-
-    /// Drops the entries up to and including `id`, which may lie beyond the end of the log.
-    pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) {
-        let gone = (id.index + 1).saturating_sub(self.first).min(self.positions.len() as u64);
-        self.positions.drain(..usize::try_from(gone).unwrap_or(usize::MAX));
-        self.first = self.first.max(id.index + 1);
-        self.summary.purged = Some(id);
-        if self.summary.last.is_none_or(|last| last.index < id.index) {
-            self.summary.last = Some(id);
-        }
-    }
-
-    pub(super) fn position(&self, index: u64) -> Option<FramePosition> {
-        self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
-    }
-
-    /// Returns the indexes of the stored entries.
-    pub(super) fn range(&self) -> std::ops::Range<u64> {
-        self.first..self.first + self.positions.len() as u64
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Journal {
     disk: SharedDisk,
@@ -89,8 +36,9 @@ pub(super) struct Journal {
     contents: JournalIndex,
     /// The journal's files, oldest first. Frames are appended to the last file.
     segments: VecDeque<Segment>,
-    /// A preallocated file that becomes the next segment.
-    spare: Option<Arc<dyn DiskFile>>,
+    /// How many bytes of the last segment have disk space.
+    allocated: u64,
+    spare: Option<Spare>,
     /// The log position at which the next frame is written.
     end: u64,
     /// Everything before this position is known to be synced.
@@ -131,7 +79,7 @@ impl PendingSync {
         }
         match self.mark.write() {
             // Some file systems need free space even to overwrite a file. A stale mark is harmless.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            Err(error) if is_out_of_space(&error) => Ok(()),
             written => written,
         }
     }
@@ -160,7 +108,11 @@ impl ObsoleteSegments {
     }
 }
 
-pub(super) const SPARE_FILE: &str = "spare";
+/// Entries leave this part of a segment to votes and purges.
+const VOTE_SHARE: u64 = 16;
+/// With less than this part of a segment allocated, a full disk admits no further entries. Those that were
+/// admitted already need the rest.
+const ADMISSION_SHARE: u64 = 4;
 /// A larger append buffer is freed after use, so that one big batch does not pin memory.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
 
@@ -179,12 +131,14 @@ impl Journal {
         recovered.segments.iter().try_for_each(|segment| segment.file.sync())?;
         disk.sync_dir(dir)?;
         let mark = MarkFile::renew(&*disk, dir, end, summary, doubt)?;
+        let allocated = recovered.segments.back().map_or(Ok(0), |last| last.file.size())?;
         let mut journal = Self {
             disk,
             dir: dir.to_owned(),
             segment_bytes,
             contents: recovered.contents,
             segments: recovered.segments,
+            allocated,
             spare: None,
             end: recovered.end,
             synced: recovered.end,
@@ -197,10 +151,15 @@ impl Journal {
             failed: None,
         };
         if journal.segments.is_empty() {
-            journal.begin_segment()?;
+            if !journal.begin_segment()? {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             journal.begin_sync().run()?;
             journal.synced = journal.end;
         }
+        // The log works without a spare, and its owner tries again and logs why it has none.
+        journal.spare =
+            Spare::recover(&*journal.disk, dir, segment_bytes)?.or_else(|| journal.make_spare()().ok());
         Ok(journal)
     }
 
@@ -272,68 +231,77 @@ impl Journal {
         }
     }
 
-    /// Appends entries to the log, usually with a single write. Returns the number of entries.
-    pub(super) fn append(
-        &mut self,
-        entries: impl IntoIterator<Item = EntryOf<TypeConfig>>,
-    ) -> io::Result<u32> {
+    /// Moves entries to the log, usually with a single write. After an error, `entries` has those that are left.
+    pub(super) fn append(&mut self, entries: &mut VecDeque<EntryOf<TypeConfig>>) -> io::Result<()> {
         self.check_writable()?;
-        let (mut buffer, mut added, mut count) = (std::mem::take(&mut self.buffer), Vec::new(), 0);
-        buffer.clear();
+        self.check_order(entries)?;
+        let mut buffer = std::mem::take(&mut self.buffer);
+        while !entries.is_empty() {
+            let mut positions = self.frame_entries(&mut buffer, entries.iter())?;
+            if self.make_room(buffer.len(), self.vote_bytes())? {
+                positions = self.frame_entries(&mut buffer, entries.iter().take(positions.len()))?;
+            }
+            self.write(&buffer)?;
+            for (entry, position) in entries.drain(..positions.len()).zip(positions) {
+                self.contents.push(entry.log_id, position);
+                self.cache.push(entry, u64::from(position.bytes));
+            }
+        }
+        // Keep the buffer for the next append, unless an unusually large batch made it grow.
+        if buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES {
+            self.buffer = buffer;
+        }
+        Ok(())
+    }
+
+    fn check_order(&self, entries: &VecDeque<EntryOf<TypeConfig>>) -> io::Result<()> {
         let mut next = self.contents.summary.last.map(|last| last.index + 1);
-        for entry in entries {
-            let index = entry.log_id.index;
+        for index in entries.iter().map(|entry| entry.log_id.index) {
             if next.is_some_and(|next| next != index) {
                 let why =
                     format!("entry {index} does not follow the last entry of the log; expected {next:?}");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
             }
-            (next, count) = (Some(index + 1), count + 1);
-            let before = buffer.len();
-            let mut position = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
-            if self.is_full(buffer.len()) {
-                // The segment is full. Write the earlier entries to it, and start a new segment with this
-                // entry.
-                self.write(&buffer[..before])?;
-                self.index_entries(std::mem::take(&mut added));
-                buffer.clear();
-                self.begin_segment()?;
-                position = self.frame(&mut buffer, |out| encode_entry(&entry, out))?;
-            }
-            added.push((entry, position));
+            next = Some(index + 1);
         }
-        self.write(&buffer)?;
-        self.index_entries(added);
-        // Keep the buffer for the next append, unless an unusually large batch made it grow.
-        if buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES {
-            self.buffer = buffer;
-        }
-        Ok(count)
+        Ok(())
     }
 
-    /// Adds newly written entries to the index and the cache.
-    fn index_entries(&mut self, added: Vec<(EntryOf<TypeConfig>, FramePosition)>) {
-        for (entry, position) in added {
-            self.contents.push(entry.log_id, position);
-            self.cache.push(entry, u64::from(position.bytes));
+    /// Fills `buffer` with the first entry, and as many more as fit into the last segment.
+    fn frame_entries<'a>(
+        &self,
+        buffer: &mut Vec<u8>,
+        entries: impl Iterator<Item = &'a EntryOf<TypeConfig>>,
+    ) -> io::Result<Vec<FramePosition>> {
+        let mut positions = Vec::new();
+        buffer.clear();
+        for entry in entries {
+            let before = buffer.len();
+            let position = self.frame(buffer, |out| encode_entry(entry, out))?;
+            if before > 0 && self.is_full(buffer.len()) {
+                buffer.truncate(before);
+                break;
+            }
+            positions.push(position);
         }
+        Ok(positions)
     }
 
     pub(super) fn save_vote(&mut self, vote: VoteOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Vote(vote))?;
+        self.write_record(&Record::Vote(vote), 0)?;
         self.contents.summary.vote = Some(vote);
         Ok(())
     }
 
     pub(super) fn save_committed(&mut self, committed: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Committed(committed))?;
+        self.write_record(&Record::Committed(committed), self.vote_bytes())?;
         self.contents.summary.committed = Some(committed);
         Ok(())
     }
 
     /// Removes the entries after `last`. `last` itself stays.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        self.write_record(&Record::Truncate(last))?;
+        self.write_record(&Record::Truncate(last), 0)?;
         self.last_shrink = self.end;
         self.contents.truncate_after(last);
         self.cache.truncate_after(last);
@@ -343,7 +311,7 @@ impl Journal {
     /// Purges the entries up to and including `id`. After the next sync, [`Journal::take_obsolete`] returns
     /// the files that can be deleted.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Purge(id))?;
+        self.write_record(&Record::Purge(id), 0)?;
         self.last_shrink = self.end;
         self.contents.purge(id);
         self.cache.purge(id.index);
@@ -372,13 +340,12 @@ impl Journal {
         self.segments = obsolete.files;
     }
 
-    fn write_record(&mut self, record: &Record) -> io::Result<()> {
+    fn write_record(&mut self, record: &Record, keep_free: u64) -> io::Result<()> {
         self.check_writable()?;
         let mut buffer = Vec::new();
         self.frame(&mut buffer, |out| record.encode(out))?;
-        if self.is_full(buffer.len()) {
+        if self.make_room(buffer.len(), keep_free)? {
             buffer.clear();
-            self.begin_segment()?;
             self.frame(&mut buffer, |out| record.encode(out))?;
         }
         self.write(&buffer)
@@ -398,8 +365,54 @@ impl Journal {
     /// Whether writing `more` bytes requires a new segment. While no spare file is ready, the current segment
     /// may grow to twice the normal size.
     fn is_full(&self, more: usize) -> bool {
-        let length = self.segments.back().map_or(0, |last| self.end - last.start) + more as u64;
+        let length = self.last_segment_bytes() + more as u64;
         length > self.segment_bytes && (self.spare.is_some() || length > 2 * self.segment_bytes)
+    }
+
+    fn last_segment_bytes(&self) -> u64 {
+        self.segments.back().map_or(0, |last| self.end - last.start)
+    }
+
+    fn vote_bytes(&self) -> u64 {
+        self.segment_bytes / VOTE_SHARE
+    }
+
+    /// Returns whether the allocated space allows more entries, even on a full disk.
+    pub(super) fn has_reserve(&self) -> bool {
+        let spare = self.spare.as_ref().map_or(0, |spare| spare.bytes);
+        self.allocated.saturating_sub(self.last_segment_bytes()) + spare
+            >= self.segment_bytes / ADMISSION_SHARE
+    }
+
+    /// Returns whether `error` only means that a change has to wait for disk space.
+    pub(super) fn may_retry(&self, error: &io::Error) -> bool {
+        self.failed.is_none() && is_out_of_space(error)
+    }
+
+    /// Allocates space for `more` bytes, with `keep_free` bytes after them. Returns whether a new segment has
+    /// begun, which changes the position of the next frame.
+    fn make_room(&mut self, more: usize, keep_free: u64) -> io::Result<bool> {
+        let mut has_begun = self.is_full(more) && self.begin_segment()?;
+        while !self.allocate(more as u64 + if self.spare.is_some() { 0 } else { keep_free }) {
+            if self.spare.is_none() || !self.begin_segment()? {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            has_begun = true;
+        }
+        Ok(has_begun)
+    }
+
+    /// Returns false if the disk has no space for `more` bytes in the last segment.
+    fn allocate(&mut self, more: u64) -> bool {
+        let needed = self.last_segment_bytes() + more;
+        let Some(last) = self.segments.back().filter(|_| needed > self.allocated) else { return true };
+        match last.file.reserve(self.allocated..needed) {
+            Ok(()) => self.allocated = needed,
+            Err(error) if is_out_of_space(&error) => return false,
+            // Some file systems cannot allocate in advance. On a failing disk, the write fails too.
+            Err(_) => {}
+        }
+        true
     }
 
     /// Appends `buffer` to the last segment. A failure closes the journal for writing, because it is unknown
@@ -416,21 +429,37 @@ impl Journal {
         Ok(())
     }
 
-    /// Starts a new segment, and writes the current log summary as its first record.
-    fn begin_segment(&mut self) -> io::Result<()> {
+    /// Starts a new segment, and writes the current log summary as its first record. Returns false if the disk
+    /// has no space for that.
+    fn begin_segment(&mut self) -> io::Result<bool> {
         let path = self.dir.join(file_name(self.end));
-        let created = match self.spare.take() {
-            Some(file) => self.disk.rename(&self.dir.join(SPARE_FILE), &path).map(|()| file),
-            None => self.disk.create(&path),
-        };
-        let file = created.inspect_err(|error| self.fail(error))?;
-        self.unsynced.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
-        self.directory_changed = true;
-        self.segments.push_back(Segment { start: self.end, path, file });
         let summary = Record::LogSummary(self.contents.summary.clone());
         let mut buffer = Vec::new();
         self.frame(&mut buffer, |out| summary.encode(out))?;
-        self.write(&buffer)
+        let created = match &self.spare {
+            Some(spare) => spare.rename(&*self.disk, &path),
+            None => self.create_segment(&path, buffer.len() as u64),
+        };
+        let file = match created {
+            Err(error) if is_out_of_space(&error) => return Ok(false),
+            created => created.inspect_err(|error| self.fail(error))?,
+        };
+        self.spare = None;
+        self.allocated = file.size().inspect_err(|error| self.fail(error))?;
+        self.unsynced.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
+        self.directory_changed = true;
+        self.segments.push_back(Segment { start: self.end, path, file });
+        self.write(&buffer).map(|()| true)
+    }
+
+    /// Creates a file with space for its first record, and for the votes that the last segment had space for.
+    fn create_segment(&self, path: &Path, first_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.disk.create(path)?;
+        let votes = if self.segments.is_empty() { 0 } else { self.vote_bytes() };
+        match file.reserve(0..first_bytes + votes) {
+            Err(error) if is_out_of_space(&error) => self.disk.remove(path).and(Err(error)),
+            _ => Ok(file),
+        }
     }
 
     /// Prepares a sync of everything written so far. The caller runs it and reports the result to `end_sync`.
@@ -456,23 +485,17 @@ impl Journal {
     }
 
     /// Returns a blocking closure that preallocates the next segment file. Run it without the journal's lock.
-    pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + Send + 'static {
-        let (disk, path, bytes) = (Arc::clone(&self.disk), self.dir.join(SPARE_FILE), self.segment_bytes);
-        move || {
-            let file = disk.create(&path)?;
-            let created = file.reserve(bytes).and_then(|()| file.sync());
-            match created {
-                Ok(()) => Ok(file),
-                Err(error) => {
-                    disk.remove(&path)?;
-                    Err(error)
-                }
-            }
-        }
+    pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Spare> + Send + 'static {
+        let (disk, dir, bytes) = (Arc::clone(&self.disk), self.dir.clone(), self.segment_bytes);
+        move || Spare::create(&*disk, &dir, bytes)
     }
 
-    pub(super) fn put_spare(&mut self, file: Arc<dyn DiskFile>) {
-        self.spare = Some(file);
+    pub(super) fn put_spare(&mut self, spare: Spare) {
+        self.spare = Some(spare);
+    }
+
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
     }
 
     fn fail(&mut self, error: &io::Error) {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::{self, FrameScan};
 use super::record::LogSummary;
-use crate::disk::{Disk, DiskFile, atomic_file};
+use crate::disk::{Disk, DiskFile, atomic_file, is_out_of_space};
 use crate::types::TypeConfig;
 
 const MARK_FILE: &str = "mark";
@@ -129,7 +129,7 @@ impl MarkFile {
         let path = dir.join(MARK_FILE);
         match atomic_file::replace(disk, &path, fill) {
             // The node must be able to start on a full disk, so overwrite the existing file instead.
-            Err(full) if full.kind() == io::ErrorKind::StorageFull => {
+            Err(full) if is_out_of_space(&full) => {
                 let filled = fill(&disk.open(&path).map_err(|_| full)?)?;
                 filled.file.sync().map(|()| filled)
             }

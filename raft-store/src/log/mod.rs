@@ -2,15 +2,19 @@
 //! synced.
 //!
 //! Entries and votes share one journal, so all writes that arrive during a sync share the next sync. A write
-//! or sync error is passed to openraft, which then stops. Failed syncs are never retried. See docs/adr/0008.
+//! or sync error is passed to openraft, which then stops. Failed syncs are never retried. A change that
+//! finds no disk space is no such error: it waits. See docs/adr/0008.
 
 mod cache;
 mod frame;
+mod index;
 mod journal;
 mod mark;
 mod record;
 mod recover;
+mod spare;
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -22,6 +26,7 @@ use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
 use crate::disk::{SharedDisk, blocking};
 use crate::metrics::{APPEND_SECONDS, SYNC_ENTRIES};
@@ -46,6 +51,8 @@ impl Default for LogSizes {
 
 /// A slower sync logs a warning, because it approaches the election and lease timeouts.
 const SLOW_SYNC_THRESHOLD: Duration = Duration::from_secs(1);
+/// The pause between two tries of a change that finds no disk space.
+const SPACE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Limits the entries that replication sends in one append request. A single larger entry is still sent.
 const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
@@ -53,6 +60,8 @@ const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 pub struct LogStore {
     shared: Arc<Mutex<LogInner>>,
     open: OpenGuard,
+    /// Changes wait for disk space until this fires. Without it they fail at once.
+    shutdown: Option<CancellationToken>,
 }
 
 /// Held by everything that may access the files. The log is closed when the last sender is dropped.
@@ -67,6 +76,8 @@ struct LogInner {
     waiting: Vec<Waiter>,
     /// A background task is preallocating the next segment file.
     preparing: bool,
+    /// The last preallocation has failed. Only [`LogStore::retry_preallocation`] tries again.
+    has_failed_to_prepare: bool,
     /// A background task is deleting obsolete segment files.
     removing: bool,
 }
@@ -90,11 +101,24 @@ impl LogStore {
             syncing: false,
             waiting: Vec::new(),
             preparing: false,
+            has_failed_to_prepare: false,
             removing: false,
         };
-        let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0 };
+        let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0, shutdown: None };
         store.prepare_spare(&mut store.lock());
         Ok(store)
+    }
+
+    /// Makes changes wait for disk space until `shutdown` fires, because openraft stops at the first error.
+    #[must_use]
+    pub fn waiting_for_space(self, shutdown: CancellationToken) -> Self {
+        Self { shutdown: Some(shutdown), ..self }
+    }
+
+    /// Returns whether the log's allocated space allows more entries, even on a full disk.
+    #[must_use]
+    pub fn has_reserve(&self) -> bool {
+        self.lock().journal.has_reserve()
     }
 
     /// Returns a channel that closes once all clones are dropped and all background work is done. Only then
@@ -129,12 +153,31 @@ impl LogStore {
         lock(&self.shared)
     }
 
+    /// Applies `change` to the journal, and repeats it while the disk has no space for it.
+    async fn change(&self, mut change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
+        let mut has_waited = false;
+        loop {
+            let error = {
+                let journal = &mut self.lock().journal;
+                match change(journal) {
+                    Err(error) if journal.may_retry(&error) => error,
+                    done => return done,
+                }
+            };
+            let Some(shutdown) = &self.shutdown else { return Err(error) };
+            if !std::mem::replace(&mut has_waited, true) {
+                tracing::error!("the log has used up its reserved space, and waits until the disk has some");
+            }
+            shutdown.run_until_cancelled(tokio::time::sleep(SPACE_RETRY_DELAY)).await.ok_or(error)?;
+        }
+    }
+
     /// Applies `change` to the journal and waits until it is durable.
-    async fn change_and_sync(&self, change: impl FnOnce(&mut Journal) -> io::Result<()>) -> io::Result<()> {
+    async fn change_and_sync(&self, change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
         let (sender, synced) = oneshot::channel();
+        self.change(change).await?;
         {
             let mut shared = self.lock();
-            change(&mut shared.journal)?;
             shared.waiting.push(Waiter::Change(sender));
             self.sync(&mut shared);
         }
@@ -169,7 +212,7 @@ impl LogStore {
 
     /// Creates the next file in advance, so that its space is reserved before it is needed.
     fn prepare_spare(&self, shared: &mut LogInner) {
-        if shared.preparing || !shared.journal.wants_spare() {
+        if shared.preparing || shared.has_failed_to_prepare || !shared.journal.wants_spare() {
             return;
         }
         shared.preparing = true;
@@ -178,16 +221,22 @@ impl LogStore {
             let created = make();
             let mut shared = store.lock();
             shared.preparing = false;
+            shared.has_failed_to_prepare = created.is_err();
             match created {
-                Ok(file) => shared.journal.put_spare(file),
+                Ok(spare) => shared.journal.put_spare(spare),
                 Err(error) => tracing::warn!(%error, "failed to reserve space for the log"),
             }
         }));
     }
 
-    /// Preallocates the next segment file if an earlier try failed, for example on a full disk.
-    pub(crate) fn retry_preallocation(&self) {
-        self.prepare_spare(&mut self.lock());
+    /// Preallocates the next segment file if an earlier try failed, and it fits into `free_bytes`. A try that
+    /// fails would take the rest of the disk from others for a moment.
+    pub(crate) fn retry_preallocation(&self, free_bytes: u64) {
+        let mut shared = self.lock();
+        if free_bytes > shared.journal.segment_bytes() {
+            shared.has_failed_to_prepare = false;
+            self.prepare_spare(&mut shared);
+        }
     }
 
     /// Deletes obsolete segment files in the background. Only one deletion runs at a time: concurrent
@@ -272,7 +321,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut shared = self.lock();
         match committed {
             Some(committed) if shared.journal.summary().last.is_some_and(|last| committed <= last) => {
-                shared.journal.save_committed(committed)
+                match shared.journal.save_committed(committed) {
+                    Err(error) if shared.journal.may_retry(&error) => Ok(()),
+                    saved => saved,
+                }
             }
             _ => Ok(()),
         }
@@ -288,8 +340,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let since = Instant::now();
+        let mut waiting = VecDeque::from_iter(entries);
+        let entries = waiting.len() as u32;
+        self.change(|journal| journal.append(&mut waiting)).await?;
         let mut shared = self.lock();
-        let entries = shared.journal.append(entries)?;
         let waiter = Waiter::Append { callback, since, entries };
         if planted::is(Bug::AnswerBeforeSync) {
             notify_waiters(vec![waiter], &Ok(()));

@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 
 use super::frame::{self, FrameScan, OVERHEAD_BYTES, is_zeros};
-use super::journal::{FramePosition, JournalIndex, SPARE_FILE, Segment};
+use super::index::{FramePosition, JournalIndex};
+use super::journal::Segment;
 use super::record::Record;
 use crate::disk::SharedDisk;
 use crate::quarantine::REPAIR_HINT;
@@ -97,14 +98,12 @@ pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<RecoveredJour
     Ok(found)
 }
 
-/// Opens the journal's segment files in order, and deletes a leftover spare file.
+/// Opens the journal's segment files in order.
 fn open_segments(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<Segment>> {
     let mut segments = Vec::new();
     for path in disk.list(dir)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if name == SPARE_FILE {
-            disk.remove(&path)?;
-        } else if name.ends_with(".wal") {
+        if name.ends_with(".wal") {
             return Err(RecoveryError::OldFormat { dir: dir.display().to_string(), file: name }.into());
         } else if let Some(start) =
             name.strip_suffix(".log").and_then(|start| u64::from_str_radix(start, 16).ok())
@@ -226,8 +225,8 @@ fn truncate_torn_end(
             "cutting off an incomplete write at the end of the log"
         );
         segment.file.set_len(bad.offset)?;
-        // Preallocation is optional: without it, later writes are only slower.
-        if let Err(error) = segment.file.reserve(length) {
+        // If this fails, the journal allocates space before each write.
+        if let Err(error) = segment.file.reserve(bad.offset..length) {
             tracing::debug!(%error, "failed to reserve space");
         }
         segment.file.sync()?;

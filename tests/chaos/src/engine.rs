@@ -32,8 +32,12 @@ impl Engine {
 
     /// Starts an engine and loads the base image into it. The error gives the reason.
     pub async fn start() -> Result<Self, String> {
+        Self::start_in(tempfile::tempdir().map_err(|error| error.to_string())?).await
+    }
+
+    /// Like [`Self::start`], with all the engine's files in this directory.
+    pub async fn start_in(dir: tempfile::TempDir) -> Result<Self, String> {
         Self::can_be()?;
-        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mut engine = Self { dir, number: 64 + std::process::id() % 160, process: None };
         engine.resume().await;
         let load = format!("docker save {IMAGE} | docker --host unix://{} load", engine.socket().display());

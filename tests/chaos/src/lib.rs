@@ -16,6 +16,7 @@ pub mod engine;
 pub mod evidence;
 pub mod faults;
 pub mod faulty;
+pub mod filler;
 pub mod follower;
 pub mod gather;
 pub mod golden;

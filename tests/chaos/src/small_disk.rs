@@ -43,6 +43,14 @@ impl SmallDisk {
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes).expect("room for it");
     }
 
+    /// Allows only this many more files and directories.
+    pub fn leave_inodes(&self, count: u64) {
+        let found = rustix::fs::statvfs(&self.at).expect("a file system");
+        let options = format!("remount,nr_inodes={}", found.f_files - found.f_ffree + count);
+        let status = Command::new("mount").args(["-o", &options]).arg(&self.at).status();
+        assert!(status.is_ok_and(|status| status.success()), "cannot {options}");
+    }
+
     /// Deletes the file that fills the disk.
     pub fn empty(&self) {
         let _ = fs::remove_file(self.ballast());

@@ -16,6 +16,7 @@ mod drain;
 mod engine;
 mod event_stream;
 mod failover;
+mod fillers;
 mod golden;
 mod hand_over;
 mod health;

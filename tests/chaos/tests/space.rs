@@ -33,6 +33,50 @@ async fn until_submit(node: &Node, status: StatusCode, accepted: &mut Vec<String
     .await
 }
 
+/// Repeats the cancel while the leader changes.
+async fn cancel_at_any_time(node: &Node, run: &str) {
+    until(format!("{} has cancelled {run}", node.name), async || {
+        node.request(Method::POST, &format!("/v1/runs/{run}/cancel")).send().await.ok()?;
+        (node.try_get(&format!("/v1/runs/{run}")).await?["outcome"] == "cancelled").then_some(())
+    })
+    .await;
+}
+
+/// The nodes' own logs are on the full disk too.
+#[tokio::test]
+async fn peers_start_elect_and_cancel_without_a_free_byte_or_inode() {
+    let at = tempfile::tempdir().expect("a directory");
+    let disk = SmallDisk::mount(at.path(), DISK_MIB).expect("this test needs permission to mount a disk");
+    let plan = Plan {
+        raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"),
+        within: Some(disk.path().to_owned()),
+        ..Plan::fake(3)
+    };
+    let mut cluster = Cluster::start_with(&plan.patient()).await;
+    let mut accepted = Vec::new();
+    for _ in 0..2 {
+        until_submit(&cluster.nodes[0], StatusCode::CREATED, &mut accepted).await;
+    }
+    for run in &accepted {
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        // As after an upgrade, which brings another init.
+        for init in fs::read_dir(cluster.nodes[0].data().join("bin")).unwrap() {
+            fs::remove_file(init.unwrap().path()).unwrap();
+        }
+        disk.leave(0);
+        disk.leave_inodes(0);
+        cluster.start_all();
+        cancel_at_any_time(&cluster.nodes[0], run).await;
+        let health = cluster.nodes[0].cli(&["health"]);
+        assert!(health.out.contains("node-1 takes no work: its disk"), "{}", health.out);
+    }
+    disk.leave_inodes(10_000);
+    disk.empty();
+    let run = cluster.nodes[0].submit(&json!({ "script": "true", "labels": ["node-1"] })).await;
+    assert_eq!(cluster.finished(0, &run).await["outcome"], "succeeded");
+    assert!(cluster.nodes.iter_mut().all(|node| node.has_ended().is_none()));
+}
+
 #[tokio::test]
 async fn a_full_disk_refuses_new_work_and_recovers_without_a_restart() {
     let at = tempfile::tempdir().expect("a directory");
@@ -62,17 +106,13 @@ async fn a_full_disk_refuses_new_work_and_recovers_without_a_restart() {
     let sent = cluster.nodes[0].request(Method::POST, &cancel).send().await.expect("an answer");
     assert!(sent.status().is_success(), "{}", sent.status());
 
-    // Full: all changes are refused, but everything can still be read.
-    disk.leave(2);
-    let cancel = format!("/v1/runs/{}/cancel", accepted[1]);
+    // Full: the log's reserved space still takes a cancel, and everything can be read.
+    disk.leave(0);
+    cancel_at_any_time(&cluster.nodes[0], &accepted[1]).await;
     for node in &cluster.nodes {
-        until(format!("{} refuses every change", node.name), async || {
-            let sent = node.request(Method::POST, &cancel).send().await.ok()?;
-            (sent.status() == StatusCode::INSUFFICIENT_STORAGE).then_some(())
-        })
-        .await;
         for run in &accepted {
-            assert!(node.try_get(&format!("/v1/runs/{run}")).await.is_some(), "{run} cannot be read");
+            let path = format!("/v1/runs/{run}");
+            until(format!("{} has run {run}", node.name), async || node.try_get(&path).await).await;
         }
     }
 

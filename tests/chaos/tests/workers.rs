@@ -178,20 +178,20 @@ async fn job_of_a_destroyed_worker_runs_elsewhere_and_its_log_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_waits_on_a_full_worker_until_a_peer_has_room() {
+async fn job_ends_with_the_log_so_far_if_no_peer_has_room() {
     let build = Build::on_small_disks(3).await;
     let Cluster { disks, nodes, .. } = &build.cluster;
+    // The copy of a log may be up to a second behind.
+    build.followers[0].sees("line 20").await;
     disks.iter().for_each(|disk| disk.leave(MIN_FREE_MIB * 3 / 4));
     build.end_script();
+    assert_eq!(build.outcomes().await, ["succeeded"]);
+    let run = nodes[0].get(&format!("/v1/runs/{}", build.run)).await;
+    assert!(run["warnings"].to_string().contains("may lack its end"), "{run:#}");
     let log = |node: &Node| std::fs::read_to_string(node.log_file()).unwrap();
-    until("a peer makes the worker wait", async || {
-        nodes.iter().find(|node| log(node).contains("no room for a worker's log"))
-    })
-    .await;
     let linked = log(&nodes[build.worker]);
     let peers = linked.lines().filter_map(|line| Some(line.split_once("linked to a peer")?.1));
     assert_eq!(BTreeSet::from_iter(peers).len(), 3, "it must try all peers: {linked}");
-    assert!(nodes[0].get(&format!("/v1/runs/{}", build.run)).await["outcome"].is_null());
-    disks[..3].iter().for_each(|disk| disk.empty());
-    build.ends_well().await;
+    let kept = nodes[0].log_of(&format!("{}.0/1", build.run)).await;
+    assert!(kept.starts_with(&lines(1)), "{kept}");
 }

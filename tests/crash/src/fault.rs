@@ -115,8 +115,8 @@ impl DiskFile for FaultyFile {
         self.fault.around(Operation::Write, &mut || self.inner.set_len(bytes))
     }
 
-    fn reserve(&self, bytes: u64) -> io::Result<()> {
-        self.fault.around(Operation::Write, &mut || self.inner.reserve(bytes))
+    fn reserve(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
+        self.fault.around(Operation::Write, &mut || self.inner.reserve(bytes.clone()))
     }
 
     fn sync(&self) -> io::Result<()> {

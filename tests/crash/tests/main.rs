@@ -2,4 +2,5 @@
 
 mod damage;
 mod failing;
+mod full;
 mod killed;

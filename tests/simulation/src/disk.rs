@@ -424,10 +424,10 @@ impl DiskFile for File {
         self.disk.lock().change(self.id, Change::Length(bytes as usize))
     }
 
-    fn reserve(&self, bytes: u64) -> io::Result<()> {
+    fn reserve(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.no_space()?;
-        let length = state.data(self.id)?.current.len().max(bytes as usize);
+        let length = state.data(self.id)?.current.len().max(bytes.end as usize);
         state.change(self.id, Change::Length(length))
     }
 

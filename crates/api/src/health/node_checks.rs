@@ -104,7 +104,14 @@ fn obstacles(facts: &Facts, predicate: fn(&Obstacle) -> bool) -> Vec<Finding> {
 }
 
 pub(super) fn disk(facts: &Facts) -> Vec<Finding> {
-    obstacles(facts, |obstacle| *obstacle == Obstacle::DiskFull)
+    let mut findings = obstacles(facts, |obstacle| *obstacle == Obstacle::DiskFull);
+    for (member, checkup) in checkups(facts).filter(|(_, checkup)| *checkup.workers.refused_log_bytes > 0) {
+        let size = common::size::format(*checkup.workers.refused_log_bytes);
+        let problem = format!("the disk of {} has no room for a worker's log of {size}", member.name);
+        let advice = "free space on the disk of its data directory; until then, such logs may lose their end";
+        findings.push(Finding::new(Warning, problem, advice).with_nodes(&[&member.name]));
+    }
+    findings
 }
 
 pub(super) fn firewall(facts: &Facts) -> Vec<Finding> {

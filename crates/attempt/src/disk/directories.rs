@@ -177,6 +177,28 @@ impl AttemptDirectory {
         Ok(())
     }
 
+    /// Empties the directories that the job can write to, except for the spool. Call after its containers are gone.
+    /// Blocking.
+    pub(crate) fn delete_job_files(&self) -> io::Result<()> {
+        let mut result = Ok(());
+        for directory in self.job_directories() {
+            let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+            for path in paths.filter(|path| *path != self.spool) {
+                result = result.and(safe_fs::remove_tree(&path));
+            }
+        }
+        result
+    }
+
+    /// The file itself stays, because it tells a restarted node that the steps have begun. Blocking.
+    pub(crate) fn empty_spool(&self) -> io::Result<()> {
+        let flags = OFlags::WRONLY | OFlags::TRUNC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        match rustix::fs::open(&self.spool, flags, Mode::empty()) {
+            Ok(_) | Err(rustix::io::Errno::NOENT) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Writes an order for the init. Blocking.
     pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
         let path = self.control.join(Order::file_name(number));
@@ -338,8 +360,8 @@ fn parse_fence_file(text: &str) -> Option<(AttemptId, Fence)> {
     Some((attempt.parse().ok()?, Fence(fence.parse().ok()?)))
 }
 
-/// Removes an attempt's files, except its log and any unreported result. Blocking.
-pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
+/// Moves an attempt's directories to the trash. Returns false if they belong to another attempt. Blocking.
+pub(crate) fn discard(root: &Path, fence: Fence, trash: &Trash) -> io::Result<bool> {
     let stored = match fs::read_to_string(root.join(FENCE_FILE)) {
         Ok(text) => parse_fence_file(&text),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
@@ -347,10 +369,17 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
     };
     // The directory now belongs to a later attempt with the same number.
     if stored.is_some_and(|(_, present)| present != fence) {
-        return Ok(());
+        return Ok(false);
     }
     let all = AttemptDirectory::new(root.to_owned());
-    trash.discard(all.job_directories().into_iter().chain([&all.toolkit]))?;
+    trash.discard(all.job_directories().into_iter().chain([&all.toolkit])).map(|()| true)
+}
+
+/// Removes an attempt's files, except its log and any unreported result. Blocking.
+pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
+    if !discard(root, fence, trash)? {
+        return Ok(());
+    }
     // Remove the fence file last: as long as it exists, the cleanup is retried.
     for file in [
         UPLOAD_RECORD_FILE,

@@ -25,6 +25,7 @@ use super::images::PinnedImages;
 use super::options::{BARE_IMAGE, Options, PublishedActions, SecretSource};
 use super::peer::PeerServices;
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::guard::DiskGuard;
 use crate::disk::trash::Trash;
 use crate::github_app::App;
 use crate::prepared::activity::Activity;
@@ -43,6 +44,7 @@ pub(crate) struct NodeServices {
     pub(crate) storage: ClusterStorage,
     pub(crate) mirrors: Mirrors,
     pub(crate) trash: Arc<Trash>,
+    pub(crate) disk_guard: DiskGuard,
     pub(crate) pinned_images: PinnedImages,
     pub(crate) activity: Activity,
     pub(crate) spares: Spares,

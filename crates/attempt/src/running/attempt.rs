@@ -17,6 +17,7 @@ use super::permit::PermitWriter;
 use super::timing::Stopwatch;
 use crate::disk::directories::{AttemptDirectory, PauseRecord};
 use crate::disk::stored;
+use crate::disk::watched::WatchedAttempt;
 use crate::inputs::job::JobInputs;
 use crate::inputs::{plan, tokens, variables};
 use crate::node::images::ImageSource;
@@ -42,6 +43,9 @@ pub(super) struct RunningAttempt {
     pub(super) task: Task,
     pub(super) inputs: JobInputs,
     pub(super) directories: AttemptDirectory,
+    pub(super) disk: Arc<WatchedAttempt>,
+    /// False once the job's files were deleted, because they filled a disk.
+    pub(super) has_files: bool,
     pub(super) log: LogPump,
     pub(super) permits: PermitWriter,
     /// The pause times that were stored before this node restarted.
@@ -122,7 +126,12 @@ impl RunningAttempt {
         let pause_record = spawn_blocking(move || directory.read_pause_record()).await.unwrap_or_default();
         let permits =
             PermitWriter::start(attempt, directories.clone(), container_lease(&task), pause_record.total);
+        let reserved_mib = state.jobs.get(&attempt.job).map_or(0, |job| job.requirements().disk_mib);
+        let watched =
+            WatchedAttempt::new(attempt, task.fence, directories.clone(), u64::from(reserved_mib) << 20);
         Ok(Self {
+            disk: node.disk_guard.watch(watched),
+            has_files: true,
             node,
             task,
             inputs,
@@ -263,12 +272,13 @@ impl RunningAttempt {
         .await
     }
 
-    /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed.
+    /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed, or has filled a disk.
     pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, StartError> {
         tokio::select! {
             done = work => Ok(done),
             () = self.task.kill.cancelled() => Err(killed()),
             () = self.task.cancel.cancelled() => Err(cancelled()),
+            why = self.disk.stopped() => Err(StartError::Ended(Outcome::Failed, why)),
         }
     }
 

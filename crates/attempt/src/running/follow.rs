@@ -109,7 +109,10 @@ pub(super) async fn follow_container(
     let mut docker = DockerServer::start(running, id);
     running.log.set_paused_since(is_paused.then(clock::now));
     let exit = loop {
-        poll_spool(running, &mut state).await;
+        let has_filled_disk = matches!(state.cause, Some(StopCause::FilledDisk(_)));
+        if !has_filled_disk {
+            poll_spool(running, &mut state).await;
+        }
         let killed = matches!(state.cause, Some(StopCause::Killed));
         // Do not resume a paused container only to kill it: the job's next attempt may already be running
         // elsewhere.
@@ -134,6 +137,12 @@ pub(super) async fn follow_container(
                 state.cause = Some(StopCause::Cancelled);
                 state.abort_node_work();
                 state.exit_deadline = request_cancel(running, );
+            }
+            why = running.disk.stopped(), if !killed && !has_filled_disk => {
+                state.cause = Some(StopCause::FilledDisk(why));
+                state.abort_node_work();
+                running.send_to_init("kill");
+                state.exit_deadline = Instant::now();
             }
             exit = &mut ended => break exit,
             Some((order, done)) = state.node_steps.next() => {
@@ -185,10 +194,10 @@ pub(super) async fn follow_container(
             },
             Some(request) = shells.next_request(), if takes_shells => shells.open(running, request).await,
             Some((stream, bytes)) = state.output.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
-            () = wait_for_wakeup(&mut state.wakeup), if state.empty_wakeups < MAX_EMPTY_WAKEUPS => {
+            () = wait_for_wakeup(&mut state.wakeup), if !has_filled_disk && state.empty_wakeups < MAX_EMPTY_WAKEUPS => {
                 state.was_woken = true;
             }
-            () = wait_for_next_poll(state.poll_delay) => {}
+            () = wait_for_next_poll(state.poll_delay), if !has_filled_disk => {}
         }
     };
     drop(shells);

@@ -69,10 +69,14 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
     }
 }
 
-/// Copies the rest of the spool and completes pending `hashFiles` lookups.
+/// Copies the rest of the spool and completes pending `hashFiles` lookups. Gives up if the attempt has filled a disk.
 pub(super) async fn drain(running: &mut RunningAttempt) -> Result<(), StopCause> {
     let mut lookups = LookupTask::default();
+    running.node.disk_guard.check_now().await;
     loop {
+        if let Some(why) = running.disk.stop_reason() {
+            return Err(StopCause::FilledDisk(why));
+        }
         if running.log.pump().await.map_err(StopCause::from_log_error)? {
             continue;
         }

@@ -5,6 +5,7 @@ mod attempt;
 mod docker_server;
 mod engine;
 mod follow;
+mod full_disk;
 mod keeping;
 mod layers;
 mod lookups;
@@ -95,7 +96,8 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let (outcome, reason) = match start::start_container(running).await {
         Ok((id, is_paused)) => {
             faults::at(Point::Started).await;
-            let mut end = follow::follow_container(running, &id, is_paused, shells).await;
+            let (outcome, reason) = follow::follow_container(running, &id, is_paused, shells).await;
+            let mut end = Box::pin(full_disk::conclude(running, outcome, reason)).await;
             if end.0 == Outcome::Succeeded && running.inputs.is_builder {
                 end = snapshot_build::store(running, &id).await;
             }
@@ -104,7 +106,7 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
             {
                 engine::remember_images(running).await;
             }
-            if end.0 == Outcome::Failed {
+            if end.0 == Outcome::Failed && running.has_files {
                 engine::log_early_exit(running).await;
             }
             Box::pin(rootless_engine::finish(running, end.0)).await;
@@ -173,6 +175,9 @@ async fn conclude_failed_start(
             };
             return conclude_gone(running, drain_error.or(requested));
         }
+    }
+    if running.disk.stop_reason().is_some() {
+        return Box::pin(full_disk::conclude(running, outcome, reason)).await;
     }
     // The engine's message may quote values that were computed from secrets.
     let reason = running.log.masked(&reason);

@@ -21,6 +21,7 @@ pub(super) async fn store(
 ) -> AttemptResult {
     let mut stored = Vec::new();
     if outcome != Outcome::Lost
+        && running.has_files
         && !running.inputs.spec.artifacts.is_empty()
         && running.directories.init_has_started()
     {

@@ -18,6 +18,8 @@ pub(crate) enum StopCause {
     Overdue,
     /// The init wrote invalid data.
     InvalidData(String),
+    /// The job has filled a disk of this node.
+    FilledDisk(String),
     /// This node cannot continue, through no fault of the job. Another node may.
     NodeFailure(String),
 }
@@ -68,7 +70,7 @@ pub(crate) fn conclude(
             (Outcome::Failed, format!("{reason}: {memory}"))
         }
         (_, Some(StopCause::NodeFailure(why)), _) => (Outcome::Lost, why),
-        (_, Some(StopCause::InvalidData(why)), _) => (Outcome::Failed, why),
+        (_, Some(StopCause::InvalidData(why) | StopCause::FilledDisk(why)), _) => (Outcome::Failed, why),
         (None | Some((Outcome::Cancelled, _)), Some(StopCause::Killed), _) => {
             (Outcome::Lost, "killed: its node may no longer run it".to_owned())
         }

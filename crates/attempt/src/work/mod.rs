@@ -109,9 +109,13 @@ pub trait Work: Send + Sync + 'static {
     /// Failures are logged.
     fn tidy(&self, slots: u16) -> BoxFuture<'_, ()>;
     /// Runs until `stop` fires, deleting the files of cleaned-up attempts and whatever exceeds the disk
-    /// budget.
+    /// budget, and stopping attempts that fill a disk.
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(stop.cancelled_owned())
+    }
+    /// Returns whether a disk that attempts write to is low (`runner.disk_low_mib`).
+    fn is_disk_low(&self) -> bool {
+        false
     }
     /// Runs until `stop` fires, preparing spares and warm containers.
     fn prepare_for_jobs(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {

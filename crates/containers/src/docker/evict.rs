@@ -82,8 +82,7 @@ impl Engine {
     /// not visible, as when the node runs in a container.
     async fn disk_space(&self, evictor: &mut Evictor) -> Result<Option<DiskSpace>, Error> {
         if evictor.root.is_none() {
-            let about = self.docker.info().await.map_err(|e| request_error("report its settings", &e))?;
-            evictor.root = Some(about.docker_root_dir.unwrap_or_default().into());
+            evictor.root = Some(self.data_directory().await?);
         }
         let places = [evictor.root.clone(), self.init.parent().map(PathBuf::from)];
         let measure = move || places.iter().flatten().find_map(|place| DiskSpace::measure(place).ok());

@@ -92,6 +92,18 @@ pub fn raise_open_files_limit() {
     }
 }
 
+/// Makes the kernel end this process and its children before the node when the machine runs out of memory. The
+/// engine could set the score too, but its value would be a lower bound, which an engine in the job cannot keep.
+pub fn raise_oom_score() {
+    const PATH: &str = "/proc/self/oom_score_adj";
+    const SCORE: i32 = 200;
+    let current = std::fs::read_to_string(PATH).ok().and_then(|text| text.trim().parse::<i32>().ok());
+    if current.is_some_and(|current| current < SCORE) {
+        // Some sandboxes forbid the write. The job's memory limit holds without it.
+        drop(std::fs::write(PATH, SCORE.to_string()));
+    }
+}
+
 /// Sends a signal to a process group whose leader has not been reaped. No error if the group is gone.
 pub fn signal_group(leader: u32, which: i32) {
     // SAFETY: kill touches no memory of ours.

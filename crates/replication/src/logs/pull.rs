@@ -110,7 +110,9 @@ impl Pull {
                     room = room.saturating_sub(frames.len() as u64);
                     let parts = self.storage.parts.clone();
                     writer = blocking(move || {
-                        parts.blobs.check_free_space(frames.len() as u64)?;
+                        // Leave room to seal the replica. Otherwise it would keep its space until its run is deleted.
+                        let sealing = writer.file_bytes()? + frames.len() as u64 + MIN_FREE_BYTES;
+                        parts.blobs.check_free_space(frames.len() as u64 + sealing)?;
                         writer.append(&frames)
                     })
                     .await?;

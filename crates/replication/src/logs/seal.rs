@@ -20,6 +20,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const PAUSE_PER_LOG: Duration = Duration::from_micros(50);
 /// Retry delay after sealing or removing a log file has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// How long a worker waits for room to seal a log. Its job cannot end meanwhile, not even by a cancel.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of logs sealed in one batch. `BATCH_TIME` limits the batch's duration.
 const BATCH_SIZE: usize = 256;
 const BATCH_TIME: Duration = Duration::from_secs(1);
@@ -58,7 +60,7 @@ impl ClusterStorage {
             return self.seal_file((attempt, Kind::Original)).await;
         }
         // A worker gets no second chance. It has no Raft log to keep room for, and removing the workspace makes more.
-        let deadline = Instant::now() + self.copy_timeout();
+        let deadline = Instant::now() + self.copy_timeout().min(ROOM_TIMEOUT);
         loop {
             let (logs, blobs) = (self.parts.logs.clone(), self.parts.blobs.clone().with_reserve(0));
             match blocking(move || logs.seal(attempt, &blobs)).await {

@@ -47,6 +47,11 @@ impl LogStore {
 }
 
 impl CopyWriter {
+    /// Returns the size of the replica.
+    pub fn file_bytes(&self) -> io::Result<u64> {
+        self.file.as_ref().map_or(Ok(0), |file| Ok(file.metadata()?.len()))
+    }
+
     /// Appends whole frames. After an error, the replica must be reopened.
     pub fn append(mut self, frames: &[u8]) -> io::Result<Self> {
         if self.file.is_none()

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use transport::Link;
 
+use super::pace::Paces;
 use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
 use crate::lock;
@@ -65,6 +66,10 @@ impl Hub {
             Ok(worker) => worker,
             Err(refusal) => return send(&mut link.stream, &Err::<(), _>(refusal)).await,
         };
+        // Clients of the worker's HTTP port have the limits of the API.
+        if purpose != Purpose::Http {
+            worker.paces.links.wait(1).await;
+        }
         let replace = |old: &Mutex<CancellationToken>| {
             let new = worker.closed.child_token();
             std::mem::replace(&mut *lock(old), new.clone()).cancel();
@@ -131,6 +136,7 @@ impl Hub {
                 shell_calls,
                 obstacles,
                 other_runs,
+                paces: Paces::new(id),
             })
         };
         let worker = Arc::clone(lock(&self.workers).entry(id).or_insert_with(new));

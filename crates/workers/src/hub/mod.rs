@@ -2,6 +2,7 @@
 
 mod heartbeats;
 mod links;
+mod pace;
 mod proposals;
 mod reads;
 mod requests;
@@ -17,7 +18,7 @@ use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::ContainerWork;
 use attempt::shells::{InputResult, ShellInput};
-use domain::{ChangeSubject, NodeId, RunChange, ShellId};
+use domain::{ChangeSubject, NodeId, Release, RunChange, ShellId};
 use futures::future::BoxFuture;
 use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
@@ -75,6 +76,7 @@ struct LinkedWorker {
     shell_calls: Mutex<Option<mpsc::Sender<ShellCall>>>,
     obstacles: Mutex<Vec<Obstacle>>,
     other_runs: Mutex<OtherRuns>,
+    paces: pace::Paces,
 }
 
 impl Hub {
@@ -109,6 +111,9 @@ impl Hub {
             }
         }
         troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
+        if state.release >= Release::FOURTH {
+            troubles.refused_log_bytes = self.refused_log_bytes().unwrap_or(0).into();
+        }
         troubles
     }
 

@@ -209,6 +209,10 @@ impl Hub {
                 failures.insert(why);
                 log = None;
             }
+            Err(Failure::DiskFull) => {
+                let warning = self.warn_of_cut_log(attempt);
+                return Ok(self.commit(FinishAttempt { report, log: None, copies, warning }.into()).await?);
+            }
             Err(failure) => return Err(failure),
         }
         let warning = if failures.is_empty() {
@@ -217,6 +221,16 @@ impl Hub {
             self.parts.storage.warn_of_missing_copies(&report, failures)
         };
         Ok(self.commit(FinishAttempt { report, log, copies, warning }.into()).await?)
+    }
+
+    fn warn_of_cut_log(&self, attempt: AttemptId) -> String {
+        let state = self.parts.store.state();
+        let job = state.jobs.get(&attempt.job).map_or("", |job| &job.name);
+        let peer = state.member_name(self.id()).map_or("", |name| name.as_str());
+        format!(
+            "the log of job {job} may lack its end: neither the disk of {peer} nor that of another peer has room for it \
+             (raft.min_free_mib)"
+        )
     }
 
     /// Only guards this peer's disk. The worker applies the exact limits, to the files before they are packed.

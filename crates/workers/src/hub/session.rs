@@ -23,6 +23,11 @@ const MAX_PENDING_BYTES: usize = 8 << 20;
 const MIN_REQUEST_BYTES: usize = 32 << 10;
 const MAX_SHELL_CALLS: usize = 64;
 
+/// A large message counts as several.
+fn units(bytes: usize) -> u32 {
+    bytes.div_ceil(MIN_REQUEST_BYTES) as u32
+}
+
 impl Hub {
     pub(super) async fn run_session(
         self: &Arc<Self>,
@@ -58,6 +63,7 @@ impl Hub {
                     }
                     frame = link.next() => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
                 };
+                worker.paces.messages.wait(units(frame.len())).await;
                 match codec::decode(&frame, MAX_REQUEST_BYTES)? {
                     ToPeer::ShellAnswer(number, result) => {
                         let _ = shell_answers.remove(&number).map(|answer| answer.send(result));
@@ -75,6 +81,7 @@ impl Hub {
                         let (hub, worker) = (Arc::clone(self), Arc::clone(worker));
                         requests.spawn(async move {
                             let _permit = permit;
+                            worker.paces.requests.wait(units(cost)).await;
                             ToWorker::Answer(number, hub.answer(&worker, request).await)
                         });
                     }

@@ -20,6 +20,8 @@ pub(super) const MAX_UPLOADS_PER_WORKER: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A worker that comes back within this time has found no peer with space.
 const RETURN_TIME: Duration = Duration::from_secs(60);
+/// For this long, health names a disk that had no room for a log.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) enum Failure {
     Propose(ProposeError),
@@ -42,11 +44,17 @@ pub(super) struct Uploads {
     permits: Semaphore,
     /// When each worker was sent to another peer, because this one's disk is full.
     sent_away: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The size of the last log that was given up, and when.
+    refused_log: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Default for Uploads {
     fn default() -> Self {
-        Self { permits: Semaphore::new(MAX_UPLOADS), sent_away: Mutex::default() }
+        Self {
+            permits: Semaphore::new(MAX_UPLOADS),
+            sent_away: Mutex::default(),
+            refused_log: Mutex::default(),
+        }
     }
 }
 
@@ -82,16 +90,24 @@ impl Hub {
         Ok(storage.replicate_taken(blobs).await)
     }
 
-    /// A log waits on its worker until a peer has room, because nobody fetches it once the attempt has ended.
+    /// A log for which no peer has room is given up, because its job must end and its machine may be rented.
     pub(super) async fn take_log(&self, worker: NodeId, log: Option<SealedLog>) -> Result<Taken, Failure> {
         let limit = self.parts.storage.max_log_bytes_of_worker();
         match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
             Err(Failure::DiskFull) => {
-                tracing::warn!(%worker, "no room for a worker's log (raft.min_free_mib); its job ends once a peer has some");
-                Err(ProposeError::NoSpace.into())
+                tracing::warn!(%worker, "no room for a worker's log (raft.min_free_mib); only its live copy is kept");
+                *lock(&self.uploads.refused_log) = log.map(|log| (log.blob.size, Instant::now()));
+                Err(Failure::DiskFull)
             }
             taken => taken,
         }
+    }
+
+    /// Returns the size of the last log that was given up, while that is recent and it would still not fit.
+    pub(super) fn refused_log_bytes(&self) -> Option<u64> {
+        let (bytes, at) = (*lock(&self.uploads.refused_log))?;
+        let blobs = &self.parts.storage.parts().blobs;
+        (at.elapsed() < REFUSAL_LIFETIME && blobs.check_free_space(bytes).is_err()).then_some(bytes)
     }
 
     fn may_send_away(&self, worker: NodeId) -> bool {

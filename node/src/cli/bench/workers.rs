@@ -27,7 +27,7 @@ pub struct Args {
 pub async fn run(client: &Client, Args { count }: Args, stop: CancellationToken) -> Result<u8, Failure> {
     let (home, batch) = (tempfile::tempdir()?, rand::random::<u16>());
     crate::logging::start(&Log { level: "warn".to_owned(), ..Log::default() })?;
-    crate::open_files::fit_connection_limit(&mut Config::default().http);
+    crate::open_files::fit_connection_limit(&mut Config::default());
     let token = NewToken::new("troupe bench workers".to_owned(), TokenRight::Worker);
     let token =
         NewToken { pool: Some(POOL.to_owned()), reusable: true, expires_in_seconds: Some(3600), ..token };

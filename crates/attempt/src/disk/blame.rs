@@ -1,0 +1,107 @@
+//! Decides which attempts fill a disk (docs/adr/0055). Pure.
+
+use std::cmp::Reverse;
+
+/// Attempts are stopped when this part of the minimum is free. Above it, running work may finish.
+const STOP_DIVISOR: u64 = 2;
+/// With this part of the minimum free, writes have probably failed.
+const EXHAUSTED_DIVISOR: u64 = 16;
+
+/// What one attempt takes of whatever the disk is short of. Inodes count as bytes here.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Consumer {
+    pub(super) used: u64,
+    /// The growth of `used` since the disk was last measured with enough room.
+    pub(super) grown: u64,
+    /// What its job has asked for.
+    pub(super) reserved: u64,
+    /// The part of `used` that is its log, or will be.
+    pub(super) output: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    pub(super) free: u64,
+    /// `raft.min_free_mib`, in bytes.
+    pub(super) min_free: u64,
+}
+
+impl Room {
+    pub(super) fn is_short(self) -> bool {
+        self.free < self.min_free / STOP_DIVISOR
+    }
+
+    pub(super) fn is_exhausted(self) -> bool {
+        self.free < self.min_free / EXHAUSTED_DIVISOR
+    }
+
+    /// A log outlives its attempt, and sealing it takes its size again. One that cannot be sealed would keep its
+    /// node from working until its run is deleted.
+    pub(super) fn is_too_small_for_log(self, bytes: u64) -> bool {
+        self.is_large(bytes) && self.free < self.min_free.saturating_add(bytes)
+    }
+
+    /// An attempt starts only with `min_free`, so one that makes the disk short by itself takes this much.
+    fn is_large(self, bytes: u64) -> bool {
+        self.min_free > 0 && bytes >= self.min_free - self.min_free / STOP_DIVISOR
+    }
+}
+
+/// Returns the indexes of the attempts that fill the disk, the fastest first. `shrinkage` is the space that the disk
+/// has lost while they have grown.
+pub(super) fn find_suspects(all: &[Consumer], room: Room, shrinkage: u64) -> Vec<usize> {
+    let indexes = 0..all.len();
+    if !room.is_short() {
+        let used: u64 = all.iter().map(|one| one.used).sum();
+        let fills = |one: &Consumer| room.is_too_small_for_log(one.output) && one.output >= used / 2;
+        return indexes.filter(|index| fills(&all[*index])).collect();
+    }
+    // Something else fills the disk, such as images or another program.
+    if all.iter().map(|one| one.grown).sum::<u64>() < shrinkage / 2 {
+        return Vec::new();
+    }
+    let fastest = all.iter().filter(|one| one.used > one.reserved).map(|one| one.grown).max().unwrap_or(0);
+    let fills =
+        |one: &Consumer| room.is_large(one.used) && one.used > one.reserved && one.grown > fastest / 2;
+    let mut suspects = Vec::from_iter(indexes.filter(|index| fills(&all[*index])));
+    suspects.sort_by_key(|index| Reverse(all[*index].grown));
+    suspects
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(used: u64, grown: u64) -> Consumer {
+        Consumer { used, grown, ..Consumer::default() }
+    }
+
+    fn suspects(all: &[Consumer], free: u64, shrinkage: u64) -> Vec<usize> {
+        find_suspects(all, Room { free, min_free: 100 }, shrinkage)
+    }
+
+    #[test]
+    fn attempt_that_grows_is_blamed_rather_than_the_largest() {
+        let all = [files(5000, 10), files(300, 300)];
+        assert_eq!(suspects(&all, 49, 310), [1]);
+        assert!(suspects(&all, 50, 310).is_empty(), "running work may finish");
+        assert_eq!(suspects(&[files(200, 200), files(300, 300)], 0, 500), [1, 0]);
+    }
+
+    #[test]
+    fn nobody_is_blamed_for_what_others_write_or_within_a_reservation() {
+        assert!(suspects(&[files(5000, 10)], 0, 1000).is_empty());
+        assert!(suspects(&[files(5000, 0)], 0, 0).is_empty());
+        assert!(suspects(&[files(5000, 1), files(49, 49)], 0, 50).is_empty());
+        let within = Consumer { reserved: 1000, ..files(900, 900) };
+        assert_eq!(suspects(&[within, files(60, 60)], 0, 960), [1]);
+    }
+
+    #[test]
+    fn log_is_blamed_while_it_can_still_be_sealed() {
+        let talker = Consumer { output: 400, ..files(410, 410) };
+        assert!(suspects(&[talker], 500, 410).is_empty());
+        assert_eq!(suspects(&[talker], 499, 410), [0]);
+        assert!(suspects(&[talker, files(2000, 2000)], 499, 2410).is_empty(), "the files take more");
+    }
+}

@@ -1,0 +1,48 @@
+//! Ends an attempt during which a disk of its node ran full.
+
+use domain::Outcome;
+use storage::traced::blocking;
+
+use super::attempt::RunningAttempt;
+use crate::disk::watched::Verdict;
+
+/// Returns the outcome of an attempt whose container has ended with `outcome` and `reason`. One that has filled a disk
+/// fails, so that it does not fill the next node too. One that has failed beside it is lost, and so tried again.
+pub(super) async fn conclude(
+    running: &mut RunningAttempt,
+    outcome: Outcome,
+    reason: String,
+) -> (Outcome, String) {
+    let has_failed = matches!(outcome, Outcome::Failed | Outcome::Lost) && !running.task.kill.is_cancelled();
+    match running.disk.verdict().filter(|_| has_failed && running.disk.stop_reason().is_none()) {
+        Some(Verdict::Suspect(why)) => running.disk.stop(why),
+        Some(Verdict::Bystander(why)) => {
+            running.log.write_message(0, &why).await;
+            return (Outcome::Lost, format!("{why}: {reason}"));
+        }
+        None => {}
+    }
+    let Some(why) = running.disk.stop_reason() else { return (outcome, reason) };
+    free_space(running).await;
+    let step = running.log.driver().map_or(0, |driver| {
+        let steps = &driver.progress.steps;
+        steps.iter().rposition(|step| step.started_at != domain::Timestamp(0)).unwrap_or(0)
+    });
+    running.log.write_message(u16::try_from(step).unwrap_or(0), &why).await;
+    (if running.is_cancel_requested() { Outcome::Cancelled } else { Outcome::Failed }, why)
+}
+
+/// Deletes all that the attempt has written, except its log. The rest of its output goes there as far as it fits.
+async fn free_space(running: &mut RunningAttempt) {
+    running.has_files = false;
+    running.node.remove_containers(running.task.attempt, running.task.fence).await;
+    let directories = running.directories.clone();
+    let files = blocking(move || directories.delete_job_files()).await;
+    while running.node.disk_guard.has_room_for_log(&running.disk) && running.log.pump().await.unwrap_or(false)
+    {
+    }
+    let directories = running.directories.clone();
+    if let Err(error) = files.and(blocking(move || directories.empty_spool()).await) {
+        tracing::warn!(%error, "cannot delete all files of an attempt that has filled a disk");
+    }
+}

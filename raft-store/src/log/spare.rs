@@ -1,0 +1,64 @@
+//! The spare file, which becomes the journal's next segment. It holds the blocks and the inode with which the
+//! log goes on when the disk is full. Every function blocks.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::disk::{Disk, DiskFile};
+
+const SPARE_FILE: &str = "spare";
+const READ_BYTES: usize = 64 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Spare {
+    file: Arc<dyn DiskFile>,
+    pub bytes: u64,
+}
+
+impl Spare {
+    pub(super) fn create(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Self> {
+        let path = dir.join(SPARE_FILE);
+        let file = disk.create(&path)?;
+        if let Err(error) = file.reserve(0..bytes).and_then(|()| file.sync()) {
+            disk.remove(&path)?;
+            return Err(error);
+        }
+        Ok(Self { file, bytes })
+    }
+
+    /// Takes over the file of an earlier process, because a full disk would not give its space back. Removes a
+    /// file that is incomplete, or that has records because a crash has undone its rename.
+    pub(super) fn recover(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Option<Self>> {
+        let path = dir.join(SPARE_FILE);
+        let file = match disk.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        // A copy of the file may have holes.
+        let is_allocated = file.reserve(0..bytes).is_ok();
+        let size = file.size()?;
+        if size > 0 && (size == bytes || !is_allocated) && is_blank(&*file, size)? {
+            return Ok(Some(Self { file, bytes: size }));
+        }
+        disk.remove(&path).map(|()| None)
+    }
+
+    /// Gives the file the name of a segment.
+    pub(super) fn rename(&self, disk: &dyn Disk, to: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        disk.rename(&to.with_file_name(SPARE_FILE), to).map(|()| Arc::clone(&self.file))
+    }
+}
+
+fn is_blank(file: &dyn DiskFile, size: u64) -> io::Result<bool> {
+    let zeros = vec![0; READ_BYTES];
+    let mut bytes = zeros.clone();
+    for offset in (0..size).step_by(READ_BYTES) {
+        let length = (size - offset).min(READ_BYTES as u64) as usize;
+        file.read_exact_at(&mut bytes[..length], offset)?;
+        if bytes != zeros {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
