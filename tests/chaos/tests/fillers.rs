@@ -48,7 +48,7 @@ async fn works(cluster: &Cluster, node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_that_fill_all_peers_fail_once_and_the_cluster_goes_on() {
     let cluster = Cluster::start_with(&with_small_disks(Plan::docker(3))).await;
-    let gates = cluster.nodes.iter().map(|node| {
+    let jobs = cluster.nodes.iter().map(|node| {
         let mut job = filler::job(&node.name, Filling::Burst, DISK_MIB);
         job["script"] = format!(
             "echo waiting; until [ -e go ]; do sleep 0.05; done; {}",
@@ -58,7 +58,7 @@ async fn jobs_that_fill_all_peers_fail_once_and_the_cluster_goes_on() {
         job
     });
     let mut runs = Vec::new();
-    for job in gates {
+    for job in jobs {
         let run = cluster.nodes[0].submit(&job).await;
         until_log_has(&cluster.nodes[0], &run, "waiting").await;
         runs.push(run);
