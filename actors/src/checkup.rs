@@ -35,4 +35,6 @@ pub struct WorkerTroubles {
     pub obstacles: Vec<(NodeId, Obstacle)>,
     /// The workers with wrong clocks. See [`Checkup::clock_error_millis`].
     pub clock_errors: SinceFormat<4, Vec<(NodeId, i64)>>,
+    /// The size of a worker's log for which the peer has recently had no room, and still has none. Otherwise 0.
+    pub refused_log_bytes: SinceFormat<4, u64>,
 }

@@ -2,6 +2,7 @@
 
 mod heartbeats;
 mod links;
+mod pace;
 mod proposals;
 mod reads;
 mod requests;
@@ -18,7 +19,7 @@ use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::ContainerWork;
 use attempt::shells::{InputResult, ShellInput};
-use domain::{ChangeSubject, NodeId, RunChange, ShellId};
+use domain::{ChangeSubject, NodeId, Release, RunChange, ShellId};
 use futures::future::BoxFuture;
 use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
@@ -77,6 +78,7 @@ struct LinkedWorker {
     obstacles: Mutex<Vec<Obstacle>>,
     clock_error_millis: AtomicI64,
     other_runs: Mutex<OtherRuns>,
+    paces: pace::Paces,
 }
 
 impl Hub {
@@ -114,6 +116,9 @@ impl Hub {
         }
         troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
         troubles.clock_errors.truncate(MAX_REPORTED_OBSTACLES);
+        if state.release >= Release::FOURTH {
+            troubles.refused_log_bytes = self.refused_log_bytes().unwrap_or(0).into();
+        }
         troubles
     }
 
