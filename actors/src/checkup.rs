@@ -1,7 +1,9 @@
 //! The health report that a node sends to the others.
 
-use domain::{NodeId, Timestamp};
-use raft_store::StateHashes;
+use std::collections::BTreeSet;
+
+use domain::{NodeId, SinceFormat, Timestamp};
+use raft_store::{RefusedCopy, StateHashes};
 use serde::{Deserialize, Serialize};
 
 use crate::fitness::Obstacle;
@@ -24,6 +26,32 @@ pub struct Checkup {
     /// Members that the node has not heard from. Only the leader reports them.
     pub silent: Vec<NodeId>,
     pub workers: WorkerTroubles,
+    pub ca: SinceFormat<4, Option<CaStatus>>,
+    pub refused_copies: SinceFormat<4, Vec<RefusedCopy>>,
+}
+
+/// The CAs that a node uses, each by its fingerprint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaStatus {
+    pub trusted: BTreeSet<[u8; 32]>,
+    /// The CA of the node's own certificate.
+    pub issuer: [u8; 32],
+}
+
+impl CaStatus {
+    #[must_use]
+    pub fn from_identity(identity: &transport::Identity) -> Self {
+        Self {
+            trusted: BTreeSet::from_iter(identity.ca_file().fingerprints),
+            issuer: identity.ca_fingerprint(),
+        }
+    }
+
+    /// Returns whether the next step of replacing the CA on `peer` could lock this node out.
+    #[must_use]
+    pub fn is_behind(&self, peer: &Self) -> bool {
+        self.issuer != peer.issuer || !self.trusted.is_superset(&peer.trusted)
+    }
 }
 
 /// What is wrong with the workers that have linked to a peer.
@@ -31,4 +59,6 @@ pub struct Checkup {
 pub struct WorkerTroubles {
     pub unlinked: Vec<NodeId>,
     pub obstacles: Vec<(NodeId, Obstacle)>,
+    /// See [`CaStatus::is_behind`].
+    pub without_ca: SinceFormat<4, Vec<NodeId>>,
 }

@@ -187,7 +187,7 @@ fn handler(
                     Ok(gateway::Answer::ShellInput(runners.work().write_to_shell(id, input)))
                 }
                 Request::Absences => heartbeats.absences(&replica),
-                Request::Checkup | Request::WriteToWorkerShell { .. } => {
+                Request::Checkup | Request::WriteToWorkerShell { .. } | Request::PingWorker { .. } => {
                     outer.get().ok_or(gateway::Rejection::Unavailable)?(request).await
                 }
                 Request::WorkerHeartbeats(all) => {
@@ -255,7 +255,7 @@ impl Handle {
         }
     }
 
-    /// Lets this node answer [`Request::Checkup`] and [`Request::WriteToWorkerShell`]. Only the first call has an effect.
+    /// Lets this node answer [`Request::Checkup`] and the requests about its workers. Only the first call has an effect.
     pub fn answer_other_requests(&self, handler: Handler) {
         self.outer.get_or_init(|| handler);
     }

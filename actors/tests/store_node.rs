@@ -43,6 +43,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
     let options = Options {
         data_dir: dir.path().join("data"),
         node: me,
+        boot,
         name: name.parse().unwrap(),
         cluster_addr: addr.clone(),
         seeds: vec![addr.clone()],

@@ -76,6 +76,7 @@ pub enum Error {
 /// What the actors need to start.
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
+    pub(crate) boot: BootId,
     pub(crate) name: NodeName,
     pub(crate) http_addr: String,
     pub(crate) fitness: Fitness,
@@ -114,7 +115,7 @@ pub(crate) async fn start(
     context: NodeContext,
     program: &Path,
 ) -> Result<RunningActors, Error> {
-    let NodeContext { node, name, http_addr, fitness, access } = context;
+    let NodeContext { node, boot, name, http_addr, fitness, access } = context;
     // Docker mounts directories only by absolute path.
     let data = std::path::absolute(&config.node.data_dir)
         .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
@@ -162,7 +163,6 @@ pub(crate) async fn start(
         storage: storage.clone(),
         workers: outputs.clone(),
     });
-    let boot = BootId(rand::random());
     let lease = Duration::from_millis(config.leases.leader_ms);
     let facts = NodeRegistration {
         node,

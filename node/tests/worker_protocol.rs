@@ -242,7 +242,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
             domain::AnnounceKeys { node, keys: [].into() }.into(),
             domain::AnnounceSettings { node, values: Default::default() }.into(),
             domain::SealLogs { node, logs: Vec::new() }.into(),
-            domain::LinkWorker { worker: other.worker.node, peer: node }.into(),
+            domain::LinkWorker { worker: other.worker.node, peer: node, claim: None.into() }.into(),
         ]);
     }
     // That file has one of every command.

@@ -72,6 +72,7 @@ impl Client {
             transport: options.transport,
             disk: Arc::new(LocalDisk),
             from,
+            boot: None,
             view: View::empty(),
             addresses: AddressBook::default(),
             joined: JoinedCluster::default(),

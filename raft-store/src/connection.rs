@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::ClusterId;
+use domain::{BootId, ClusterId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::alias::{SnapshotOf, VoteOf};
@@ -38,6 +38,8 @@ pub(crate) struct Connector {
     pub transport: Arc<dyn Transport>,
     pub disk: SharedDisk,
     pub from: u64,
+    /// None for a caller that is not a node's process.
+    pub boot: Option<BootId>,
     pub view: View,
     pub addresses: AddressBook,
     /// The cluster that this node joined with a token. Supplies the cluster id until the state has one.
@@ -64,12 +66,7 @@ impl Connector {
             .dial(addr, name, self.connect_timeout)
             .await
             .inspect_err(|_| _ = record_refusal(None))?;
-        let hello = Hello { cluster: self.cluster(), from: self.from, target: target_id };
-        let greet = async {
-            wire::send(&mut link.stream, &hello).await?;
-            wire::receive::<Welcome>(&mut link.stream).await
-        };
-        let welcome = with_timeout(self.connect_timeout, greet).await?;
+        let welcome = self.greet(&mut link, target_id).await?;
         record_refusal(welcome.refused.clone());
         match welcome.refused {
             None => Ok(link),
@@ -78,6 +75,16 @@ impl Connector {
                 format!("{addr} refused the link: {why}"),
             )),
         }
+    }
+
+    pub(crate) async fn greet(&self, link: &mut Channel, target: Option<u64>) -> io::Result<Welcome> {
+        let boot = self.boot.filter(|_| link.version >= 2).into();
+        let hello = Hello { cluster: self.cluster(), from: self.from, target, boot };
+        let greet = async {
+            wire::send(&mut link.stream, &hello).await?;
+            wire::receive(&mut link.stream).await
+        };
+        with_timeout(self.connect_timeout, greet).await
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{NodeId, NodeName};
+use domain::{BootId, NodeId, NodeName};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::clock::SharedClock;
@@ -57,11 +57,14 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// This node's id, as loaded by [`crate::identity`].
     pub node: NodeId,
+    /// Must differ from that of every other process of this node.
+    pub boot: BootId,
     /// Must match the node's certificate.
     pub name: NodeName,
     /// The address at which other nodes reach this node's cluster port.
     pub cluster_addr: String,
-    /// The cluster addresses of the nodes that form a new cluster. May include this node's own address.
+    /// The cluster addresses of the nodes that form a new cluster, and at which members that have moved are found.
+    /// May include this node's own address.
     pub seeds: Vec<String>,
     /// A new cluster is formed when exactly this many new nodes see each other.
     pub bootstrap_expect: usize,

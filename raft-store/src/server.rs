@@ -18,7 +18,7 @@ use crate::authorization::CommandOrigin;
 use crate::clock::SharedClock;
 use crate::disk::blocking;
 use crate::disk_space::Space;
-use crate::members::Members;
+use crate::members::{Members, MembersReply, MembersRequest};
 use crate::proposer;
 use crate::quarantine::{self, Quarantine};
 use crate::snapshot::SnapshotFile;
@@ -95,7 +95,8 @@ impl Server {
         if let Some(why) = &refused {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
         }
-        wire::send(&mut link.stream, &Welcome { refused }).await?;
+        let process = hello.boot.and(self.members.caller.boot).map(|boot| (self.me.node, boot)).into();
+        wire::send(&mut link.stream, &Welcome { refused, process }).await?;
         if refuse {
             return link.stream.shutdown().await;
         }
@@ -186,6 +187,13 @@ impl Server {
             }
             Request::Standing => Response::Standing(self.raft_status()),
             Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
+            Request::Members(MembersRequest::Standing { cluster_addr }) => Response::Members(
+                MembersReply::Standing(self.members.membership_status(hello, &cluster_addr).await),
+            ),
+            Request::Members(MembersRequest::ConfirmCopy) => {
+                self.members.note_refused_copy(NodeId(from), &link.remote);
+                Response::Members(MembersReply::Done)
+            }
             Request::Members(ask) => Response::Members(self.members.answer(ask, from, None).await),
             Request::MembersFor(bearer, ask) => {
                 Response::Members(self.members.answer(ask, from, Some(&bearer)).await)

@@ -97,6 +97,7 @@ impl Store {
             transport: options.transport,
             disk: disk.clone(),
             from: me,
+            boot: Some(options.boot),
             view: view.clone(),
             addresses: AddressBook::default(),
             joined,
@@ -163,6 +164,10 @@ impl Store {
             observations: Mutex::default(),
             confirmed_callers: tokio::sync::Mutex::default(),
             signer: OnceLock::new(),
+            seeds: options.seeds.clone(),
+            data_dir: options.data_dir.clone(),
+            processes: members::Processes::default(),
+            has_new_address: tokio::sync::Notify::new(),
         });
         tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
         tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));

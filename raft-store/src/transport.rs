@@ -24,6 +24,8 @@ pub struct Channel {
     pub peer: String,
     /// The peer's address, for log and error messages only.
     pub remote: String,
+    /// The version of the protocol that both sides speak.
+    pub version: u16,
 }
 
 pub trait Transport: Debug + Send + Sync {
@@ -66,6 +68,6 @@ impl Listener for mpsc::Receiver<Link> {
 impl From<Link> for Channel {
     fn from(link: Link) -> Self {
         let (peer, remote) = (link.peer.to_string(), link.remote.to_string());
-        Self { stream: Box::new(link.stream), peer, remote }
+        Self { stream: Box::new(link.stream), peer, remote, version: link.version }
     }
 }

@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{ClusterId, Command, LogIndex, Release, Reply};
+use domain::{BootId, ClusterId, Command, LogIndex, Release, Reply, SinceFormat};
 use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
@@ -36,12 +36,16 @@ pub(crate) struct Hello {
     /// The id of the node that a member wants to reach. None means the caller is a guest, which may only
     /// query the cluster's status and propose commands with a token.
     pub target: Option<u64>,
+    /// The sender's process. Sent from version 2 of the protocol on.
+    pub boot: SinceFormat<4, Option<BootId>>,
 }
 
 /// The answer to [`Hello`]. Holds the reason if the link is refused.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Welcome {
     pub refused: Option<String>,
+    /// The receiver's node id and process. Only for a sender that has named its own.
+    pub process: SinceFormat<4, Option<(u64, BootId)>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -633,7 +633,7 @@ fn commands_of_workers() -> Vec<Command> {
     vec![
         domain::CreateWorkerToken { token, grant: domain::WorkerGrant { pool: pool(), is_reusable: true } }
             .into(),
-        domain::LinkWorker { worker: NodeId(13), peer: NodeId(14) }.into(),
+        domain::LinkWorker { worker: NodeId(13), peer: NodeId(14), claim: None.into() }.into(),
         domain::RemoveWorker { node: NodeId(15) }.into(),
         domain::PutPool(settings.into()).into(),
         domain::RemovePool { name: pool(), is_forced: true }.into(),

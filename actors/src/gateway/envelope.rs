@@ -46,6 +46,8 @@ pub enum Request {
     WorkerHeartbeats(Vec<(NodeId, WorkerHeartbeat)>),
     /// Like `WriteToShell`, for a worker that is linked to the receiver.
     WriteToWorkerShell { worker: NodeId, id: ShellId, input: ShellInput },
+    /// Pings the processes that are linked to the receiver as this worker. Sent only once all nodes have release 0.4.
+    PingWorker { worker: NodeId, except: BootId },
 }
 
 /// See [`Request::Heartbeat`].
@@ -83,7 +85,8 @@ impl Request {
             | Self::Checkup
             | Self::WriteToShell { .. }
             | Self::WorkerHeartbeats(_)
-            | Self::WriteToWorkerShell { .. } => None,
+            | Self::WriteToWorkerShell { .. }
+            | Self::PingWorker { .. } => None,
         }
     }
 }
@@ -107,6 +110,8 @@ pub enum Answer {
     ShellInput(InputResult),
     /// One for each heartbeat, in the same order.
     WorkerLeases(Vec<LeaseAnswer>),
+    /// The address of a process that has answered [`Request::PingWorker`].
+    WorkerAddress(Option<String>),
 }
 
 /// Why a request was refused. Variants may only be appended, to keep the encoding stable.

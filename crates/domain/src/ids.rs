@@ -210,9 +210,24 @@ impl FromStr for NodeId {
     }
 }
 
-/// A random number generated at every start of a node's process, so that restarts can be detected.
+/// Identifies one start of a node's process, so that restarts and copies can be detected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BootId(pub u64);
+
+impl BootId {
+    /// `home` stands for the machine and the data directory of the process. `start` is random.
+    #[must_use]
+    pub fn new(home: u32, start: u32) -> Self {
+        Self(u64::from(home) << 32 | u64::from(start))
+    }
+
+    /// Returns whether both processes use one data directory, whose lock lets only one of them run. Before release
+    /// 0.4, the whole id was random.
+    #[must_use]
+    pub fn has_home_of(self, other: Self) -> bool {
+        self.0 >> 32 == other.0 >> 32
+    }
+}
 
 /// Identifies a key that encrypts secrets. The id reveals nothing about the key. Shown as 8 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

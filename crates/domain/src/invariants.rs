@@ -66,6 +66,7 @@ pub fn check_step(before: &ClusterState, after: &ClusterState) -> Check {
     finished_never_changes(before, after)?;
     fences_only_grow(before, after)?;
     capacity_is_never_exceeded(before, after)?;
+    jobs_stay_on_their_machine(before, after)?;
     queue::limits_are_never_exceeded(before, after)?;
     time_never_goes_back(before, after)?;
     storage::sealed_logs_never_shrink(before, after)?;
@@ -125,6 +126,22 @@ pub fn at_most_one_open_attempt(state: &ClusterState) -> Check {
         last = Some((*id, attempt.fence));
     }
     Ok(())
+}
+
+/// N-5: a node that has jobs does not register from another machine or data directory.
+pub fn jobs_stay_on_their_machine(before: &ClusterState, after: &ClusterState) -> Check {
+    let has_moved = |id: &NodeId| {
+        let both = before.nodes.get(id).zip(after.nodes.get(id));
+        both.is_some_and(|(old, new)| !old.boot.has_home_of(new.boot))
+    };
+    match after
+        .held
+        .iter()
+        .find(|((node, _), ())| before.release >= crate::Release::FOURTH && has_moved(node))
+    {
+        Some(((node, job), ())) => violation("N-5", format!("node {node} has moved with the job {job}")),
+        None => Ok(()),
+    }
 }
 
 /// N-1: a node is never given more jobs than it has capacity for. (A node that comes back with less capacity

@@ -30,6 +30,7 @@ mod shells;
 mod simulation;
 mod snapshots;
 mod support;
+mod takeovers;
 mod teams;
 mod trials;
 mod trust;

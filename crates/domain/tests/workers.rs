@@ -117,8 +117,12 @@ fn worker_keeps_no_copy() {
 fn worker_follows_no_log() {
     let mut cluster = with_busy_worker();
     (4..=5).for_each(|peer| cluster.register(node_facts(peer, "0.3.0")));
-    cluster.done(LinkWorker { worker: NodeId(2), peer: NodeId(5) });
-    assert_refused(&mut cluster, LinkWorker { worker: NodeId(2), peer: NodeId(3) }, "a worker");
+    cluster.done(LinkWorker { worker: NodeId(2), peer: NodeId(5), claim: None.into() });
+    assert_refused(
+        &mut cluster,
+        LinkWorker { worker: NodeId(2), peer: NodeId(3), claim: None.into() },
+        "a worker",
+    );
     for (lost, follower) in [(1, Some(5)), (5, Some(4)), (4, None)] {
         cluster.done(LoseNode { node: NodeId(lost), boot: BootId(1) });
         assert_eq!(*cluster.state.open_logs.first().unwrap().1, follower.map(NodeId));

@@ -13,7 +13,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -42,6 +42,15 @@ pub struct Identity {
     name: PeerName,
     supported_versions: SupportedVersions,
     loaded: Arc<RwLock<LoadedCertificate>>,
+    reloads: watch::Sender<()>,
+}
+
+/// The file of CA certificates, as it was loaded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CaFile {
+    pub pem: String,
+    /// The [`ca::fingerprint`] of each certificate.
+    pub fingerprints: Vec<[u8; 32]>,
 }
 
 /// When a node's own certificate and the CA's certificates expire.
@@ -70,6 +79,7 @@ struct LoadedCertificate {
     stamp: FileStamp,
     /// The fingerprint of the CA certificate that issued this node's certificate.
     ca_fingerprint: [u8; 32],
+    ca_file: CaFile,
     clients: [Arc<ClientConfig>; 4],
 }
 
@@ -88,7 +98,8 @@ impl Identity {
         supported_versions: SupportedVersions,
     ) -> Result<Self, Error> {
         let (name, loaded) = load(&files, supported_versions)?;
-        Ok(Self { files, name, supported_versions, loaded: Arc::new(RwLock::new(loaded)) })
+        let loaded = Arc::new(RwLock::new(loaded));
+        Ok(Self { files, name, supported_versions, loaded, reloads: watch::Sender::default() })
     }
 
     #[must_use]
@@ -113,7 +124,19 @@ impl Identity {
             return Err(Error::BadFile { path: self.files.cert.clone(), why });
         }
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        self.reloads.send_replace(());
         Ok(())
+    }
+
+    /// Changes after each successful reload.
+    #[must_use]
+    pub fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
+    }
+
+    #[must_use]
+    pub fn ca_file(&self) -> CaFile {
+        self.loaded().ca_file.clone()
     }
 
     /// Returns the fingerprint ([`ca::fingerprint`]) of the CA certificate that issued this node's
@@ -196,6 +219,11 @@ fn load(
         .ok_or_else(|| bad_file(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
     let mut roots = RootCertStore::empty();
     let authorities = certificates(&files.ca)?;
+    let pem = std::fs::read(&files.ca).map_err(|e| bad_file(&files.ca, e))?;
+    let ca_file = CaFile {
+        pem: String::from_utf8_lossy(&pem).into_owned(),
+        fingerprints: authorities.iter().map(|authority| ca::fingerprint(authority)).collect(),
+    };
     let mut ends = Vec::new();
     for ca in &authorities {
         ends.push(check_validity(&files.ca, ca)?);
@@ -228,6 +256,7 @@ fn load(
         expiry: Expiry { own, ca },
         stamp,
         ca_fingerprint: ca::fingerprint(&authority),
+        ca_file,
         clients,
     };
     Ok((name, loaded))

@@ -24,7 +24,7 @@ use std::path::PathBuf;
 
 pub use dialer::Dialer;
 pub use https::HttpsCertificate;
-pub use identity::{Expiry, Files, Identity};
+pub use identity::{CaFile, Expiry, Files, Identity};
 pub use peer_name::{InvalidPeerName, PeerName};
 pub use port::{Counters, Limits, Port};
 pub use protocol::{Protocol, Versions};

@@ -34,9 +34,9 @@ impl Protocol {
     #[must_use]
     pub const fn versions(self) -> Versions {
         match self {
-            Self::Raft | Self::Actors | Self::Bulk => Versions { min: 1, max: 1 },
-            // Version 2 has the same messages. It tells a peer that the worker can read the rows of release 0.4.
-            Self::Worker => Versions { min: 1, max: 2 },
+            Self::Actors | Self::Bulk => Versions { min: 1, max: 1 },
+            // Version 2 adds the messages of release 0.4, with which a process says who it is.
+            Self::Raft | Self::Worker => Versions { min: 1, max: 2 },
         }
     }
 

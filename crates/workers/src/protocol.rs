@@ -1,13 +1,14 @@
 //! The messages between a worker and a peer. Variants are only appended, because their order is their encoding.
 //!
-//! The worker opens every link, and sends its [`Purpose`]. The peer answers with `Result<(), LinkRefusal>`.
+//! The worker opens every link, and sends an [`Opening`]. The peer answers with `Result<(), LinkRefusal>`.
 
 use std::io;
 
+use actors::checkup::CaStatus;
 use actors::fitness::Obstacle;
 use actors::gateway::WorkerHeartbeat;
 use attempt::shells::{InputResult, ShellInput};
-use domain::{AttemptId, Command, LogIndex, PoolSettings, Release, ShellId, Timestamp};
+use domain::{AttemptId, BootId, Command, LogIndex, PoolSettings, Release, ShellId, SinceFormat, Timestamp};
 use raft_store::ProposeError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,13 @@ use crate::view::Row;
 
 /// Limits a worker's messages. A command takes at most half of it.
 pub(crate) const MAX_REQUEST_BYTES: usize = 2 * domain::limits::MAX_COMMAND_BYTES;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Opening {
+    pub purpose: Purpose,
+    /// The worker's process, from version 2 of the protocol on.
+    pub boot: SinceFormat<4, Option<BootId>>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
@@ -40,6 +48,9 @@ pub enum LinkRefusal {
     Unavailable(String),
     #[error("no job of this worker may fetch that")]
     Denied,
+    /// The worker confirms this with `()`. Without that, the link may be from a process that has ended since.
+    #[error("another process runs as this worker at {first_addr}")]
+    Copy { name: String, first_addr: String },
 }
 
 /// Each comment names the type of the answer.
@@ -75,6 +86,9 @@ pub(crate) type Answer = Result<Vec<u8>, ProposeError>;
 pub enum ToPeer {
     Request(u64, Request),
     ShellAnswer(u64, InputResult),
+    Pong,
+    /// Comes at the start of a session, and after each change.
+    Ca(CaStatus),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,6 +106,17 @@ pub enum ToWorker {
     /// The view already shows what the request has done.
     Answer(u64, Answer),
     ShellInput(u64, ShellId, ShellInput),
+    Ping,
+    /// Comes at the start of a session, and after each change.
+    Ca(PeerCa),
+}
+
+/// The CAs of a peer, which its workers follow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerCa {
+    /// The text of its file `cluster.ca`.
+    pub pem: String,
+    pub status: CaStatus,
 }
 
 /// What a worker takes over when it starts.

@@ -222,6 +222,7 @@ impl Failure {
             | Self::Server(
                 ServerError::Secrets(_)
                 | ServerError::Certificates(_)
+                | ServerError::WorkerCertificate(_)
                 | ServerError::Https(_)
                 | ServerError::HttpsIncomplete
                 | ServerError::ManagedKeysMissing
@@ -234,11 +235,14 @@ impl Failure {
             )
             | Self::Join(JoinError::Address { .. } | JoinError::Name(_) | JoinError::WrongRole(_)) => 2,
             Self::NodeStillRunning { .. } => EXIT_REFUSED,
-            Self::Server(ServerError::Removed { .. } | ServerError::WorkerRemoved) => EXIT_REMOVED,
+            Self::Server(
+                ServerError::Removed { .. } | ServerError::WorkerRemoved | ServerError::Copy { .. },
+            ) => EXIT_REMOVED,
             Self::Join(JoinError::Request(JoinRequestError::Unavailable(_))) => EXIT_UNAVAILABLE,
             Self::Join(
                 JoinError::Request(JoinRequestError::Refused(_))
                 | JoinError::AlreadyNode { .. }
+                | JoinError::OtherPeer { .. }
                 | JoinError::OtherCa { .. },
             ) => EXIT_REFUSED,
             Self::LocalNode(LocalNodeError::Engine { .. }) => EXIT_UNAVAILABLE,

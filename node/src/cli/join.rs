@@ -15,7 +15,7 @@ use raft_store::{
 };
 use workers::Uplink;
 
-use super::output;
+use super::{output, rejoin};
 use crate::config::{Config, Role};
 use crate::server::{self, Worker};
 
@@ -33,6 +33,11 @@ pub enum Error {
         path.display()
     )]
     AlreadyNode { path: PathBuf },
+    #[error(
+        "this machine is or was a node, the peer {name}, and {why}\n\
+         hint: to make it a new node, stop it, move these away, and run the same command again: {paths}"
+    )]
+    OtherPeer { name: String, why: &'static str, paths: String },
     #[error("{} does not match the cluster's CA certificate; move it away (see cluster.ca)", path.display())]
     OtherCa { path: PathBuf },
     #[error(
@@ -91,6 +96,7 @@ pub async fn join(
         write_atomically(&Uplink::peers_file(data), &ticket.addrs.join("\n"), 0o644)?;
         write_atomically(&Worker::request_file(config), &newcomer.csr_pem, 0o644)?;
     }
+    rejoin::remember_token(data, ticket)?;
     pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");
     Ok(())
@@ -110,28 +116,17 @@ async fn ask(ticket: &JoinTicket, newcomer: &JoiningNode) -> Result<JoinCredenti
     }
 }
 
-/// Lets a removed worker join again. It has nothing that the cluster could miss.
-pub(super) async fn forget_removed_worker(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
-    let data = &config.node.data_dir;
-    if !Worker::was_removed(config, &ticket.addrs).await {
-        return Ok(());
-    }
-    let _lock = server::lock_data_dir(data)?;
-    raft_store::forget_join(data).map_err(file_error("remove the old id in", data))?;
-    for path in [&config.cluster.cert, &config.cluster.key, &config.cluster.ca] {
-        fs::remove_file(path).map_err(file_error("remove", path))?;
-    }
-    output::notice("this worker was removed from its cluster, so it joins as a new node");
-    Ok(())
-}
-
 /// Returns whether a cluster has accepted this machine, which may not have its files yet.
 pub(super) fn is_admitted(data_dir: &Path) -> Result<bool, Error> {
     Ok(joined_cluster(data_dir).map_err(file_error("read the joined mark in", data_dir))?.is_some())
 }
 
 pub(super) fn has_joined(data_dir: &Path) -> Result<bool, Error> {
-    Ok(is_admitted(data_dir)? && !PendingJoin::in_data_dir(data_dir).has_started())
+    Ok(is_admitted(data_dir)? && !is_pending(data_dir))
+}
+
+pub(super) fn is_pending(data_dir: &Path) -> bool {
+    PendingJoin::in_data_dir(data_dir).has_started()
 }
 
 /// Returns `cluster.advertise`, or else `cluster.listen` if that names a specific address and port.

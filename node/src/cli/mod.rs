@@ -58,6 +58,7 @@ mod queue;
 mod rebuild;
 mod recover;
 mod reference;
+mod rejoin;
 mod repos;
 mod reseed;
 mod resolve;

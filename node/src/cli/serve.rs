@@ -5,7 +5,7 @@ use std::path::Path;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Failure, join};
+use super::{Failure, join, rejoin};
 use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
 use crate::{logging, open_files, telemetry};
@@ -16,7 +16,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
     logging::start(&config.log)?;
     open_files::fit_connection_limit(&mut config.http);
     if let Some(ticket) = ticket {
-        join::forget_removed_worker(&config, ticket).await?;
+        rejoin::prepare(&config, ticket, None).await?;
         join::join(&config, ticket, None).await?;
     }
     let handle = telemetry::start_metrics()?;

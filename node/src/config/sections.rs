@@ -79,7 +79,7 @@ pub struct Cluster {
     pub listen: String,
     /// Address that other nodes use, host:port; empty means `listen`.
     pub advertise: String,
-    /// Cluster addresses (host:port) of nodes to contact first.
+    /// Cluster addresses (host:port) of nodes to contact first, and of peers whose addresses have changed.
     pub seeds: Vec<String>,
     /// Number of nodes that form a new cluster, 1 to 7. The cluster starts when exactly this many new nodes
     /// have found each other.

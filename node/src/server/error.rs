@@ -21,6 +21,13 @@ pub enum Error {
         "cannot use the certificates of cluster.ca, cluster.cert and cluster.key: {0}; make them with `troupe ca init` and `troupe ca issue`"
     )]
     Certificates(#[source] transport::Error),
+    #[error(
+        "cannot use this worker's certificate: {}\n\
+         hint: check this machine's clock, or run `troupe join` here with a token from `troupe token create NAME --right \
+         worker`",
+        without_advice_for_peers(.0)
+    )]
+    WorkerCertificate(transport::Error),
     #[error("cannot serve HTTPS with http.cert and http.key: {0}")]
     Https(#[source] transport::Error),
     #[error(
@@ -65,11 +72,19 @@ pub enum Error {
     #[error(
         "this node ({name}, id {node}) was removed from its cluster, and its id is never \
          used again; to let this machine join again, run `troupe cluster reseed --config FILE` here. Or run `troupe \
-         token create NAME --right join` in the cluster, then move {} and the certificate and key away here and run \
-         `troupe node --join TOKEN`",
-        data_dir.display()
+         token create NAME --right join` in the cluster, then `troupe join TOKEN` or `troupe node --join TOKEN` here"
     )]
-    Removed { node: domain::NodeId, name: String, data_dir: PathBuf },
+    Removed { node: domain::NodeId, name: String },
+    #[error(
+        "this node is a second copy of {name}, which runs at {first_addr}: their data directories have the same identity, \
+         as after cloning a machine\n\
+         hint: to make this machine a node of its own, run `troupe token create NAME --right {right}` in the cluster, then \
+         `troupe join TOKEN --name NAME` here\n\
+         hint: to move {name} here, stop it there first",
+        name = notice.name,
+        first_addr = notice.first_addr
+    )]
+    Copy { notice: raft_store::CopyNotice, right: &'static str },
     #[error(
         "this worker was removed from its cluster; to let this machine join again, as a worker or a peer, run `troupe join` \
          with a new token"
@@ -87,4 +102,17 @@ pub enum Error {
     Config(#[from] crate::config::Error),
     #[error("cannot listen on {addr}: {source} (another process may use it; see {field})")]
     Bind { field: &'static str, addr: String, source: std::io::Error },
+}
+
+/// `troupe ca issue` makes no certificates for workers.
+fn without_advice_for_peers(error: &transport::Error) -> String {
+    match error {
+        transport::Error::NotValidNow { path, from, to } => {
+            format!("{} is valid only from {from} to {to}", path.display())
+        }
+        transport::Error::NotOfThisCa { cert, ca, .. } => {
+            format!("{} was not issued by the CA in {}", cert.display(), ca.display())
+        }
+        other => other.to_string(),
+    }
 }

@@ -1,8 +1,10 @@
 //! Starts a peer (cluster port, store, actors, HTTP) and stops it in order.
 
+mod boot;
 mod error;
 mod process;
 mod worker;
+mod worker_certificate;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -26,10 +28,11 @@ use crate::managed_keys::{self, CertificateRenewal};
 use crate::wiring::{self, ClusterAccess, PeerAccess, RunningActors};
 use api::Api;
 use api::health::{LocalNode, Monitor, obstacles};
+pub(crate) use boot::new_boot_id;
 pub use error::Error;
 pub use process::RunningNode;
 use process::{FILE_CHECK_INTERVAL, Process};
-pub(crate) use process::{bind, lock_data_dir};
+pub(crate) use process::{bind, certificate_files, lock_data_dir};
 pub use worker::Worker;
 
 /// Still refers to the running binary after an upgrade has replaced the file on disk.
@@ -69,7 +72,7 @@ impl Server {
             return Err(Error::ManagedKeysMissing);
         }
         let renewal = config.cluster.manages_keys.then(|| CertificateRenewal {
-            files: process::certificate_files(config),
+            files: certificate_files(config),
             ca_key: config.cluster.ca_key.clone(),
         });
         // The certificate may have expired while the machine was off.
@@ -80,7 +83,7 @@ impl Server {
         // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
         let (mut process, http) = Process::open(config).await?;
-        let Process { node, http_addr, .. } = process;
+        let Process { node, boot, http_addr, .. } = process;
         let (identity, https) = (process.identity.clone(), process.https.clone());
         let port = transport::Port::bind(
             &config.cluster.listen,
@@ -104,6 +107,7 @@ impl Server {
         let store = Box::pin(Store::open(Options {
             data_dir: config.node.data_dir.clone(),
             node,
+            boot,
             name: name.clone(),
             cluster_addr: cluster_addr.clone(),
             seeds: config.cluster.seeds.clone(),
@@ -119,6 +123,12 @@ impl Server {
             compaction: Compaction::default(),
         }))
         .await?;
+        // Before the actors start, because a copy must not touch the first process's containers or queue.
+        if let Err(notice) = store.ensure_first().await {
+            shutdown.cancel();
+            store.shutdown().await;
+            return Err(Error::Copy { notice, right: "join" });
+        }
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             process.spawn(renewal.repeat());
@@ -138,7 +148,7 @@ impl Server {
         };
         let (access, fitness) =
             (ClusterAccess::Peer(access.into()), obstacles::of_peer(node, store.clone(), vault.clone()));
-        let context = wiring::NodeContext { node, name, http_addr: advertised, fitness, access };
+        let context = wiring::NodeContext { node, boot, name, http_addr: advertised, fitness, access };
         let RunningActors { actors, storage, fitness, mirrors, work, outputs, guard } =
             Box::pin(wiring::start(config, context, program)).await?;
         let examined = LocalNode {
@@ -180,6 +190,7 @@ impl Server {
         let hub = Hub::new(HubParts {
             store: store.clone(),
             gateway,
+            identity,
             storage,
             outputs,
             work,
@@ -224,7 +235,8 @@ impl RunningNode for Server {
         let data_dir = self.process.data_dir.clone();
         tokio::select! {
             why = self.actors.failed() => Error::ActorsFailed { why },
-            removed = self.store.removed() => Error::Removed { node: removed.node, name: removed.name, data_dir },
+            removed = self.store.removed() => Error::Removed { node: removed.node, name: removed.name },
+            notice = self.store.replaced() => Error::Copy { notice, right: "join" },
             why = self.store.failed() => Error::RaftFailed { why, data_dir },
         }
     }
@@ -247,6 +259,9 @@ fn other_requests(node: LocalNode, hub: Weak<Hub>) -> Handler {
             match request {
                 Request::WriteToWorkerShell { worker, id, input } => {
                     hub?.write_to_shell(worker, id, input).await
+                }
+                Request::PingWorker { worker, except } => {
+                    Ok(Answer::WorkerAddress(hub?.ping_worker(worker, except).await))
                 }
                 _ => Ok(Answer::Checkup(node.checkup(hub?.troubles()).into())),
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::NodeId;
+use domain::{BootId, NodeId};
 use futures::future::BoxFuture;
 use metrics_exporter_prometheus::PrometheusHandle;
 use raft_store::disk::LocalDisk;
@@ -29,6 +29,7 @@ pub(super) const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Process {
     pub(super) node: NodeId,
+    pub(super) boot: BootId,
     pub(super) http_addr: SocketAddr,
     pub(super) data_dir: PathBuf,
     pub(super) identity: Identity,
@@ -42,14 +43,17 @@ pub struct Process {
     _lock: File,
 }
 
-pub(super) fn certificate_files(Config { cluster, .. }: &Config) -> Files {
+pub(crate) fn certificate_files(Config { cluster, .. }: &Config) -> Files {
     Files { ca: cluster.ca.clone(), cert: cluster.cert.clone(), key: cluster.key.clone() }
 }
 
 impl Process {
     /// Also binds the HTTP port, so that a busy one is reported before anything has started.
     pub(super) async fn open(config: &Config) -> Result<(Self, TcpListener), Error> {
-        let identity = Identity::load(certificate_files(config)).map_err(Error::Certificates)?;
+        let identity = Identity::load(certificate_files(config)).map_err(match config.node.role {
+            Role::Peer => Error::Certificates,
+            Role::Worker => Error::WorkerCertificate,
+        })?;
         if identity.is_worker() != (config.node.role == Role::Worker) {
             return Err(Error::WrongRole(if identity.is_worker() { "worker" } else { "peer" }));
         }
@@ -74,6 +78,7 @@ impl Process {
         Ok((
             Self {
                 node,
+                boot: super::new_boot_id(&lock),
                 http_addr,
                 data_dir,
                 identity,

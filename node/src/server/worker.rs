@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
 use actors::health::StatusBoard;
@@ -11,22 +10,15 @@ use api::operations::probes::TAKES_NO_WORK;
 use containers::eviction::DiskSpace;
 use domain::NodeId;
 use raft_store::replica::Replica as _;
-use storage::traced::blocking;
 use tokio::sync::Notify;
-use transport::{Dialer, Files, Identity};
-use workers::protocol::Request;
 use workers::{LinkStatus, Uplink};
 
 use super::error::Error;
 use super::process::{Process, RunningNode, SHUTDOWN_GRACE, certificate_files};
+use super::worker_certificate::WorkerCertificate;
 use crate::config::{self, Config};
 use crate::http::{Destination, Forwarder};
-use crate::managed_keys::replace_file;
 use crate::wiring::{self, ClusterAccess, NodeContext, RunningActors};
-
-/// So often that a new CA reaches all workers within a day.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-const RENEWAL_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 pub struct Worker {
     pub http_addr: SocketAddr,
@@ -48,7 +40,15 @@ impl Worker {
         }
         let (mut process, http) = Process::open(config).await?;
         let unless_started = process.shutdown.clone().drop_guard();
-        let (node, uplink) = uplink(config, process.identity.clone())?;
+        let node = process.identity.name().as_str().parse()?;
+        let boot = process.boot;
+        let uplink = Uplink::new(
+            node,
+            Some(boot),
+            process.identity.clone(),
+            &config.node.data_dir,
+            &config.cluster.seeds,
+        );
         process.spawn(Arc::clone(&uplink).run());
         let (started, link) = (Arc::new(OnceLock::new()), Arc::clone(&uplink));
         let parts = Arc::clone(&started);
@@ -62,8 +62,8 @@ impl Worker {
             .status()
             .wait_for(|status| !matches!(status, LinkStatus::Unlinked(_)))
             .await
-            .map(|status| status.clone());
-        let Ok(LinkStatus::Linked(welcome)) = status else { return Err(Error::WorkerRemoved) };
+            .map_or(LinkStatus::Removed, |status| status.clone());
+        let LinkStatus::Linked(welcome) = status else { return Err(dismissal(&status)) };
         let (config, name) = (config.with_welcome(&welcome)?, config.node.name.parse()?);
         if let Some(known) = uplink.state().member_name(node).filter(|known| **known != name) {
             let expected = format!("{known}, with which this worker has joined");
@@ -74,19 +74,20 @@ impl Worker {
         uplink.set_lease_millis(config.leases.leader_ms);
         let (http_addr, access) =
             (process.advertised_http_addr(&config), ClusterAccess::Worker(Arc::clone(&uplink)));
-        let context = NodeContext { node, name, http_addr, fitness: disk_fitness(&config), access };
+        let context = NodeContext { node, boot, name, http_addr, fitness: disk_fitness(&config), access };
         let RunningActors { actors, fitness, guard, work, .. } =
             Box::pin(wiring::start(&config, context, program)).await?;
         started.get_or_init(|| (fitness, actors.board().clone()));
         process.spawn(guard);
         let renew_now = Arc::new(Notify::new());
         process.reloads.push(Arc::clone(&renew_now));
-        process.spawn(keep_renewed(
-            Arc::clone(&uplink),
-            certificate_files(&config),
-            Self::request_file(&config),
-            renew_now,
-        ));
+        let certificate = WorkerCertificate {
+            uplink: Arc::clone(&uplink),
+            identity: process.identity.clone(),
+            files: certificate_files(&config),
+            request: Self::request_file(&config),
+        };
+        process.spawn(certificate.keep_current(renew_now));
         unless_started.disarm();
         tracing::info!(%node, http_addr = %process.http_addr, pool = config.node.pool, "the worker is running");
         Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, process })
@@ -95,17 +96,6 @@ impl Worker {
     /// Holds the certificate request with which the worker has joined. The peers sign no other.
     pub(crate) fn request_file(config: &Config) -> PathBuf {
         config.node.data_dir.join("request.pem")
-    }
-
-    /// Asks the peers whether this machine is a worker that was removed.
-    pub(crate) async fn was_removed(config: &Config, peers: &[String]) -> bool {
-        let mut config = config.clone();
-        config.cluster.seeds.extend_from_slice(peers);
-        let identity = Identity::load(certificate_files(&config)).ok().filter(Identity::is_worker);
-        match identity.and_then(|identity| uplink(&config, identity).ok()) {
-            Some((_, uplink)) => uplink.is_removed().await,
-            None => false,
-        }
     }
 }
 
@@ -118,7 +108,7 @@ impl RunningNode for Worker {
         let mut status = self.uplink.status();
         tokio::select! {
             why = self.actors.failed() => Error::ActorsFailed { why },
-            _ = status.wait_for(|status| *status == LinkStatus::Removed) => Error::WorkerRemoved,
+            Ok(status) = status.wait_for(LinkStatus::is_final) => dismissal(&status),
         }
     }
 
@@ -133,9 +123,11 @@ impl RunningNode for Worker {
     }
 }
 
-fn uplink(config: &Config, identity: Identity) -> Result<(NodeId, Arc<Uplink>), Error> {
-    let node = identity.name().as_str().parse()?;
-    Ok((node, Uplink::new(node, Dialer::new(identity), &config.node.data_dir, &config.cluster.seeds)))
+fn dismissal(status: &LinkStatus) -> Error {
+    match status {
+        LinkStatus::Copy(notice) => Error::Copy { notice: notice.clone(), right: "worker" },
+        _ => Error::WorkerRemoved,
+    }
 }
 
 fn disk_fitness(config: &Config) -> Fitness {
@@ -159,28 +151,4 @@ fn readiness(node: NodeId, uplink: &Uplink, parts: Option<&(Fitness, StatusBoard
         return Err(format!("{TAKES_NO_WORK}: it has not registered; check its log and its Docker engine"));
     }
     fitness.obstacles().first().map_or(Ok(()), |obstacle| Err(format!("{TAKES_NO_WORK}: {obstacle}")))
-}
-
-/// Only replaces the files. The node notices that like any other new certificate.
-async fn keep_renewed(uplink: Arc<Uplink>, files: Files, request: PathBuf, now: Arc<Notify>) {
-    let age = files.cert.metadata().ok().and_then(|file| file.modified().ok()?.elapsed().ok());
-    let mut pause = RENEWAL_INTERVAL.saturating_sub(age.unwrap_or(RENEWAL_INTERVAL));
-    loop {
-        let _is_due = tokio::time::timeout(pause, now.notified()).await;
-        let renew = async {
-            let request = Request::Certificate(tokio::fs::read_to_string(&request).await?);
-            let (certificate, ca): (String, String) =
-                uplink.insist(request).await.map_err(std::io::Error::other)?;
-            let files = files.clone();
-            blocking(move || {
-                replace_file(&files.ca, &ca, 0o644)
-                    .and_then(|()| replace_file(&files.cert, &certificate, 0o644))
-            })
-            .await
-        };
-        let renewed = renew.await.inspect_err(
-            |error| tracing::warn!(%error, "cannot renew this worker's certificate; trying again"),
-        );
-        pause = if renewed.is_ok() { RENEWAL_INTERVAL } else { RENEWAL_RETRY_DELAY };
-    }
 }

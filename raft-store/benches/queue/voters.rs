@@ -121,6 +121,7 @@ impl Voter {
         let options = Options {
             data_dir: data_dir.clone(),
             node: id,
+            boot: domain::BootId(1),
             name: name(number).parse()?,
             cluster_addr: seeds[number].clone(),
             bootstrap_expect: seeds.len(),

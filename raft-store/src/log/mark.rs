@@ -103,6 +103,13 @@ pub(super) fn check(
     Ok(mark.compare(disk.open(&path)?.identity()?, end, found))
 }
 
+/// Replaces the mark file with a copy, so that the next start finds [`LogDoubt::Copied`]. A copy of a whole disk keeps
+/// the identities of its files. Blocking.
+pub(crate) fn mark_as_copy(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let path = dir.join(MARK_FILE);
+    atomic_file::write(disk, &path, &atomic_file::read(disk, &path)?)
+}
+
 /// The open mark file, and the content that the next log sync writes to it.
 #[derive(Debug, Clone)]
 pub(super) struct MarkFile {

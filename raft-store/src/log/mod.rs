@@ -29,6 +29,7 @@ use crate::planted::{self, Bug};
 use crate::types::TypeConfig;
 use journal::Journal;
 pub use mark::LogDoubt;
+pub(crate) use mark::mark_as_copy;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSizes {

@@ -36,17 +36,14 @@ impl AddressBook {
         announced.retain(|id, addr| recorded.get(id).is_some_and(|known| known != addr));
     }
 
-    /// Records the address that a member announced. Ignores nodes that are not members.
-    pub(crate) fn announce(&self, id: u64, addr: &str) {
+    /// Records the address that a member announced. Ignores nodes that are not members. Returns whether the address
+    /// is new.
+    pub(crate) fn announce(&self, id: u64, addr: &str) -> bool {
         let mut table = self.lock();
         match table.recorded.get(&id) {
-            Some(known) if known == addr => {
-                table.announced.remove(&id);
-            }
-            Some(_) => {
-                table.announced.insert(id, addr.to_owned());
-            }
-            None => {}
+            Some(known) if known == addr => table.announced.remove(&id).is_some(),
+            Some(_) => table.announced.insert(id, addr.to_owned()).is_none_or(|earlier| earlier != addr),
+            None => false,
         }
     }
 

@@ -148,7 +148,7 @@ impl Store {
         keys: KeySource,
     ) {
         if let Some(signer) = signer {
-            // Keep the first signer if this is called twice: the CA key does not change while the node runs.
+            // Keep the first signer if this is called twice: its files are read again for each certificate.
             let _ = self.membership().signer.set(signer);
         }
         let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
@@ -327,6 +327,7 @@ impl Members {
         let refused =
             |why: String| MembersError::Refused { what: "cannot sign the certificate".to_owned(), why };
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
+        let signer = signer.reload().map_err(|error| refused(error.to_string()))?;
         let request: [u8; 32] = Sha256::digest(csr_pem).into();
         let (mut applied, view) = (self.view.index(), &self.view);
         // A worker's certificate has its id, so it is of no use to a later worker of the same name.

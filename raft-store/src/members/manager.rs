@@ -18,7 +18,11 @@ pub(crate) async fn run(members: Arc<Members>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        members.caller.addresses.set_recorded(members.metrics().membership_config.nodes());
+        members.update_addresses();
+        // The copy of an only voter would record its own address, and never find the first process again.
+        if !members.processes.is_first() {
+            continue;
+        }
         // A cluster without an id is still being formed by its first nodes.
         if members.view.current().state.cluster.is_none() {
             continue;

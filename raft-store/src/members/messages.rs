@@ -21,6 +21,8 @@ pub(crate) enum MembersRequest {
         node: NodeId,
         csr_pem: String,
     },
+    /// Follows [`MembershipStatus::Copy`]. Without it, the question may have come from a process that has ended since.
+    ConfirmCopy,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,6 +48,8 @@ pub(crate) enum MembershipStatus {
     Unknown,
     /// The node was removed. Holds the node's former name.
     Removed(String),
+    /// Another process runs as this node, at this address. Only for a caller that has named its process.
+    Copy(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

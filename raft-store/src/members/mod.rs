@@ -4,6 +4,7 @@
 
 mod address_book;
 mod agreement;
+mod copies;
 mod failed_join;
 mod hand_over;
 mod join;
@@ -15,10 +16,12 @@ mod messages;
 mod removal;
 mod requests;
 mod rules;
+mod standing;
 mod store;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -27,11 +30,13 @@ use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use transport::ca::Signer;
 
 pub(crate) use address_book::AddressBook;
+pub(crate) use copies::Processes;
+pub use copies::{CopyNotice, RefusedCopy};
 pub(crate) use hand_over::hand_over_on_low_disk;
 pub use join::{ClusterKeys, JoinCredentials, JoinError, JoiningNode, KeySource};
 pub(crate) use join_token::hash;
@@ -45,6 +50,7 @@ pub use removal::RemovalNotice;
 pub(crate) use removal::run as watch_for_removal;
 pub use rules::Voting;
 pub(crate) use rules::VotingRules;
+pub use standing::Standing;
 
 use crate::clock::SharedClock;
 use crate::connection::Connector;
@@ -75,6 +81,12 @@ pub(crate) struct Members {
     pub confirmed_callers: tokio::sync::Mutex<BTreeSet<(u64, String)>>,
     /// Signs certificates for admitted nodes. Set only if this node has the CA's key.
     pub signer: OnceLock<Signer>,
+    /// Addresses at which members may be, if all have moved.
+    pub seeds: Vec<String>,
+    pub data_dir: PathBuf,
+    pub processes: Processes,
+    /// Notified when a member announces a new address. It may not know this node's either.
+    pub has_new_address: Notify,
 }
 
 /// What this node has observed about the members. Reset when the node leads in a new term.
@@ -104,6 +116,10 @@ impl Members {
 
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.raft.metrics().borrow_watched().clone()
+    }
+
+    fn update_addresses(&self) {
+        self.caller.addresses.set_recorded(self.metrics().membership_config.nodes());
     }
 
     /// Returns the leader's view of the members and the log id of the last membership change. Returns None on

@@ -30,8 +30,8 @@ impl Members {
             MembersReply::Failed(MembersError::Refused { what: what.to_owned(), why })
         };
         match ask {
-            MembersRequest::Standing { cluster_addr } => {
-                MembersReply::Standing(self.membership_status(from, &cluster_addr))
+            MembersRequest::Standing { .. } | MembersRequest::ConfirmCopy => {
+                refused("cannot answer", "a node asks this for itself, without a token".to_owned())
             }
             _ if !is_member => refused("cannot answer", "only members may ask about members".to_owned()),
             MembersRequest::Sign { node, csr_pem } => match self.sign(node, &csr_pem).await {
@@ -125,7 +125,9 @@ impl Members {
             MembersRequest::List => Ok(MembersReply::Members(self.list(true))),
             MembersRequest::Remove(node) => self.remove(node, bearer).await.map(|()| MembersReply::Done),
             MembersRequest::TransferLeader(to) => self.hand_over(to).await.map(MembersReply::Leader),
-            MembersRequest::Standing { .. } | MembersRequest::Sign { .. } => Err(MembersError::Unavailable),
+            MembersRequest::Standing { .. } | MembersRequest::Sign { .. } | MembersRequest::ConfirmCopy => {
+                Err(MembersError::Unavailable)
+            }
         }
     }
 

@@ -15,8 +15,7 @@ impl Members {
     /// Asks the other members about an unknown caller. Returns true if any lists a member with this id and
     /// name.
     pub(crate) async fn is_confirmed_member(&self, node: u64, name: &str) -> bool {
-        let recent = self.timings.election;
-        let has_leader = self.leader_contact.borrow().elapsed() < recent || self.has_quorum_ack(recent);
+        let has_leader = self.hears_leader();
         // Do not wait for the lock: the member being asked may not know this node either, and its own query
         // back would deadlock.
         let Ok(mut known) = self.confirmed_callers.try_lock() else { return false };

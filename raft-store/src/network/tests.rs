@@ -36,7 +36,7 @@ struct Far {
 
 async fn answer(mut link: DuplexStream, refuses_after: Option<Duration>) -> io::Result<()> {
     let _: Hello = wire::receive(&mut link).await?;
-    wire::send(&mut link, &Welcome { refused: None }).await?;
+    wire::send(&mut link, &Welcome { refused: None, process: None.into() }).await?;
     if let Some(delay) = refuses_after {
         let _: Request = wire::receive(&mut link).await?;
         sleep(delay).await;
@@ -59,7 +59,12 @@ impl Transport for Far {
             let (near, far) = tokio::io::duplex(1024);
             let serve = answer(far, self.refuses_after.filter(|_| first));
             self.links.lock().unwrap_or_else(PoisonError::into_inner).spawn(serve);
-            Ok(Channel { stream: Box::new(near), peer: "far".to_owned(), remote: "far away".to_owned() })
+            Ok(Channel {
+                stream: Box::new(near),
+                peer: "far".to_owned(),
+                remote: "far away".to_owned(),
+                version: 1,
+            })
         })
     }
 }
@@ -79,6 +84,7 @@ async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> 
         transport: Arc::clone(&far) as Arc<dyn Transport>,
         disk: Arc::new(LocalDisk),
         from: 1,
+        boot: None,
         view: StateMachine::open(Arc::new(LocalDisk), dir.path()).map_err(io::Error::other)?.view(),
         addresses: AddressBook::default(),
         joined: JoinedCluster::default(),

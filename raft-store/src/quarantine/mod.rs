@@ -94,7 +94,8 @@ impl Quarantine {
             }
         };
         Some(format!(
-            "this node is in quarantine: {doubt}. It waits for {waits_for}. If that never comes, run `troupe \
+            "this node is in quarantine: {doubt}. It waits for {waits_for}. If the peers' addresses have changed, \
+             set cluster.seeds. If it still never comes, run `troupe \
              cluster reseed --config FILE` here, or `troupe cluster recover --config FILE` if the cluster has no leader"
         ))
     }

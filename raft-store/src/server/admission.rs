@@ -22,7 +22,7 @@ pub(super) fn is_allowed_for_guests(request: &Request) -> bool {
         request,
         Request::Probe
             | Request::Standing
-            | Request::Members(MembersRequest::Standing { .. })
+            | Request::Members(MembersRequest::Standing { .. } | MembersRequest::ConfirmCopy)
             | Request::ProposeFor(_)
     )
 }
@@ -42,7 +42,7 @@ impl Server {
             return same_name.map(|(id, name)| identity_mismatch(from, peer, id, &name));
         }
         if self.is_known_member(from, peer) || self.members.is_confirmed_member(from, peer).await {
-            return None;
+            return self.members.check_link(hello).await.err().map(|objection| objection.to_string());
         }
         let who = match same_name {
             Some((id, _)) => format!(

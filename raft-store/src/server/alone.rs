@@ -50,6 +50,7 @@ impl Alone {
         let store = Store::open(Options {
             data_dir: dir.join("data"),
             node: NodeId(ME),
+            boot: BootId(1),
             name: "me".parse()?,
             cluster_addr: addr.clone(),
             seeds: Vec::new(),
@@ -140,6 +141,7 @@ pub(crate) fn caller(dir: &Path, identity: Identity, from: u64) -> Result<Connec
         transport: Arc::new(Dialer::new(identity)),
         disk: Arc::new(LocalDisk),
         from,
+        boot: None,
         view: StateMachine::open(Arc::new(LocalDisk), &dir.join("nothing"))?.view(),
         addresses: AddressBook::default(),
         joined: JoinedCluster::default(),

@@ -235,6 +235,7 @@ async fn start(
     let store = Store::open(Options {
         data_dir: data_dir.to_owned(),
         node: identity::load_or_create(&LocalDisk, data_dir)?,
+        boot: domain::BootId::new(0, rand::random()),
         name: node.name.parse()?,
         cluster_addr: node.addr.clone(),
         seeds,

@@ -433,6 +433,12 @@ impl Cluster {
         .await
     }
 
+    /// Checks that a new job succeeds on a node with this label.
+    pub async fn runs_job_on(&self, label: &str) {
+        let run = self.nodes[0].submit(&json!({ "script": "true", "labels": [label] })).await;
+        assert_eq!(self.finished(0, &run).await["outcome"], "succeeded");
+    }
+
     /// Returns the admin token, once the node that created the cluster has written it.
     pub(crate) fn first_token(&self) -> Option<String> {
         let read = |node: &Node| fs::read_to_string(node.data().join("admin-token")).ok();

@@ -8,6 +8,7 @@ pub mod addresses;
 pub mod binary;
 pub mod browser;
 pub mod client;
+pub mod clones;
 pub mod cluster;
 pub mod containers;
 mod dialer;

@@ -222,6 +222,32 @@ impl Node {
         text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 
+    /// Waits until its log has these words.
+    pub async fn logs(&self, words: &str) {
+        until(format!("{} logs {words:?}", self.name), async || {
+            fs::read_to_string(self.log_file()).ok()?.contains(words).then_some(())
+        })
+        .await;
+    }
+
+    /// Waits until `troupe health` has these words, and returns all that it says.
+    pub async fn health_with(&self, words: &str) -> Said {
+        until(format!("`troupe health` at {} says {words:?}", self.name), async || {
+            Some(self.cli(&["health"])).filter(|said| said.out.contains(words))
+        })
+        .await
+    }
+
+    /// Returns a new token with this right.
+    pub async fn new_token(&self, right: &str) -> String {
+        let body = serde_json::json!({ "name": now_nanos().to_string(), "right": right });
+        until("the cluster gives a token", async || {
+            let answer = self.request(Method::POST, "/v1/tokens").json(&body).send().await.ok()?;
+            Some(answer.json::<Value>().await.ok()?["token"].as_str()?.to_owned())
+        })
+        .await
+    }
+
     /// Returns the last 60 lines of its log.
     #[must_use]
     pub fn log_tail(&self) -> String {

@@ -249,10 +249,8 @@ async fn removed_node_exits_and_can_rejoin_only_as_a_new_node() {
 
     let again = token(&cluster.nodes[other], &name);
     cluster.nodes[gone].join(&again);
-    assert_eq!(cluster.nodes[gone].ended().await, 4);
-    assert!(cluster.nodes[gone].log_tail().contains("already exists"));
-    wipe(&cluster.nodes[gone]);
-    cluster.nodes[gone].join(&again);
+    cluster.nodes[gone].logs("joins as a new node").await;
+    assert!(cluster.nodes[gone].data().join("damaged-1/log").exists());
     until_votes(&cluster.nodes[other], &cluster.nodes[gone]).await;
     assert_ne!(cluster.nodes[gone].id().unwrap(), old);
     cluster.settled().await;

@@ -71,7 +71,7 @@ impl Fleet {
         Some(match self.rng.random_range(0..10) {
             0 | 1 => join(machine_name("own", number)?, state.join_tokens.get(&TOKEN)?.hash).into(),
             2 => registration(*worker?.0, &worker?.1.name, ""),
-            3 => LinkWorker { worker: *worker?.0, peer }.into(),
+            3 => LinkWorker { worker: *worker?.0, peer, claim: None.into() }.into(),
             4 => RemoveWorker { node: *worker?.0 }.into(),
             5 | 6 => {
                 let machines = vec![(machine_name(DEFAULT_POOL, number)?, hash(number))];

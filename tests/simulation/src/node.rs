@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{ClusterId, NodeId, Timestamp};
+use domain::{BootId, ClusterId, NodeId, Timestamp};
 use raft_store::disk::Disk;
+use raft_store::random::Random;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
+use rand::Rng as _;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::clock::WallClock;
@@ -264,6 +266,7 @@ async fn open(
     let options = Options {
         data_dir,
         node,
+        boot: BootId::new(0, Random.next_u32()),
         name: SimNetwork::name(index).parse().map_err(|error| format!("{error}"))?,
         cluster_addr: SimNetwork::addr(index),
         seeds: setting.seeds,

@@ -24,7 +24,7 @@ pub struct HealthView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `quarantine`,
-    /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
+    /// `lag`, `certificates`, `ca`, `identities`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
     /// `trust`, `upgrade` or `backup`.
     pub check: String,
     /// `critical`, `warning` or `notice`.

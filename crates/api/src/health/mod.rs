@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
 //! therefore needs neither a leader nor free disk space.
 
+mod identity_checks;
 mod image_checks;
 mod metrics;
 mod monitor;
@@ -23,7 +24,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 23] = [
+const CHECKS: [(&str, Check); 25] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -35,6 +36,8 @@ const CHECKS: [(&str, Check); 23] = [
     ("quarantine", node_checks::quarantine),
     ("lag", node_checks::lag),
     ("certificates", node_checks::certificates),
+    ("ca", identity_checks::ca),
+    ("identities", identity_checks::identities),
     ("settings", node_checks::settings),
     ("workers", worker_checks::workers),
     ("pools", worker_checks::pools),

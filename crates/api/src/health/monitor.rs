@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use actors::checkup::{Checkup, WorkerTroubles};
+use actors::checkup::{CaStatus, Checkup, WorkerTroubles};
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
 use domain::{LogIndex, NodeId, Release, Timestamp};
@@ -43,8 +43,12 @@ impl LocalNode {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
+        // Peers of an earlier release cannot read the later fields.
+        let is_fourth = self.store.state().release >= Release::FOURTH;
         Checkup {
             workers,
+            ca: is_fourth.then(|| CaStatus::from_identity(&self.identity)).into(),
+            refused_copies: if is_fourth { self.store.refused_copies() } else { Vec::new() }.into(),
             obstacles: self.fitness.obstacles(),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -253,6 +257,7 @@ impl Monitor {
             now,
             state: self.own.store.state(),
             has_leader: self.has_leader(),
+            has_moved: self.own.store.has_moved(),
             members,
             overdue: history.overdue_index(Instant::now(), highest),
             blobs,

@@ -45,9 +45,12 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
         "wait for the election; if it does not end, read the logs of the voters"
     } else if facts.members.iter().any(|member| member.refusal.is_some()) {
         "do what the node that refuses this one says"
+    } else if facts.has_moved {
+        "this node has a new address; start the missing voters, and if they have new ones too, list those in \
+         cluster.seeds on every peer and restart it"
     } else {
-        "start the missing voters, and check the links to their cluster ports; if they are lost for good, use \
-         `troupe cluster recover`"
+        "start the missing voters, and check the links to their cluster ports; if they have new addresses, list those \
+         in cluster.seeds; only if their disks are lost for good, use `troupe cluster recover`"
     };
     vec![Finding::new(Critical, problem, advice).with_nodes(&missing)]
 }
@@ -59,8 +62,12 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         Some(Finding::new(Warning, problem, advice).with_nodes(&[&member.name]))
     });
     let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
-        let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
-                      is gone for good, use `troupe cluster remove`";
+        let advice = if facts.has_moved && !facts.has_leader {
+            "start the node, and check its cluster.advertise and cluster.seeds"
+        } else {
+            "start the node, or check its log, its Docker engine and the links to its cluster port; if it is gone for \
+             good, use `troupe cluster remove`"
+        };
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
     });
     let is_lost = |member: &MemberFacts| facts.state.nodes.get(&member.id).is_some_and(|node| node.lost);

@@ -249,3 +249,29 @@ fn node_that_refuses_this_one_is_not_called_silent_or_lost() {
     assert!(!said[0].1.contains("recover") && said[2].0 == "no answer from n3", "{said:?}");
     assert_eq!(said[1], ("n2 runs, but refuses this node", "n2 says: you belong to another cluster"));
 }
+
+#[test]
+fn refused_copy_is_a_warning_while_it_calls_and_then_a_notice() {
+    let mut facts = well(3);
+    for (member, seconds, expected) in [(0, 600, "notice"), (2, 5, "warning")] {
+        let age = std::time::Duration::from_secs(seconds);
+        let copy = raft_store::RefusedCopy { node: NodeId(2), remote: "10.0.0.9:4000".to_owned(), age };
+        checkup(&mut facts, member).refused_copies.push(copy);
+        let [line] = found(&facts).try_into().unwrap();
+        assert!(
+            line.starts_with(&format!("{expected} identities: a second copy of n2 called from 10.0.0.9 "))
+        );
+    }
+}
+
+#[test]
+fn peers_with_different_cas_are_named() {
+    let mut facts = well(3);
+    for (member, trusted) in [&[[1; 32]][..], &[[1; 32], [2; 32]], &[[1; 32]]].into_iter().enumerate() {
+        let trusted = trusted.iter().copied().collect();
+        *checkup(&mut facts, member).ca = Some(actors::checkup::CaStatus { trusted, issuer: [1; 32] });
+    }
+    let problem =
+        "warning ca: the peers trust different CAs: cluster.ca on n1 and n3 differs from that on n2";
+    assert_eq!(found(&facts), [problem]);
+}

@@ -15,6 +15,8 @@ pub struct Facts {
     pub now: Timestamp,
     pub state: Arc<ClusterState>,
     pub has_leader: bool,
+    /// Whether this node has another address than the members have recorded.
+    pub has_moved: bool,
     pub members: Vec<MemberFacts>,
     /// The log index that every node should have applied by now. A node below this index is lagging.
     pub overdue: LogIndex,

@@ -18,8 +18,8 @@ pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
     let permanent = state.workers.iter().filter(|(_, worker)| worker.kind == WorkerKind::Permanent);
     let gone = permanent.filter(|(id, _)| state.nodes.get(id).is_none_or(|node| node.lost));
     let gone = finding_for(&Vec::from_iter(gone.map(|(_, worker)| worker.name.as_str())), |names| {
-        let advice = "start the worker, or check its log, its Docker engine and its way to the peers' cluster ports; if it \
-                      is gone for good, use `troupe cluster remove`";
+        let advice = "start the worker, or check its log, its Docker engine and its way to the peers' cluster ports; after \
+                      a new CA or new addresses, run `troupe join` there with a new token; if it is gone for good, use `troupe cluster remove`";
         Finding::new(Warning, format!("no lease, and so no jobs, on {names}"), advice)
     });
     let mut unfit = BTreeMap::<_, Vec<_>>::new();

@@ -203,9 +203,8 @@ impl ApplyContext<'_> {
             .traits
             .insert(joining.node, NodeProperties { pool: pool.clone(), ..Default::default() }.into());
         let (name, request) = (joining.name.clone(), joining.request);
-        self.state
-            .workers
-            .insert(joining.node, Worker { name, pool, kind, request, peer: None, attempts: 0 });
+        let worker = Worker { name, pool, kind, request, peer: None, attempts: 0, boot: None.into() };
+        self.state.workers.insert(joining.node, worker);
         Ok(Reply::Done)
     }
 

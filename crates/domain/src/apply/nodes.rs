@@ -52,6 +52,11 @@ impl ApplyCommand for NodeRegistration {
             );
             return Err(wrong_state(format!("node {}", self.name), format!("of release {release}"), &wanted));
         }
+        if context.state.is_replaced(self.node, self.boot) {
+            let state = "linked from another process";
+            return Err(wrong_state(format!("node {}", self.name), state, "registering this one"));
+        }
+        context.state.check_takeover(self.node, self.boot)?;
         let known = context.state.nodes.get(&self.node);
         let node = Node {
             name: self.name.clone(),

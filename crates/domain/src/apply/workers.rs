@@ -6,7 +6,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::limits::MAX_REMOVED_WORKERS;
 use crate::{
     Authority, ClusterState, MachineState, Node, NodeChange, NodeId, PoolMachine, PoolSettings, RemoveMember,
-    Reply, WorkerKind,
+    Reply, SinceFormat, WorkerClaim, WorkerKind,
 };
 
 /// Records the peer through which the others reach a worker.
@@ -14,6 +14,7 @@ use crate::{
 pub struct LinkWorker {
     pub worker: NodeId,
     pub peer: NodeId,
+    pub claim: SinceFormat<4, Option<WorkerClaim>>,
 }
 
 impl ApplyCommand for LinkWorker {
@@ -25,7 +26,13 @@ impl ApplyCommand for LinkWorker {
         if context.state.is_worker(self.peer) {
             return Err(wrong_state(format!("node {}", self.peer), "a worker", "linking to it"));
         }
-        let linked = context.state.workers.update(&self.worker, |worker| worker.peer = Some(self.peer));
+        if let Some(claim) = &*self.claim {
+            context.state.check_claim(self.worker, claim)?;
+        }
+        let linked = context.state.workers.update(&self.worker, |worker| {
+            worker.peer = Some(self.peer);
+            *worker.boot = self.claim.map(|claim| claim.boot).or(*worker.boot);
+        });
         linked.map(|()| Reply::Done).ok_or_else(|| not_found("worker", self.worker))
     }
 }

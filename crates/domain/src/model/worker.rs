@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, Timestamp};
+use crate::{
+    BootId, Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, SinceFormat, Timestamp,
+};
 
 /// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -19,6 +21,8 @@ pub struct Worker {
     pub peer: Option<NodeId>,
     /// How many attempts were placed on it.
     pub attempts: u64,
+    /// The process that has linked last. No other one may register, or see the worker's jobs.
+    pub boot: SinceFormat<4, Option<BootId>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

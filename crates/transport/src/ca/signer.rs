@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
@@ -27,6 +27,8 @@ pub struct Signer {
     /// When the CA's certificate expires. Issued certificates expire no later than this.
     until: OffsetDateTime,
     bundle: String,
+    ca_path: PathBuf,
+    key_path: PathBuf,
 }
 
 /// Debug output must not contain the key.
@@ -86,9 +88,24 @@ impl Signer {
                 continue;
             }
             let issuer = Issuer::from_ca_cert_der(&der, pair).map_err(issue_error)?;
-            return Ok(Self { issuer, certificate: der, until, bundle });
+            return Ok(Self {
+                issuer,
+                certificate: der,
+                until,
+                bundle,
+                ca_path: ca.to_owned(),
+                key_path: key.to_owned(),
+            });
         }
         Err(refused)
+    }
+
+    /// Reads the same files again, because the CA may have been replaced.
+    ///
+    /// # Errors
+    /// See [`Signer::load`].
+    pub fn reload(&self) -> Result<Self, Error> {
+        Self::load(&self.ca_path, &self.key_path)
     }
 
     /// Returns the fingerprint of the CA certificate that this signer uses.

@@ -16,7 +16,7 @@ use transport::Link;
 use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
 use crate::lock;
-use crate::protocol::{LinkRefusal, Purpose, check_version, receive, send};
+use crate::protocol::{LinkRefusal, Opening, Purpose, check_version, receive, send};
 
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OPENING_BYTES: usize = 8192;
@@ -58,12 +58,16 @@ impl Hub {
     }
 
     async fn serve(self: Arc<Self>, mut link: Box<Link>) -> io::Result<()> {
-        let purpose =
+        let Opening { purpose, boot } =
             tokio::time::timeout(OPENING_TIMEOUT, receive(&mut link.stream, MAX_OPENING_BYTES)).await??;
         let id = link.peer.as_str().parse().map_err(io::Error::other)?;
         let worker = match self.admit(id, link.version, &purpose).await {
             Ok(worker) => worker,
             Err(refusal) => return send(&mut link.stream, &Err::<(), _>(refusal)).await,
+        };
+        let pings = match Box::pin(self.admit_process(&worker, &purpose, *boot, link.remote)).await {
+            Ok(pings) => pings,
+            Err(refusal) => return self.refuse_process(id, &mut link, refusal).await,
         };
         let replace = |old: &Mutex<CancellationToken>| {
             let new = worker.closed.child_token();
@@ -85,7 +89,7 @@ impl Hub {
         let _permit = permit.map_err(io::Error::other)?;
         let served = async {
             match purpose {
-                Purpose::Control => Box::pin(self.run_session(&worker, *link)).await?,
+                Purpose::Control => Box::pin(self.run_session(&worker, *link, *boot, pings)).await?,
                 Purpose::Output => Box::pin(self.parts.outputs.keep(id, link.stream)).await,
                 Purpose::Blobs => Box::pin(self.serve_blobs(&worker, *link)).await,
                 Purpose::Sources(request) => Box::pin(self.relay_sources(id, &request, link.stream)).await?,
@@ -94,6 +98,16 @@ impl Hub {
             Ok(())
         };
         closed.run_until_cancelled(served).await.unwrap_or(Ok(()))
+    }
+
+    async fn refuse_process(&self, id: NodeId, link: &mut Link, refusal: LinkRefusal) -> io::Result<()> {
+        send(&mut link.stream, &Err::<(), _>(&refusal)).await?;
+        if matches!(refusal, LinkRefusal::Copy { .. }) {
+            tokio::time::timeout(OPENING_TIMEOUT, receive::<()>(&mut link.stream, MAX_OPENING_BYTES))
+                .await??;
+            self.parts.store.note_refused_copy(id, &link.remote.to_string());
+        }
+        Ok(())
     }
 
     async fn admit(
@@ -131,6 +145,8 @@ impl Hub {
                 shell_calls,
                 obstacles,
                 other_runs,
+                processes: Mutex::default(),
+                ca: Mutex::default(),
             })
         };
         let worker = Arc::clone(lock(&self.workers).entry(id).or_insert_with(new));

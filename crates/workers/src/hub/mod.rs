@@ -2,6 +2,7 @@
 
 mod heartbeats;
 mod links;
+mod processes;
 mod proposals;
 mod reads;
 mod requests;
@@ -12,19 +13,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use actors::checkup::WorkerTroubles;
+use actors::checkup::{CaStatus, WorkerTroubles};
 use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::ContainerWork;
 use attempt::shells::{InputResult, ShellInput};
-use domain::{ChangeSubject, NodeId, RunChange, ShellId};
+use domain::{ChangeSubject, NodeId, Release, RunChange, ShellId};
 use futures::future::BoxFuture;
 use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
 use replication::bulk::WorkerLinks;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use transport::Link;
+use transport::{Identity, Link};
 
 use crate::lock;
 use crate::view::OtherRuns;
@@ -37,6 +38,7 @@ const MAX_REPORTED_OBSTACLES: usize = 100;
 pub struct HubParts {
     pub store: Store,
     pub gateway: Gateway,
+    pub identity: Identity,
     pub storage: ClusterStorage,
     pub outputs: WorkerLinks,
     pub work: ContainerWork,
@@ -75,6 +77,9 @@ struct LinkedWorker {
     shell_calls: Mutex<Option<mpsc::Sender<ShellCall>>>,
     obstacles: Mutex<Vec<Obstacle>>,
     other_runs: Mutex<OtherRuns>,
+    processes: Mutex<Vec<processes::LinkedProcess>>,
+    /// As it has last reported.
+    ca: Mutex<Option<CaStatus>>,
 }
 
 impl Hub {
@@ -97,13 +102,23 @@ impl Hub {
     #[must_use]
     pub fn troubles(&self) -> WorkerTroubles {
         let (state, mut troubles) = (self.parts.store.state(), WorkerTroubles::default());
+        // Peers of an earlier release cannot read that part of a checkup.
+        let own_ca =
+            (state.release >= Release::FOURTH).then(|| CaStatus::from_identity(&self.parts.identity));
         for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
             match self
                 .find(*id)
                 .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
             {
                 Some(worker) => {
-                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())))
+                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
+                    if lock(&worker.ca)
+                        .as_ref()
+                        .zip(own_ca.as_ref())
+                        .is_some_and(|(ca, own)| ca.is_behind(own))
+                    {
+                        troubles.without_ca.push(*id);
+                    }
                 }
                 None => troubles.unlinked.push(*id),
             }

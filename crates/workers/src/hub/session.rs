@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use domain::LinkWorker;
+use actors::checkup::CaStatus;
+use domain::BootId;
 use futures::StreamExt as _;
 use raft_store::ProposeError;
 use tokio::io::AsyncWriteExt as _;
@@ -13,9 +14,10 @@ use tokio::task::JoinSet;
 use tokio_util::codec::LengthDelimitedCodec;
 use transport::Link;
 
+use super::processes::Pings;
 use super::{Hub, LinkedWorker};
 use crate::lock;
-use crate::protocol::{MAX_REQUEST_BYTES, Request, ToPeer, ToWorker, Welcome, append, check_version};
+use crate::protocol::{MAX_REQUEST_BYTES, PeerCa, Request, ToPeer, ToWorker, Welcome, append, check_version};
 use crate::view::View;
 
 /// Limits the memory of one worker's unanswered requests, of which each counts as at least `MIN_REQUEST_BYTES`.
@@ -28,20 +30,21 @@ impl Hub {
         self: &Arc<Self>,
         worker: &Arc<LinkedWorker>,
         Link { stream, version, .. }: Link,
+        boot: Option<BootId>,
+        mut pings: Pings,
     ) -> io::Result<()> {
         let (sender, mut shell_calls) = mpsc::channel(MAX_SHELL_CALLS);
         *lock(&worker.shell_calls) = Some(sender);
-        // This also makes the first view newer than any that another peer has sent.
-        self.commit(LinkWorker { worker: worker.id, peer: self.id() }.into())
-            .await
-            .map_err(io::Error::other)?;
         let mut link = LengthDelimitedCodec::builder().max_frame_length(MAX_REQUEST_BYTES).new_read(stream);
         let (mut view, mut message) = (View::default(), Some(self.welcome(worker)));
         let (mut requests, budget) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PENDING_BYTES)));
         let (mut shell_answers, mut shell_number) = (BTreeMap::new(), 0);
         let mut leadership = self.parts.store.leadership();
+        let mut unanswered_pings = Vec::new();
+        let mut reloads = self.parts.identity.reloads();
+        reloads.mark_changed();
         loop {
-            let bytes = self.update(worker, version, &mut view, message.as_ref())?;
+            let bytes = self.update(worker, version, boot, &mut view, message.as_ref())?;
             link.get_mut().write_all(&bytes).await?;
             link.get_mut().flush().await?;
             message = loop {
@@ -50,6 +53,12 @@ impl Hub {
                     Some(answer) = requests.join_next() => break Some(answer?),
                     () = worker.changed.notified() => break None,
                     Ok(()) = leadership.changed() => break None,
+                    Ok(()) = reloads.changed(), if version >= 2 => break Some(self.ca_message()),
+                    Some(ping) = pings.recv() => {
+                        unanswered_pings.push(ping);
+                        unanswered_pings.retain(|ping| !ping.is_closed());
+                        break Some(ToWorker::Ping);
+                    }
                     Some((id, input, answer)) = shell_calls.recv() => {
                         shell_number += 1;
                         shell_answers.insert(shell_number, answer);
@@ -62,6 +71,8 @@ impl Hub {
                     ToPeer::ShellAnswer(number, result) => {
                         let _ = shell_answers.remove(&number).map(|answer| answer.send(result));
                     }
+                    ToPeer::Pong => unanswered_pings.drain(..).for_each(|ping| _ = ping.send(())),
+                    ToPeer::Ca(status) => *lock(&worker.ca) = Some(status),
                     ToPeer::Request(number, request) => {
                         // Uploads must not hold heartbeats up, of which only the newest waits.
                         let cost = if matches!(request, Request::Heartbeat(..)) {
@@ -83,6 +94,11 @@ impl Hub {
         }
     }
 
+    fn ca_message(&self) -> ToWorker {
+        let identity = &self.parts.identity;
+        ToWorker::Ca(PeerCa { pem: identity.ca_file().pem, status: CaStatus::from_identity(identity) })
+    }
+
     fn welcome(&self, worker: &LinkedWorker) -> ToWorker {
         let state = self.parts.store.state();
         let (pool, offer) =
@@ -95,6 +111,7 @@ impl Hub {
         &self,
         worker: &LinkedWorker,
         version: u16,
+        boot: Option<BootId>,
         view: &mut View,
         message: Option<&ToWorker>,
     ) -> io::Result<Vec<u8>> {
@@ -103,6 +120,11 @@ impl Hub {
         // The others would look for the worker elsewhere. It links again, which corrects the record.
         if state.peer_of(worker.id) != Some(self.id()) {
             return Err(io::Error::other("the worker is recorded at another peer, or was removed"));
+        }
+        // A replaced process must see no further job. A session from before release 0.4 has made no claim yet.
+        let claim = boot.and_then(|boot| state.claim_of(worker.id, boot));
+        if claim.is_some_and(|claim| claim.earlier_boot != boot) {
+            return Err(io::Error::other("the worker is not recorded with this process"));
         }
         // The release can rise during the session of a worker that has not registered.
         check_version(version, state.release).map_err(io::Error::other)?;

@@ -13,16 +13,16 @@ use std::time::Duration;
 use actors::fitness::Fitness;
 use attempt::work::Work;
 use common::Backoff;
-use domain::{ClusterState, LogIndex, NodeId};
-use raft_store::{Leadership, ProposeError};
+use domain::{BootId, ClusterState, LogIndex, NodeId};
+use raft_store::{CopyNotice, Leadership, ProposeError};
 use replication::bulk::BulkService;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
-use transport::Dialer;
+use transport::{Dialer, Identity};
 
 use crate::lock;
-use crate::protocol::{Answer, LinkRefusal, Request, Welcome};
+use crate::protocol::{Answer, LinkRefusal, PeerCa, Request, Welcome};
 
 /// How long a request waits for a link.
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,6 +39,16 @@ pub enum LinkStatus {
     Unlinked(String),
     Linked(Arc<Welcome>),
     Removed,
+    /// Another process runs as this worker.
+    Copy(CopyNotice),
+}
+
+impl LinkStatus {
+    /// Returns whether the process must end.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        matches!(self, Self::Removed | Self::Copy(_))
+    }
 }
 
 /// What answers the peer's requests.
@@ -51,10 +61,16 @@ pub struct LocalServices {
 /// Stands in for the store, the other nodes and the keys, which a worker lacks.
 pub struct Uplink {
     id: NodeId,
+    /// None if it only asks on behalf of a process that runs here.
+    boot: Option<BootId>,
+    identity: Identity,
     dialer: Dialer,
     peers_file: PathBuf,
-    /// The addresses of peers that were known at the start.
+    /// The addresses in that file when it was last read.
+    saved_peers: Mutex<Vec<String>>,
     seeds: Vec<String>,
+    /// None while the peer has not said, or has an earlier release.
+    peer_ca: watch::Sender<Option<PeerCa>>,
     local: OnceLock<LocalServices>,
     state: Mutex<Arc<ClusterState>>,
     applied: watch::Sender<LogIndex>,
@@ -76,14 +92,23 @@ impl std::fmt::Debug for Uplink {
 impl Uplink {
     /// Blocking.
     #[must_use]
-    pub fn new(id: NodeId, dialer: Dialer, data_dir: &Path, seeds: &[String]) -> Arc<Self> {
+    pub fn new(
+        id: NodeId,
+        boot: Option<BootId>,
+        identity: Identity,
+        data_dir: &Path,
+        seeds: &[String],
+    ) -> Arc<Self> {
         let peers_file = Self::peers_file(data_dir);
-        let saved = std::fs::read_to_string(&peers_file).unwrap_or_default();
         Arc::new(Self {
             id,
-            dialer,
+            boot,
+            dialer: Dialer::new(identity.clone()),
+            identity,
+            saved_peers: Mutex::new(peers::read_addresses(&peers_file)),
             peers_file,
-            seeds: saved.lines().map(str::to_owned).chain(seeds.iter().cloned()).collect(),
+            seeds: seeds.to_vec(),
+            peer_ca: watch::Sender::default(),
             local: OnceLock::new(),
             state: Mutex::default(),
             applied: watch::Sender::default(),
@@ -111,7 +136,12 @@ impl Uplink {
         self.status.subscribe()
     }
 
-    /// Keeps a session until this worker is removed, or the future is dropped.
+    #[must_use]
+    pub fn peer_ca(&self) -> watch::Receiver<Option<PeerCa>> {
+        self.peer_ca.subscribe()
+    }
+
+    /// Keeps a session until [the status is final](LinkStatus::is_final), or the future is dropped.
     pub async fn run(self: Arc<Self>) {
         let (mut failed_rounds, mut left_at) = (0_u32, BTreeMap::<String, Instant>::new());
         loop {
@@ -122,8 +152,15 @@ impl Uplink {
             failed_rounds = failed_rounds.saturating_add(1);
             for addr in peers {
                 let Err(why) = Box::pin(self.run_session(&addr, timeout)).await;
-                if why == LinkRefusal::Removed {
-                    self.status.send_replace(LinkStatus::Removed);
+                let end = match why.clone() {
+                    LinkRefusal::Removed => Some(LinkStatus::Removed),
+                    LinkRefusal::Copy { name, first_addr } => {
+                        Some(LinkStatus::Copy(CopyNotice { name, first_addr }))
+                    }
+                    LinkRefusal::Unavailable(_) | LinkRefusal::Denied => None,
+                };
+                if let Some(end) = end {
+                    self.status.send_replace(end);
                     return;
                 }
                 failures.push(format!("{addr}: {why}"));
@@ -145,6 +182,9 @@ impl Uplink {
             }
             self.status.send_replace(LinkStatus::Unlinked(why));
             tokio::time::sleep(BACKOFF.delay(failed_rounds).mul_f64(rand::random())).await;
+            if failed_rounds > 0 {
+                self.reload_peers().await;
+            }
         }
     }
 

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use raft_store::Standing;
 use raft_store::disk::{LocalDisk, atomic_file};
 use raft_store::replica::Replica as _;
 use transport::{Link, Protocol};
 
 use super::Uplink;
 use super::patience::DEFAULT_PATIENCE;
-use crate::protocol::{LinkRefusal, Purpose, receive, send};
+use crate::lock;
+use crate::protocol::{LinkRefusal, Opening, Purpose, receive, send};
 
 impl From<io::Error> for LinkRefusal {
     fn from(error: io::Error) -> Self {
@@ -26,14 +29,21 @@ impl From<io::Error> for LinkRefusal {
     }
 }
 
+/// Blocking.
+pub(super) fn read_addresses(path: &Path) -> Vec<String> {
+    std::fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
 impl Uplink {
     /// Returns the addresses of all peers, best first. Each worker has its own order, so they spread evenly, and only
     /// the workers of a failed peer move.
-    pub(super) fn ranked_peers(&self) -> Vec<String> {
+    #[must_use]
+    pub fn ranked_peers(&self) -> Vec<String> {
         let state = self.state();
         let known = state.peers().map(|(_, peer)| (&peer.cluster_addr, (false, peer.lost, peer.drains())));
-        let all =
-            BTreeMap::from_iter(self.seeds.iter().map(|addr| (addr, (true, false, false))).chain(known));
+        let saved = lock(&self.saved_peers).clone();
+        let others = saved.iter().chain(&self.seeds).map(|addr| (addr, (true, false, false)));
+        let all = BTreeMap::from_iter(others.chain(known));
         let mut ranked = Vec::from_iter(all);
         ranked.sort_by_key(|(addr, flaws)| {
             (*flaws, BuildHasherDefault::<DefaultHasher>::new().hash_one((self.id, addr)))
@@ -56,6 +66,15 @@ impl Uplink {
         }
     }
 
+    /// `troupe join` adds the addresses of a new token to the file, also while this worker runs.
+    pub(super) async fn reload_peers(&self) {
+        let path = self.peers_file.clone();
+        if let Ok(addresses) = storage::traced::blocking(move || io::Result::Ok(read_addresses(&path))).await
+        {
+            *lock(&self.saved_peers) = addresses;
+        }
+    }
+
     pub(super) async fn open_at(
         &self,
         addr: &str,
@@ -65,19 +84,29 @@ impl Uplink {
         let opening = Box::pin(async {
             let mut link =
                 self.dialer.dial(addr, Protocol::Worker, None, timeout).await.map_err(io::Error::other)?;
-            send(&mut link.stream, purpose).await?;
-            receive::<Result<(), _>>(&mut link.stream, codec::MAX_BYTES).await?.map(|()| link)
+            let boot = self.boot.filter(|_| link.version >= 2).into();
+            send(&mut link.stream, &Opening { purpose: purpose.clone(), boot }).await?;
+            let answer: Result<(), LinkRefusal> = receive(&mut link.stream, codec::MAX_BYTES).await?;
+            if matches!(answer, Err(LinkRefusal::Copy { .. })) {
+                // The answer stands, even if the peer cannot show this copy in its health.
+                drop(send(&mut link.stream, &()).await);
+            }
+            answer.map(|()| link)
         });
         tokio::time::timeout(timeout, opening).await.map_err(io::Error::from)?
     }
 
-    /// Returns whether a peer says that this worker was removed. Disturbs no session.
-    pub async fn is_removed(&self) -> bool {
-        let peers = self.ranked_peers();
+    /// Asks these peers about this worker's identity. Disturbs no session.
+    pub async fn standing(&self, peers: &[String]) -> Standing {
         let answers = peers.iter().map(|addr| self.open_at(addr, &Purpose::Blobs, DEFAULT_PATIENCE));
         let mut answers = FuturesUnordered::from_iter(answers)
             .filter(|answer| ready(!matches!(answer, Err(LinkRefusal::Unavailable(_)))));
-        answers.next().await.is_some_and(|answer| answer.is_err())
+        match answers.next().await {
+            Some(Ok(_)) => Standing::Member,
+            Some(Err(LinkRefusal::Removed)) => Standing::Removed,
+            Some(Err(LinkRefusal::Copy { .. })) => Standing::Copy,
+            Some(Err(_)) | None => Standing::NoAnswer,
+        }
     }
 
     /// Opens a link to this worker's own peer, or else to any other.

@@ -20,9 +20,9 @@ use storage::blobs::ByteStream;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use super::{BACKOFF, LINK_TIMEOUT, LinkStatus, Uplink};
+use super::{BACKOFF, LINK_TIMEOUT, Uplink};
 use crate::lock;
-use crate::protocol::{LinkRefusal, Purpose, Request};
+use crate::protocol::{Purpose, Request};
 
 /// How long a job waits for a peer with a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,7 +54,7 @@ impl Uplink {
     /// Repeats a request while this worker changes its peer, or the peers their leader.
     pub fn insist<T: DeserializeOwned + Send>(&self, request: Request) -> PeerAnswer<'_, T> {
         let repeat = async move {
-            while *self.status.borrow() != LinkStatus::Removed {
+            while !self.status.borrow().is_final() {
                 match self.call(request.clone()).await {
                     Err(ProposeError::Unavailable | ProposeError::Unknown) => {
                         tokio::time::sleep(BACKOFF.first).await
@@ -63,7 +63,7 @@ impl Uplink {
                     answer => return answer.map_err(|error| error.to_string()),
                 }
             }
-            Err(LinkRefusal::Removed.to_string())
+            Err("this worker was removed from the cluster, or replaced".to_owned())
         };
         Box::pin(async move {
             tokio::time::timeout(REQUEST_TIMEOUT, repeat).await.map_err(|_| "timed out waiting for a peer")?

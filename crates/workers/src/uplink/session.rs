@@ -6,6 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use actors::checkup::CaStatus;
 use attempt::shells::InputResult;
 use domain::ClusterState;
 use futures::future::BoxFuture;
@@ -30,7 +31,7 @@ struct Session<'a> {
     uplink: &'a Uplink,
     addr: &'a str,
     calls: mpsc::UnboundedSender<Call>,
-    shell_answers: mpsc::UnboundedSender<ToPeer>,
+    answers: mpsc::UnboundedSender<ToPeer>,
     pending: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
 }
 
@@ -41,17 +42,26 @@ impl Uplink {
         addr: &str,
         timeout: Duration,
     ) -> Result<Infallible, LinkRefusal> {
+        // The control link comes first, because it decides whether this process is the worker.
+        let control = self.open_at(addr, &Purpose::Control, timeout).await?;
         let output = self.open_at(addr, &Purpose::Output, timeout).await?;
-        let (reader, mut writer) =
-            tokio::io::split(self.open_at(addr, &Purpose::Control, timeout).await?.stream);
-        let ((calls, mut requests), (shell_answers, mut answers)) =
+        let has_ca_messages = control.version >= 2;
+        if !has_ca_messages {
+            self.peer_ca.send_replace(None);
+        }
+        let mut reloads = self.identity.reloads();
+        reloads.mark_changed();
+        let (reader, mut writer) = tokio::io::split(control.stream);
+        let ((calls, mut requests), (answer_sender, mut answers)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let session = Session { uplink: self, addr, calls, shell_answers, pending: Mutex::default() };
+        let session =
+            Session { uplink: self, addr, calls, answers: answer_sender, pending: Mutex::default() };
         let write = async {
             let mut number = 0;
             loop {
                 let message = tokio::select! {
                     Some(answer) = answers.recv() => answer,
+                    Ok(()) = reloads.changed(), if has_ca_messages => ToPeer::Ca(CaStatus::from_identity(&self.identity)),
                     Some((request, answer)) = requests.recv() => {
                         number += 1;
                         lock(&session.pending).insert(number, answer);
@@ -106,8 +116,10 @@ impl Session<'_> {
                         .local
                         .get()
                         .map_or(InputResult::Ended, |local| local.work.write_to_shell(id, input));
-                    drop(self.shell_answers.send(ToPeer::ShellAnswer(number, result)));
+                    drop(self.answers.send(ToPeer::ShellAnswer(number, result)));
                 }
+                ToWorker::Ping => drop(self.answers.send(ToPeer::Pong)),
+                ToWorker::Ca(ca) => drop(uplink.peer_ca.send_replace(Some(ca))),
             }
             message = receive(&mut link, codec::MAX_BYTES).await?;
         }

@@ -17,6 +17,7 @@ use transport::ca;
 use url::Host;
 
 use super::join::{self, Error, file_error, write_atomically};
+use super::rejoin::{self, Settings};
 use super::saved_logins::{SavedLogin, SavedLogins};
 use super::{Client, Failure, input, output};
 use crate::config::{Config, Role, labels};
@@ -66,7 +67,8 @@ impl Args {
 
     fn keep(&self, config: Config) -> Config {
         output::notice(&format!(
-            "this machine is the node {} already, so it only starts; its name and addresses stay as in {}",
+            "this machine is the node {} already, so it only starts; its name and addresses stay as in {}\n\
+             hint: if it is a copy of that node, run `troupe join` with a new token and another --name",
             config.node.name,
             self.config_path().display()
         ));
@@ -95,10 +97,15 @@ impl Args {
     }
 
     /// `others` are addresses that this machine must reach.
-    async fn write_config(&self, others: &[impl AsRef<str>], is_worker: bool) -> Result<Config, Failure> {
+    async fn write_config(
+        &self,
+        others: &[impl AsRef<str>],
+        is_worker: bool,
+        settings: Settings,
+    ) -> Result<Config, Failure> {
         let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
         let within = |name: &str| dir.join(name).display().to_string();
-        if self.name.is_some() || !file.is_changed("node.name") {
+        if self.name.is_some() || settings == Settings::Copied || !file.is_changed("node.name") {
             let name = self.name.clone().or_else(machine::name);
             file.set(
                 "node.name",
@@ -111,7 +118,7 @@ impl Args {
         let host = self
             .advertise
             .clone()
-            .or_else(|| file.host("cluster.advertise"))
+            .or_else(|| file.host("cluster.advertise").filter(|_| settings == Settings::Own))
             .or_else(|| machine::address_towards(others));
         let host = host.ok_or_else(|| {
             Problem::invalid("--advertise", "give this machine's address, because no route shows it")
@@ -179,7 +186,7 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
                 // Whoever joins would get the keys of another cluster.
                 args.ensure_no_keys(existing.as_ref())?;
             }
-            let config = args.write_config(&machine::ELSEWHERE, false).await?;
+            let config = args.write_config(&machine::ELSEWHERE, false, Settings::Own).await?;
             write_atomically(&unfinished, "", 0o600)?;
             create_keys(&config)?;
             config
@@ -195,8 +202,9 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
 
 pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
     let existing = args.existing_config()?;
+    let mut settings = Settings::Own;
     if let Some(config) = &existing {
-        join::forget_removed_worker(config, ticket).await?;
+        settings = rejoin::prepare(config, ticket, args.name.as_ref()).await?;
         if join::has_joined(&config.node.data_dir)?
             && config.node.role == Role::Worker
             && !ticket.is_for_workers
@@ -225,7 +233,7 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
                     args.ensure_no_keys(Some(&config))?;
                 }
             }
-            let config = args.write_config(&ticket.addrs, ticket.is_for_workers).await?;
+            let config = args.write_config(&ticket.addrs, ticket.is_for_workers, settings).await?;
             join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
             // Otherwise a later `init` would take the joined cluster's keys for its own.
             let _ = std::fs::remove_file(args.dir.join(UNFINISHED_INIT));

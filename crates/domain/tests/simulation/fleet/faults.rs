@@ -21,6 +21,7 @@ impl World {
         }
         self.step();
         assert!(self.log.apply(RaiseRelease { to: Release::THIRD }));
+        assert!(self.log.apply(RaiseRelease { to: Release::FOURTH }));
         assert!(self.log.apply(worker_token(REUSABLE_TOKEN, OWN, true)));
         POOLS.into_iter().for_each(|pool| self.set_pool(pool));
     }
@@ -49,6 +50,7 @@ impl World {
             19 => self.log.reload(),
             20..22 => _ = self.depose("between rounds"),
             22..42 => self.disturb_host(),
+            42..50 => self.start_copy(),
             _ => {}
         }
     }

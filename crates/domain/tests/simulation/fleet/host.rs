@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{
-    AnnounceTraits, AttemptId, AttemptReport, Command, Fence, Heartbeat, HeldAttempt, JobId, Join,
-    LinkWorker, NodeId, NodeName, NodeRegistration, Outcome, PoolSettings, Progress,
+    AnnounceTraits, AttemptId, AttemptReport, BootId, Command, Fence, Heartbeat, HeldAttempt, JobId, Join,
+    NodeName, NodeRegistration, Outcome, PoolSettings, Progress,
 };
 
-use super::{PEERS, World};
+use super::copies::Admission;
+use super::{LEASE, World};
 use crate::support::workers::{announcement, join, registration};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,9 +39,23 @@ struct Held {
 
 impl Host {
     pub fn new(number: u64, name: NodeName, token: Option<u64>, offer: &PoolSettings) -> Self {
-        let (facts, announcement) =
-            (NodeRegistration { name, ..registration(number, offer) }, announcement(number, offer));
+        let (facts, announcement) = (
+            NodeRegistration { name, version: "0.4.0".to_owned(), ..registration(number, offer) },
+            announcement(number, offer),
+        );
         Self { facts, flaw: None, cut_until: 0, announcement, token, deadline: 0, held: BTreeMap::new() }
+    }
+
+    /// Returns a new process on a copy of this one's disk, once that has an identity.
+    pub fn copy(&self, boot: BootId) -> Option<Self> {
+        self.token.is_none().then(|| Self {
+            facts: NodeRegistration { boot, ..self.facts.clone() },
+            announcement: self.announcement.clone(),
+            cut_until: 0,
+            deadline: 0,
+            held: BTreeMap::new(),
+            ..*self
+        })
     }
 
     pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
@@ -71,18 +86,29 @@ impl Host {
         if let Some(token) = self.token {
             return self.join(world, token);
         }
+        match world.admit(&self.facts) {
+            Admission::Admitted => {}
+            Admission::Waiting => return true,
+            Admission::Refused => return false,
+        }
         if self.needs_link(world) || world.log.state.is_worker(node) && world.fails(100) {
-            let (old, peer) = (world.log.state.peer_of(node), NodeId(world.draw.within(1..=PEERS)));
-            assert!(world.log.apply(LinkWorker { worker: node, peer }));
-            world.log.note_if(old.is_some_and(|old| old != peer), "relinked");
+            let old = world.log.state.peer_of(node);
+            let link = world.link(&self.facts);
+            assert!(world.log.apply(link));
+            world.log.note_if(old.is_some_and(|old| old != link.peer), "relinked");
         }
         if !world.log.state.is_registered(node, boot) {
-            return world.log.apply(Command::RegisterNode(self.facts.clone()));
+            world.log.apply(Command::RegisterNode(self.facts.clone()));
+            return !world.log.state.removed.contains(&node);
         }
         if self.flaw != Some(Flaw::NoEngine)
             && *world.log.state.node_properties(node) != self.announcement.traits
         {
             assert!(world.log.apply(AnnounceTraits { boot, ..self.announcement.clone() }));
+        }
+        // A machine with one flaw often has another.
+        if self.flaw == Some(Flaw::NoEngine) && world.fails(20) {
+            self.cut_until = world.now + 3 * LEASE;
         }
         self.work(world);
         self.renew(world);
@@ -110,6 +136,7 @@ impl Host {
         for (attempt, fence) in
             Vec::from_iter(placed.filter(|(id, _)| self.deadline > now && !self.held.contains_key(id)))
         {
+            world.note_start(self, attempt);
             let until = now + world.draw.pick(&[1, 3, 10, 40]);
             self.held.insert(attempt, Held { fence, until, outcome: Outcome::Succeeded });
             assert!(world.log.apply(report(attempt, fence, Progress::Started { at: world.log.clock })));
@@ -140,7 +167,7 @@ impl Host {
 impl World {
     pub(super) fn check_jobs_run_once(&self) {
         let mut running = BTreeSet::new();
-        for job in self.hosts.values().flat_map(|host| host.running(self.now)) {
+        for job in self.hosts.values().chain(&self.copies).flat_map(|host| host.running(self.now)) {
             assert!(running.insert(job), "{job} runs twice at once");
         }
     }

@@ -1,14 +1,15 @@
 //! Histories of workers and elastic pools, in steps of one second (docs/internals/simulation.md).
 
+mod copies;
 mod faults;
 mod host;
 mod leader;
 mod log;
 mod provider;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{CancelRun, Command, Labels, NodeName, Timestamp, WorkerKind};
+use domain::{AttemptId, BootId, CancelRun, Command, Labels, NodeId, NodeName, Timestamp, WorkerKind};
 use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
@@ -43,6 +44,11 @@ struct World {
     provider: Provider,
     /// The machines that are running, with or without a provider.
     hosts: BTreeMap<NodeName, Host>,
+    /// Further processes with the identity of a host.
+    copies: Vec<Host>,
+    /// The processes that a ping reaches in this step.
+    answering: BTreeSet<(NodeId, BootId)>,
+    started: BTreeSet<AttemptId>,
     events: BTreeMap<u64, Vec<Event>>,
     last_number: u64,
     /// Faults are this many times rarer than in the worst histories.
@@ -51,9 +57,22 @@ struct World {
 
 impl World {
     fn play(seed: u64) -> Log {
-        let (log, provider, hosts, events) = Default::default();
+        let (log, provider, hosts, copies, answering, started, events) = Default::default();
         let (draw, leader, calm) = (Draw::new(seed), Leader::new(0, 0, 0), 1 + seed % 3);
-        let mut world = Self { now: 0, draw, log, leader, provider, hosts, events, last_number: 0, calm };
+        let mut world = Self {
+            now: 0,
+            draw,
+            log,
+            leader,
+            provider,
+            hosts,
+            copies,
+            answering,
+            started,
+            events,
+            last_number: 0,
+            calm,
+        };
         world.set_up();
         while world.now < FAULTS_END {
             world.disturb();
@@ -86,9 +105,7 @@ impl World {
                 Event::Answer { .. } => self.log.note("call outlived its leader"),
             }
         }
-        let mut hosts = std::mem::take(&mut self.hosts);
-        hosts.retain(|_, host| host.step(self));
-        self.hosts = hosts;
+        self.step_hosts();
         self.check_jobs_run_once();
         _ = self.lead();
     }
@@ -125,6 +142,7 @@ impl World {
             works(name) && node.is_some_and(|node| !node.drain)
         };
         self.events.is_empty()
+            && self.copies.is_empty()
             && state.jobs.is_empty()
             && state
                 .pools

@@ -1,0 +1,202 @@
+//! Asks and answers whether a process is a member. The question carries the process's address, and also goes to the
+//! seeds, so members find each other after any of them, or all, have moved.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::{BootId, NodeId, Release};
+use futures::StreamExt as _;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+
+use super::copies::Objection;
+use super::messages::MembershipStatus;
+use super::{AddressBook, JoinTicket, JoinedCluster, Members, MembersReply, MembersRequest};
+use crate::connection::{Connection, Connector, unexpected};
+use crate::disk::LocalDisk;
+use crate::state_machine::View;
+use crate::store::Store;
+use crate::transport::Transport;
+use crate::wire::{self, Hello, Request, Response};
+
+/// How long `troupe join` waits for each step of a question.
+const JOIN_STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why this process must end.
+pub(super) enum Dismissal {
+    /// Holds the node's former name.
+    Removed(String),
+    /// Holds the address of the first process.
+    Copy(String),
+}
+
+/// What a cluster says about an identity that a machine has on its disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Standing {
+    Member,
+    Removed,
+    /// Another process runs with this identity.
+    Copy,
+    /// The cluster has no record of it, as after a restore from an earlier backup.
+    Stranger,
+    NoAnswer,
+}
+
+/// Returns the name of the node at `addr`, and its answer. An empty `own_addr` announces nothing.
+async fn ask(caller: &Connector, addr: &str, own_addr: &str) -> io::Result<(String, MembershipStatus)> {
+    let mut link = caller.open(addr, None).await?;
+    let exchange = async {
+        let standing = MembersRequest::Standing { cluster_addr: own_addr.to_owned() };
+        wire::send(&mut link.stream, &Request::Members(standing)).await?;
+        wire::receive(&mut link.stream).await
+    };
+    // The other node first waits for an answer from this node's earlier address.
+    let status = match tokio::time::timeout(caller.connect_timeout * 2, exchange).await?? {
+        Response::Members(MembersReply::Standing(status)) => status,
+        other => return Err(unexpected(other)),
+    };
+    if matches!(status, MembershipStatus::Copy(_)) {
+        let confirm = async {
+            wire::send(&mut link.stream, &Request::Members(MembersRequest::ConfirmCopy)).await?;
+            wire::receive::<Response>(&mut link.stream).await
+        };
+        // The answer stands, even if the other node cannot show this copy in its health.
+        drop(tokio::time::timeout(caller.connect_timeout, confirm).await);
+    }
+    Ok((link.peer, status))
+}
+
+impl Members {
+    /// Asks every node that may be a member. `hints` keeps the addresses that other members have named.
+    pub(super) async fn ask_for_standing(&self, hints: &mut BTreeSet<String>) -> Option<Dismissal> {
+        // One member's word must not end a process that works with the leader.
+        let may_be_copy = !self.processes.is_first() || self.is_cut_off();
+        if self.is_cut_off() {
+            *hints = self.addresses_known_to_others().await;
+        }
+        self.update_addresses();
+        // A copy finds the first process at this node's recorded or advertised address.
+        let mut addresses = BTreeSet::from([self.me.cluster_addr.clone()]);
+        addresses.extend(self.list(false).into_iter().map(|member| member.cluster_addr));
+        addresses.extend(self.seeds.iter().chain(hints.iter()).cloned());
+        let asks = addresses.iter().map(|addr| async move {
+            let answer = ask(&self.caller, addr, &self.me.cluster_addr).await;
+            answer.inspect_err(|error| tracing::debug!(addr, %error, "failed to ask for this node's status"))
+        });
+        let mut answers = FuturesUnordered::from_iter(asks);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok((_, MembershipStatus::Removed(name))) => return Some(Dismissal::Removed(name)),
+                Ok((_, MembershipStatus::Copy(first_addr))) if may_be_copy => {
+                    return Some(Dismissal::Copy(first_addr));
+                }
+                // The start need not wait for members that are away.
+                Ok((name, MembershipStatus::Member)) if name != self.me.name => self.processes.assume_first(),
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// With these, one seed is enough for all members to find each other.
+    async fn addresses_known_to_others(&self) -> BTreeSet<String> {
+        let metrics = self.metrics();
+        let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id());
+        let lists = others.map(|(id, address)| async {
+            let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
+            match connection.call(&Request::Members(MembersRequest::List), self.caller.connect_timeout).await
+            {
+                Ok(Response::Members(MembersReply::Members(members))) => members,
+                _ => Vec::new(),
+            }
+        });
+        let members = join_all(lists).await.into_iter().flatten();
+        members.filter(|member| member.id.0 != self.id()).map(|member| member.cluster_addr).collect()
+    }
+
+    /// Returns the membership status of an authenticated caller, and records a member's announced address.
+    pub(crate) async fn membership_status(&self, hello: &Hello, cluster_addr: &str) -> MembershipStatus {
+        let state = self.view.current().state.clone();
+        let metrics = self.metrics();
+        let votes = metrics.membership_config.voter_ids().any(|id| id == hello.from);
+        if let Some(removed) = state.removed.get(&NodeId(hello.from)).filter(|_| !votes) {
+            return MembershipStatus::Removed(removed.name.to_string());
+        }
+        if metrics.membership_config.membership().get_node(&hello.from).is_none() {
+            return MembershipStatus::Unknown;
+        }
+        let may_move = match self.check_process(hello).await {
+            // A process of an earlier release can only come from an old copy of the disk.
+            Ok(()) => hello.boot.is_some() || state.release < Release::FOURTH,
+            Err(Objection::Busy(_)) => false,
+            Err(Objection::Copy { first_addr }) => return MembershipStatus::Copy(first_addr),
+        };
+        let fits = (1..=domain::limits::MAX_ADDRESS_BYTES).contains(&cluster_addr.len());
+        if may_move
+            && fits
+            && hello.from != self.id()
+            && self.caller.addresses.announce(hello.from, cluster_addr)
+        {
+            self.has_new_address.notify_one();
+        }
+        MembershipStatus::Member
+    }
+}
+
+impl Store {
+    /// Returns whether the members have recorded another address for this node than it has now.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        let members = self.membership();
+        let metrics = members.metrics();
+        let recorded = metrics.membership_config.membership().get_node(&members.id());
+        recorded.is_some_and(|recorded| recorded.cluster_addr != members.me.cluster_addr)
+    }
+}
+
+impl JoinTicket {
+    /// Asks the token's members about a peer's identity. Without `boot`, they look for no other process.
+    pub async fn standing_of(
+        &self,
+        node: NodeId,
+        boot: Option<BootId>,
+        transport: Arc<dyn Transport>,
+    ) -> Standing {
+        let caller = Connector {
+            transport,
+            disk: Arc::new(LocalDisk),
+            from: node.0,
+            boot,
+            view: View::empty(),
+            addresses: AddressBook::default(),
+            joined: JoinedCluster::default(),
+            connect_timeout: JOIN_STEP_TIMEOUT,
+            guest: true,
+        };
+        let mut answers = FuturesUnordered::from_iter(self.addrs.iter().map(|addr| ask(&caller, addr, "")));
+        let mut standing = Standing::NoAnswer;
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok((_, MembershipStatus::Member)) => return Standing::Member,
+                Ok((_, MembershipStatus::Removed(_))) => return Standing::Removed,
+                Ok((_, MembershipStatus::Copy(_))) => return Standing::Copy,
+                // This member may only be behind the others.
+                Ok((_, MembershipStatus::Unknown)) => standing = Standing::Stranger,
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    standing = Standing::Stranger
+                }
+                Err(_) => {}
+            }
+        }
+        standing
+    }
+
+    /// Returns whether one of the token's members runs, and has a certificate of the token's CA.
+    pub async fn is_answered(&self) -> bool {
+        let dials =
+            self.addrs.iter().map(|addr| transport::join::dial(addr, self.fingerprint, JOIN_STEP_TIMEOUT));
+        FuturesUnordered::from_iter(dials).any(|dialled| std::future::ready(dialled.is_ok())).await
+    }
+}
