@@ -368,7 +368,7 @@ impl Store {
     /// Returns a message for operators while this node's log may lack acknowledged entries, otherwise None.
     #[must_use]
     pub fn quarantine(&self) -> Option<String> {
-        self.inner.quarantine.explain()
+        self.inner.quarantine.explain(self.has_moved())
     }
 
     /// Returns how often this node, as leader, found that a member had lost acknowledged entries.

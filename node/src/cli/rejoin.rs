@@ -124,7 +124,10 @@ impl Rejoin<'_> {
             Standing::Copy => {
                 return self.set_peer_aside("runs on another machine").map(|()| Settings::Copied);
             }
-            Standing::Stranger => "the token's cluster does not know it, as after a restore",
+            Standing::Stranger => {
+                "the token's cluster does not know it, as after a restore. `troupe cluster reseed --config FILE` makes it a \
+                 new node that keeps its logs and artifacts"
+            }
             Standing::NoAnswer if has_other_ca && ticket.is_answered().await => {
                 "the token's cluster has another CA. If it is still a member, give it that CA's file and a certificate \
                  from `troupe ca issue`"

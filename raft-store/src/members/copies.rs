@@ -70,9 +70,12 @@ impl Processes {
 }
 
 impl Members {
-    /// Like [`Self::check_process`], but only for the first link of a process.
+    /// Like [`Self::check_process`], but only for the first link of a process that has not registered. The first link
+    /// between two followers often carries a vote, which must not wait.
     pub(crate) async fn check_link(&self, hello: &Hello) -> Result<(), Objection> {
-        if lock(&self.processes.admitted).get(&hello.from) == hello.boot.as_ref() {
+        let registered = self.view.current().state.nodes.get(&NodeId(hello.from)).map(|node| node.boot);
+        if registered == *hello.boot || lock(&self.processes.admitted).get(&hello.from) == hello.boot.as_ref()
+        {
             return Ok(());
         }
         self.check_process(hello).await

@@ -100,6 +100,12 @@ impl Members {
         None
     }
 
+    pub(crate) fn has_moved(&self) -> bool {
+        let metrics = self.metrics();
+        let recorded = metrics.membership_config.membership().get_node(&self.id());
+        recorded.is_some_and(|recorded| recorded.cluster_addr != self.me.cluster_addr)
+    }
+
     /// With these, one seed is enough for all members to find each other.
     async fn addresses_known_to_others(&self) -> BTreeSet<String> {
         let metrics = self.metrics();
@@ -149,10 +155,7 @@ impl Store {
     /// Returns whether the members have recorded another address for this node than it has now.
     #[must_use]
     pub fn has_moved(&self) -> bool {
-        let members = self.membership();
-        let metrics = members.metrics();
-        let recorded = metrics.membership_config.membership().get_node(&members.id());
-        recorded.is_some_and(|recorded| recorded.cluster_addr != members.me.cluster_addr)
+        self.membership().has_moved()
     }
 }
 

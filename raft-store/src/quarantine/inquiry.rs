@@ -37,7 +37,7 @@ pub(crate) fn is_status_query(request: &VoteRequest<TypeConfig>) -> bool {
 pub(crate) async fn run(quarantine: Quarantine, doubt: LogDoubt, members: Arc<Members>, log: LogStore) {
     let remind = async {
         loop {
-            if let Some(why) = quarantine.explain() {
+            if let Some(why) = quarantine.explain(members.has_moved()) {
                 tracing::error!("{why}");
             }
             tokio::time::sleep(members.timings.election * REMINDER_ELECTION_TIMEOUTS).await;

@@ -83,7 +83,7 @@ impl Quarantine {
 
     /// Returns a message for operators that says why this node is in quarantine and what to do. None if it is
     /// not.
-    pub(crate) fn explain(&self) -> Option<String> {
+    pub(crate) fn explain(&self, has_moved: bool) -> Option<String> {
         let inner = self.lock();
         let (doubt, stage) = inner.stage.as_ref()?;
         let waits_for = match stage {
@@ -93,11 +93,13 @@ impl Quarantine {
                 format!("a leader to send it entry {}", needed.map_or(0, |needed| needed.index))
             }
         };
-        Some(format!(
-            "this node is in quarantine: {doubt}. It waits for {waits_for}. If the peers' addresses have changed, \
-             set cluster.seeds. If it still never comes, run `troupe \
-             cluster reseed --config FILE` here, or `troupe cluster recover --config FILE` if the cluster has no leader"
-        ))
+        let advice = if has_moved && matches!(stage, Stage::Asking(_)) {
+            "This node has a new address; if the others have new ones too, list those in cluster.seeds"
+        } else {
+            "If that never comes, run `troupe cluster reseed --config FILE` here, or `troupe cluster recover --config \
+             FILE` if the cluster has no leader"
+        };
+        Some(format!("this node is in quarantine: {doubt}. It waits for {waits_for}. {advice}"))
     }
 
     fn enter(&self, next: Stage) {

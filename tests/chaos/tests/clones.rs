@@ -41,7 +41,8 @@ async fn assert_refused(cluster: &Cluster, copy: &mut Node) {
 }
 
 async fn assert_joins_as_new_node(cluster: &Cluster, copy: &mut Node, right: &str) {
-    copy.environment.extend([("TROUPE_NODE__NAME", "new".into()), ("TROUPE_NODE__LABELS", "['new']".into())]);
+    copy.environment
+        .extend([("TROUPE_NODE__NAME", "new".into()), ("TROUPE_NODE__LABELS", r#"["new"]"#.into())]);
     copy.join(&cluster.nodes[0].new_token(right).await);
     cluster.nodes[0].get("/v1/nodes/new").await;
     cluster.runs_job_on("new").await;
