@@ -1,7 +1,9 @@
 //! The health report that a node sends to the others.
 
+use std::collections::BTreeSet;
+
 use domain::{NodeId, SinceFormat, Timestamp};
-use raft_store::StateHashes;
+use raft_store::{RefusedCopy, StateHashes};
 use serde::{Deserialize, Serialize};
 
 use crate::fitness::Obstacle;
@@ -26,6 +28,32 @@ pub struct Checkup {
     pub workers: WorkerTroubles,
     /// How far the machine's clock is ahead of the cluster's time. 0 if they agree.
     pub clock_error_millis: SinceFormat<4, i64>,
+    pub ca: SinceFormat<4, Option<CaStatus>>,
+    pub refused_copies: SinceFormat<4, Vec<RefusedCopy>>,
+}
+
+/// The CAs that a node uses, each by its fingerprint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaStatus {
+    pub trusted: BTreeSet<[u8; 32]>,
+    /// The CA of the node's own certificate.
+    pub issuer: [u8; 32],
+}
+
+impl CaStatus {
+    #[must_use]
+    pub fn from_identity(identity: &transport::Identity) -> Self {
+        Self {
+            trusted: BTreeSet::from_iter(identity.ca_file().fingerprints),
+            issuer: identity.ca_fingerprint(),
+        }
+    }
+
+    /// Returns whether the next step of replacing the CA on `peer` could lock this node out.
+    #[must_use]
+    pub fn is_behind(&self, peer: &Self) -> bool {
+        self.issuer != peer.issuer || !self.trusted.is_superset(&peer.trusted)
+    }
 }
 
 /// What is wrong with the workers that have linked to a peer.
@@ -37,4 +65,6 @@ pub struct WorkerTroubles {
     pub clock_errors: SinceFormat<4, Vec<(NodeId, i64)>>,
     /// The size of a worker's log for which the peer has recently had no room, and still has none. Otherwise 0.
     pub refused_log_bytes: SinceFormat<4, u64>,
+    /// See [`CaStatus::is_behind`].
+    pub without_ca: SinceFormat<4, Vec<NodeId>>,
 }

@@ -100,6 +100,7 @@ impl Store {
             transport: options.transport,
             disk: disk.clone(),
             from: me,
+            boot: Some(options.boot),
             view: view.clone(),
             addresses: AddressBook::default(),
             joined,
@@ -167,6 +168,10 @@ impl Store {
             observations: Mutex::default(),
             confirmed_callers: tokio::sync::Mutex::default(),
             signer: OnceLock::new(),
+            seeds: options.seeds.clone(),
+            data_dir: options.data_dir.clone(),
+            processes: members::Processes::default(),
+            has_new_address: tokio::sync::Notify::new(),
         });
         tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
         tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));
@@ -374,7 +379,7 @@ impl Store {
     /// Returns a message for operators while this node's log may lack acknowledged entries, otherwise None.
     #[must_use]
     pub fn quarantine(&self) -> Option<String> {
-        self.inner.quarantine.explain()
+        self.inner.quarantine.explain(self.has_moved())
     }
 
     /// Returns how often this node, as leader, found that a member had lost acknowledged entries.

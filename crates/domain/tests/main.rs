@@ -31,6 +31,7 @@ mod shells;
 mod simulation;
 mod snapshots;
 mod support;
+mod takeovers;
 mod teams;
 mod time;
 mod trials;

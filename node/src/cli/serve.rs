@@ -5,7 +5,7 @@ use std::path::Path;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Failure, join};
+use super::{Failure, join, rejoin};
 use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
 use crate::{headroom, logging, open_files, telemetry};
@@ -18,7 +18,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
     headroom::fit_process_limit(&mut config);
     headroom::lower_oom_score();
     if let Some(ticket) = ticket {
-        join::forget_removed_worker(&config, ticket).await?;
+        rejoin::prepare(&config, ticket, None).await?;
         join::join(&config, ticket, None).await?;
     }
     let handle = telemetry::start_metrics()?;

@@ -4,6 +4,7 @@
 //! therefore needs neither a leader nor free disk space.
 
 mod clock_checks;
+mod identity_checks;
 mod image_checks;
 mod metrics;
 mod monitor;
@@ -24,7 +25,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 24] = [
+const CHECKS: [(&str, Check); 26] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -37,6 +38,8 @@ const CHECKS: [(&str, Check); 24] = [
     ("lag", node_checks::lag),
     ("clocks", clock_checks::clocks),
     ("certificates", node_checks::certificates),
+    ("ca", identity_checks::ca),
+    ("identities", identity_checks::identities),
     ("settings", node_checks::settings),
     ("workers", worker_checks::workers),
     ("pools", worker_checks::pools),

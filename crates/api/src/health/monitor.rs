@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use actors::checkup::{Checkup, WorkerTroubles};
+use actors::checkup::{CaStatus, Checkup, WorkerTroubles};
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
 use domain::{LogIndex, NodeId, Release, Timestamp};
@@ -43,11 +43,13 @@ impl LocalNode {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
-        // Nodes of release 0.3 could not read the checkup.
-        let may_report_clock = self.store.state().release >= Release::FOURTH;
+        // Peers of an earlier release cannot read the later fields.
+        let is_fourth = self.store.state().release >= Release::FOURTH;
         Checkup {
             workers,
-            clock_error_millis: if may_report_clock { self.store.clock().error_millis() } else { 0 }.into(),
+            ca: is_fourth.then(|| CaStatus::from_identity(&self.identity)).into(),
+            refused_copies: if is_fourth { self.store.refused_copies() } else { Vec::new() }.into(),
+            clock_error_millis: if is_fourth { self.store.clock().error_millis() } else { 0 }.into(),
             obstacles: self.fitness.obstacles(),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -256,6 +258,7 @@ impl Monitor {
             now,
             state: self.own.store.state(),
             has_leader: self.has_leader(),
+            has_moved: self.own.store.has_moved(),
             members,
             overdue: history.overdue_index(Instant::now(), highest),
             blobs,

@@ -5,7 +5,8 @@
 
 use std::fmt;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use rcgen::{
@@ -28,7 +29,9 @@ pub struct Signer {
     /// When the CA's certificate expires. Issued certificates expire no later than this.
     until: OffsetDateTime,
     bundle: String,
-    now: Box<dyn Fn() -> SystemTime + Send + Sync>,
+    ca_path: PathBuf,
+    key_path: PathBuf,
+    now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
 }
 
 /// Debug output must not contain the key.
@@ -88,7 +91,15 @@ impl Signer {
                 continue;
             }
             let issuer = Issuer::from_ca_cert_der(&der, pair).map_err(issue_error)?;
-            return Ok(Self { issuer, certificate: der, until, bundle, now: Box::new(SystemTime::now) });
+            return Ok(Self {
+                issuer,
+                certificate: der,
+                until,
+                bundle,
+                ca_path: ca.to_owned(),
+                key_path: key.to_owned(),
+ now: Arc::new(SystemTime::now),
+            });
         }
         Err(refused)
     }
@@ -96,7 +107,15 @@ impl Signer {
     /// Makes the lifetime of certificates count by this clock, instead of the machine's.
     #[must_use]
     pub fn with_clock(self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
-        Self { now: Box::new(now), ..self }
+        Self { now: Arc::new(now), ..self }
+    }
+
+    /// Reads the same files again, because the CA may have been replaced.
+    ///
+    /// # Errors
+    /// See [`Signer::load`].
+    pub fn reload(&self) -> Result<Self, Error> {
+        Ok(Self { now: Arc::clone(&self.now), ..Self::load(&self.ca_path, &self.key_path)? })
     }
 
     /// Returns the fingerprint of the CA certificate that this signer uses.

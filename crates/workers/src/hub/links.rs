@@ -17,7 +17,7 @@ use super::pace::Paces;
 use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
 use crate::lock;
-use crate::protocol::{LinkRefusal, Purpose, check_version, receive, send};
+use crate::protocol::{LinkRefusal, Opening, Purpose, check_version, receive, send};
 
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OPENING_BYTES: usize = 8192;
@@ -59,7 +59,7 @@ impl Hub {
     }
 
     async fn serve(self: Arc<Self>, mut link: Box<Link>) -> io::Result<()> {
-        let purpose =
+        let Opening { purpose, boot } =
             tokio::time::timeout(OPENING_TIMEOUT, receive(&mut link.stream, MAX_OPENING_BYTES)).await??;
         let id = link.peer.as_str().parse().map_err(io::Error::other)?;
         let worker = match self.admit(id, link.version, &purpose).await {
@@ -70,6 +70,10 @@ impl Hub {
         if purpose != Purpose::Http {
             worker.paces.links.wait(1).await;
         }
+        let pings = match Box::pin(self.admit_process(&worker, &purpose, *boot, link.remote)).await {
+            Ok(pings) => pings,
+            Err(refusal) => return self.refuse_process(id, &mut link, refusal).await,
+        };
         let replace = |old: &Mutex<CancellationToken>| {
             let new = worker.closed.child_token();
             std::mem::replace(&mut *lock(old), new.clone()).cancel();
@@ -90,7 +94,7 @@ impl Hub {
         let _permit = permit.map_err(io::Error::other)?;
         let served = async {
             match purpose {
-                Purpose::Control => Box::pin(self.run_session(&worker, *link)).await?,
+                Purpose::Control => Box::pin(self.run_session(&worker, *link, *boot, pings)).await?,
                 Purpose::Output => Box::pin(self.parts.outputs.keep(id, link.stream)).await,
                 Purpose::Blobs => Box::pin(self.serve_blobs(&worker, *link)).await,
                 Purpose::Sources(request) => Box::pin(self.relay_sources(id, &request, link.stream)).await?,
@@ -99,6 +103,16 @@ impl Hub {
             Ok(())
         };
         closed.run_until_cancelled(served).await.unwrap_or(Ok(()))
+    }
+
+    async fn refuse_process(&self, id: NodeId, link: &mut Link, refusal: LinkRefusal) -> io::Result<()> {
+        send(&mut link.stream, &Err::<(), _>(&refusal)).await?;
+        if matches!(refusal, LinkRefusal::Copy { .. }) {
+            tokio::time::timeout(OPENING_TIMEOUT, receive::<()>(&mut link.stream, MAX_OPENING_BYTES))
+                .await??;
+            self.parts.store.note_refused_copy(id, &link.remote.to_string());
+        }
+        Ok(())
     }
 
     async fn admit(
@@ -138,6 +152,8 @@ impl Hub {
                 clock_error_millis: 0.into(),
                 other_runs,
                 paces: Paces::new(id),
+                processes: Mutex::default(),
+                ca: Mutex::default(),
             })
         };
         let worker = Arc::clone(lock(&self.workers).entry(id).or_insert_with(new));

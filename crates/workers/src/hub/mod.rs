@@ -3,6 +3,7 @@
 mod heartbeats;
 mod links;
 mod pace;
+mod processes;
 mod proposals;
 mod reads;
 mod requests;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use actors::checkup::WorkerTroubles;
+use actors::checkup::{CaStatus, WorkerTroubles};
 use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::ContainerWork;
@@ -26,7 +27,7 @@ use replication::ClusterStorage;
 use replication::bulk::WorkerLinks;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use transport::Link;
+use transport::{Identity, Link};
 
 use crate::lock;
 use crate::view::OtherRuns;
@@ -39,6 +40,7 @@ const MAX_REPORTED_OBSTACLES: usize = 100;
 pub struct HubParts {
     pub store: Store,
     pub gateway: Gateway,
+    pub identity: Identity,
     pub storage: ClusterStorage,
     pub outputs: WorkerLinks,
     pub work: ContainerWork,
@@ -79,6 +81,9 @@ struct LinkedWorker {
     clock_error_millis: AtomicI64,
     other_runs: Mutex<OtherRuns>,
     paces: pace::Paces,
+    processes: Mutex<Vec<processes::LinkedProcess>>,
+    /// As it has last reported.
+    ca: Mutex<Option<CaStatus>>,
 }
 
 impl Hub {
@@ -101,6 +106,9 @@ impl Hub {
     #[must_use]
     pub fn troubles(&self) -> WorkerTroubles {
         let (state, mut troubles) = (self.parts.store.state(), WorkerTroubles::default());
+        // Peers of an earlier release cannot read that part of a checkup.
+        let own_ca =
+            (state.release >= Release::FOURTH).then(|| CaStatus::from_identity(&self.parts.identity));
         for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
             match self
                 .find(*id)
@@ -110,6 +118,13 @@ impl Hub {
                     troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);
                     troubles.clock_errors.extend((error != 0).then_some((*id, error)));
+                    if lock(&worker.ca)
+                        .as_ref()
+                        .zip(own_ca.as_ref())
+                        .is_some_and(|(ca, own)| ca.is_behind(own))
+                    {
+                        troubles.without_ca.push(*id);
+                    }
                 }
                 None => troubles.unlinked.push(*id),
             }
