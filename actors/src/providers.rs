@@ -30,6 +30,15 @@ pub struct Providers {
 }
 
 impl Providers {
+    /// Asks a pool's provider for the machines of any cluster, such as one that is gone.
+    pub async fn list_machines(
+        &self,
+        cluster: Option<ClusterId>,
+        pool: &Arc<PoolSettings>,
+    ) -> Result<BTreeSet<NodeName>, String> {
+        PoolProvider { providers: self.clone(), cluster, pool: Arc::clone(pool) }.list().await
+    }
+
     /// Finds a mistyped name or path before a pool depends on it.
     pub async fn check(&self, name: &str) -> Result<(), String> {
         let file = match self.by_name.get(name) {

@@ -313,6 +313,54 @@ tests:
         eval_time: 27m
         exp_samples: [{ value: 1 }]
 
+  - name: TroupeBackupMissing
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="backup"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeBackupMissing",alertstate="firing"}[1h])
+        eval_time: 45m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeBackupMissing",alertstate="firing"})
+        eval_time: 52m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeBackupMissing
+    interval: 1m
+    input_series:
+      - { series: 'troupe_backup_timestamp_seconds{job="troupe",instance="a"}', values: '-603600x60' }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeBackupMissing",alertstate="firing"}[1h])
+        eval_time: 45m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeBackupMissing",alertstate="firing"})
+        eval_time: 52m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeBackupsFailing
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="backup_failures"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeBackupsFailing",alertstate="firing"}[1h])
+        eval_time: 30m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeBackupsFailing",alertstate="firing"})
+        eval_time: 37m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeBackupDamaged
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="backup_damage"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeBackupDamaged",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeBackupDamaged",alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{ value: 1 }]
+
   - name: TroupeKeysDiffer
     interval: 1m
     input_series:

@@ -178,6 +178,33 @@ groups:
           summary: "{{ $labels.instance }} found a damaged or missing copy"
           description: Check the node's disk.
 
+  - name: troupe-backups
+    rules:
+      - alert: TroupeBackupMissing
+        expr: >-
+          max by (job) (troupe_health_problems{check="backup"}) > 0
+          or time() - max by (job) (troupe_backup_timestamp_seconds) > 7 * 86400
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no recent backup"
+          description: See why with `troupe health` and `troupe cluster backups`.
+
+      - alert: TroupeBackupsFailing
+        expr: max by (job) (troupe_health_problems{check="backup_failures"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Backups of {{ $labels.job }} fail on a peer or in the bucket"
+          description: See where and why with `troupe health`.
+
+      - alert: TroupeBackupDamaged
+        expr: max by (job) (troupe_health_problems{check="backup_damage"}) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A backup of {{ $labels.job }} has failed its verification"
+          description: Find it with `troupe health`, and check that disk or bucket.
+
   - name: troupe-nodes
     rules:
       - alert: TroupeNodeUnfit

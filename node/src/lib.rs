@@ -2,6 +2,8 @@
 //!
 //! It is a library only so that tests can use its parts. The binary is `troupe`.
 
+mod admin_socket;
+mod backups;
 pub mod cli;
 pub mod config;
 mod http;

@@ -57,6 +57,7 @@ pub fn start_metrics() -> Result<PrometheusHandle, Error> {
 
 /// Exports this crate's counters at 0, so that monitoring sees the first event as an increase.
 fn zero_counters() {
+    crate::backups::zero_counters();
     counter!(HTTP_REFUSED).increment(0);
     for class in ["2xx", "3xx", "4xx", "5xx"] {
         counter!(HTTP_REQUESTS, "class" => class).increment(0);
@@ -98,6 +99,7 @@ pub fn describe() {
         "When the first certificate in this node's cluster.ca expires, in seconds since 1970."
     );
     api::health::describe_metrics();
+    crate::backups::describe_metrics();
     raft_store::describe_metrics();
     actors::metrics::describe();
     replication::metrics::describe();

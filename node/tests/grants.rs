@@ -65,7 +65,7 @@ fn rule(id: &str) -> Rule {
         ),
         (
             Rule::Refused,
-            "getCluster getHealth listMembers removeMember transferLeader takeBackup drainNode listActors \
+            "getCluster getHealth listMembers removeMember transferLeader takeBackup listBackups drainNode listActors \
              getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
              removeRole listAudit listConnections putConnection removeConnection getIdentity rotateIdentityKey \

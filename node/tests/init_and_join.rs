@@ -15,15 +15,15 @@ use crate::cli_support::{Done, finish};
 use crate::project_support::assert_has;
 use crate::support::{Alone, SECRET};
 
-struct Machine {
+pub struct Machine {
     node: Option<Child>,
     home: tempfile::TempDir,
     /// A loopback address that only this node uses, so that its usual ports are free.
-    ip: String,
+    pub ip: String,
 }
 
 impl Machine {
-    fn new(number: u8) -> Self {
+    pub fn new(number: u8) -> Self {
         let [_, _, high, low] = (std::process::id() % 64_000).to_be_bytes();
         Self {
             node: None,
@@ -32,11 +32,11 @@ impl Machine {
         }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap()
     }
 
@@ -57,18 +57,18 @@ impl Machine {
         command
     }
 
-    async fn run(&self, words: &str) -> Done {
+    pub async fn run(&self, words: &str) -> Done {
         finish(self.command(words).stderr(Stdio::piped()).spawn().unwrap()).await
     }
 
     /// Returns what the command prints once its node is ready.
-    async fn start(&mut self, words: &str) -> Value {
+    pub async fn start(&mut self, words: &str) -> Value {
         let node = self.node.insert(self.command(&format!("{words} HERE --json")).spawn().unwrap());
         let line = BufReader::new(node.stdout.take().unwrap()).lines().next_line().await.unwrap();
         serde_json::from_str(&line.expect("the node has ended")).unwrap()
     }
 
-    async fn kill(&mut self) {
+    pub async fn kill(&mut self) {
         self.node.take().unwrap().kill().await.unwrap();
     }
 }

@@ -21,7 +21,7 @@ fn stored(node: &Alone) -> String {
             let entry = entry.unwrap();
             if entry.file_type().unwrap().is_dir() {
                 left.push(entry.path());
-            } else {
+            } else if entry.file_type().unwrap().is_file() {
                 all.extend(std::fs::read(entry.path()).unwrap());
             }
         }

@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 131;
+const COMMANDS: usize = 133;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -663,6 +663,31 @@ fn commands_of_machines() -> Vec<Command> {
     ]
 }
 
+fn commands_of_the_way_back() -> Vec<Command> {
+    let token = CreateToken {
+        id: TokenId(1),
+        name: "n".to_owned(),
+        hash: [2; 32],
+        right: Right::Admin,
+        expires_at: None,
+        grant: None.into(),
+    };
+    let file = BackupFile {
+        name: "f".to_owned(),
+        cluster: ClusterId(1),
+        index: 2,
+        at: Timestamp(3),
+        size: 4,
+        is_damaged: true,
+    };
+    let failure = Some(BackupFailure::Verification("w".to_owned()));
+    let folder = BackupFolder { path: "p".to_owned(), files: vec![file], failure }.into();
+    vec![
+        CreateLocalToken { node: NodeId(1), token }.into(),
+        ReportBackups { node: NodeId(1), is_bucket: true, folder }.into(),
+    ]
+}
+
 fn commands_of_proofs() -> Vec<Command> {
     let key = domain::IdentityKey { modulus: [1].into(), exponent: [2].into(), private: Sealed([3].into()) };
     let policy = domain::WorkflowPolicy {
@@ -780,6 +805,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_teams()?,
         commands_of_shells(),
         commands_of_proofs(),
+        commands_of_the_way_back(),
         commands_of_provenance(),
         commands_of_workers(),
         commands_of_machines(),

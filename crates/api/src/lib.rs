@@ -9,6 +9,7 @@ mod context;
 pub mod declaration;
 pub mod dto;
 pub mod health;
+pub mod local_token;
 pub mod logs;
 mod openapi;
 pub mod operations;

@@ -93,6 +93,10 @@ impl ClusterState {
                 named(format!("connection:{}", self.repo_links.get(&update.repo)?.connection))
             }
             Command::RecordJobSecrets(record) => named(format!("node:{}", self.member_name(record.node)?)),
+            Command::CreateLocalToken(create) => {
+                let name = self.member_name(create.node).map(ToString::to_string);
+                named(format!("node:{}", name.unwrap_or_else(|| create.node.to_string())))
+            }
             Command::Join(join) => named(format!("node:{}", join.name)),
             _ => None,
         }
@@ -184,6 +188,9 @@ impl ClusterState {
                     "token.create",
                     format!("{} {} right={} {repos}", create.id, create.name, create.right.as_str()),
                 )
+            }
+            C::CreateLocalToken(crate::CreateLocalToken { token, .. }) => {
+                ("token.create", format!("{} {} right={} local", token.id, token.name, token.right.as_str()))
             }
             C::CreateJoinToken(create) => {
                 ("token.create", format!("{} {} right=join", create.id, create.name))

@@ -10,8 +10,8 @@ use crate::{
     AcceptDelivery, AcceptTrial, AddCopies, AddMachines, AddStatements, AdoptSettings, AnnounceContents,
     AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority,
     CancelDelivery, CancelRun, CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken,
-    CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob, DeferDelivery,
-    DeleteArtifact, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
+    CreateLocalToken, CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob,
+    DeferDelivery, DeleteArtifact, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
     ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns,
     FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt, LinkWorker, LoseNode, NoticeSent, OpenSession,
     PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment, PutEnvironmentSecret,
@@ -21,11 +21,11 @@ use crate::{
     RemoveCaches, RemoveConnection, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
     RemoveMember, RemovePerson, RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole,
     RemoveRule, RemoveSecret, RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson,
-    ReplaceCredentials, ReplaceSegments, ReportConnection, ReportContact, ReportImage, ReportNotification,
-    ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared,
-    Reserve, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey,
-    RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun, SwitchEdition, Tick,
-    Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    ReplaceCredentials, ReplaceSegments, ReportBackups, ReportConnection, ReportContact, ReportImage,
+    ReportNotification, ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs,
+    Reseal, ResealShared, Reserve, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
+    RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SignIn, SinceFormat, SubmitRun,
+    SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -169,7 +169,7 @@ commands! {
             ReplaceSegments, RebuildJob, CreateWorkerToken, LinkWorker, RemoveWorker, PutPool, RemovePool, AddMachines,
             RetireMachine, ForgetMachine, ReportPool,
         }
-        FOURTH { SwitchEdition, ReportImage, RefreshImages, }
+        FOURTH { SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, }
     }
 }
 

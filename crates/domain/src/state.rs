@@ -243,6 +243,8 @@ macro_rules! tables {
             /// The cluster's edition. Read it with `ClusterState::edition`.
             recorded_edition: RecordedEdition(() => $crate::Edition),
             runner_images: RunnerImage($crate::ImageKey => $crate::RunnerImage),
+            /// The scheduled backups on each peer's disk and in the bucket.
+            backups: Backups($crate::CopyLocation => ::std::sync::Arc<$crate::BackupFolder>),
         }
     };
 }

@@ -33,5 +33,6 @@ mod support;
 mod teams;
 mod trials;
 mod trust;
+mod way_back;
 mod workers;
 mod workflow_policies;

@@ -67,7 +67,8 @@ fn form(api: &Api, request: &Request, next: &str, error: Option<&str>) -> Respon
             button.primary[only_tokens] { "Sign in" }
             p.muted {
                 "Ask an administrator for a token. If your command line has one, "
-                code { "troupe ui" } " prints a link that signs you in."
+                code { "troupe ui" } " prints a link that signs you in. Root on a peer gets one with "
+                code { "troupe login --local" } "."
             }
         }
     };

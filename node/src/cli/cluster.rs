@@ -8,7 +8,8 @@ use common::duration;
 use super::failure::EXIT_REFUSED;
 use super::pagination::ListFormat;
 use super::{
-    Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
+    Client, Failure, backup, backup_list, confirm_removal, lost_output, output, recover, reseed, restore,
+    storage, table,
 };
 use api::dto::{self, MemberView};
 use api::operations::members::{ListMembers, RemoveMember, TransferLeader};
@@ -40,6 +41,8 @@ pub enum Command {
     },
     /// Back up the state of the running cluster at one log entry, with everything acknowledged before it.
     Backup(backup::Args),
+    /// List the scheduled backups of the cluster, or those in a folder or a bucket.
+    Backups(backup_list::Args),
     /// Create a new cluster from a backup, with this machine as its first node.
     Restore(restore::Args),
     /// Create a new cluster from the data of one stopped node, after a majority was lost for good. Without
@@ -98,6 +101,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             output::print_result(&answer, &format!("{name} is the leader"), json)?;
         }
         Command::Backup(args) => return backup::run(client, &args, json).await,
+        Command::Backups(args) => return backup_list::run(client, &args, json).await,
         Command::Restore(args) => return restore::run(&args, json).await,
         Command::ForgetLost { yes } => return lost_output::run(client, yes, json).await,
         Command::Reseed { config } => return reseed::run(client, &config, json).await,

@@ -229,6 +229,7 @@ impl Failure {
                 | ServerError::NotJoined
                 | ServerError::Config(_)
                 | ServerError::Mail(_)
+                | ServerError::BackupBucket(_)
                 | ServerError::WrongCertificate { .. }
                 | ServerError::CaKey(_),
             )

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::reference::RunName;
-use super::{Failure, times};
+use super::{Failure, local_token, times};
 use api::dto::JobView;
 use api::{Code, Problem};
 
@@ -59,8 +59,10 @@ pub fn for_kept_job(job: &JobView) -> String {
 pub fn for_failure(failure: &Failure) -> Option<String> {
     Some(match failure {
         Failure::Problem(problem) => return for_problem(problem),
-        Failure::NoToken => "to sign in instead: troupe login URL".to_owned(),
-        Failure::LoginTimeout => "to get a new code, run `troupe login` again".to_owned(),
+        Failure::NoToken => format!("to sign in instead: troupe login URL\n{}", local_token::HINT),
+        Failure::LoginTimeout => {
+            format!("to get a new code, run `troupe login` again\n{}", local_token::HINT)
+        }
         Failure::NotOwnTokens(_) => "to manage your own tokens, add --own".to_owned(),
         Failure::NotOwnRules(_) => {
             "to manage the rules of a repository that you maintain, add --in-repo REPO".to_owned()
@@ -109,10 +111,13 @@ fn for_problem(problem: &Problem) -> Option<String> {
             "to see your roles: troupe whoami; they come from the forge, or from an administrator's `troupe role add`"
         }
         Code::Unauthorized => {
-            "to sign in: troupe login; or an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]"
+            let hint = "to sign in: troupe login; or an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]";
+            return Some(format!("{hint}\n{}", local_token::HINT));
         }
         Code::Forbidden => {
-            "an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]"
+            let hint =
+                "an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]";
+            return Some(format!("{hint}\n{}", local_token::HINT));
         }
         Code::Invalid
             if !["unknown parameter", "body: unknown field"].iter().any(|it| problem.detail.contains(it)) =>

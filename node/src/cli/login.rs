@@ -9,7 +9,7 @@ use serde_json::json;
 use super::client::Reply;
 use super::cluster_options::ClusterOptions;
 use super::saved_logins::{self, SavedLogin, SavedLogins};
-use super::{Client, Failure, input, output, roles, table, times, tokens};
+use super::{Client, Failure, input, local_token, output, roles, table, times, tokens};
 use api::dto::MeView;
 use api::operations::account::{GetMe, RevokeOwnToken};
 use api::operations::sign_in::login_code;
@@ -24,8 +24,10 @@ pub struct Args {
     #[arg(value_name = "URL", value_delimiter = ',')]
     urls: Vec<String>,
     /// Read an existing token from the standard input, instead of confirming a code in the browser.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "local")]
     with_token: bool,
+    #[command(flatten)]
+    peer: local_token::Args,
 }
 
 pub async fn login(options: ClusterOptions<'_>, args: &Args, json: bool) -> Result<u8, Failure> {
@@ -34,6 +36,13 @@ pub async fn login(options: ClusterOptions<'_>, args: &Args, json: bool) -> Resu
     // Fail before the person confirms a token that cannot be stored.
     saved_logins::folder()?;
     let (mut addrs, mut ca_cert) = (options.base_urls()?, options.ca.map(std::path::absolute).transpose()?);
+    if args.peer.local {
+        // TROUPE_ADDR may name another cluster, which must not get the token.
+        let addrs = if args.urls.is_empty() { Vec::new() } else { addrs };
+        local_token::sign_in(&args.peer.load_config()?, addrs, ca_cert, json).await?;
+        warn_of_given_token(options);
+        return Ok(0);
+    }
     if let Some(before) = options.saved_login()? {
         ca_cert = ca_cert.or(before.ca_cert);
         if addrs.is_empty() {
@@ -49,10 +58,14 @@ pub async fn login(options: ClusterOptions<'_>, args: &Args, json: bool) -> Resu
     let until = me.token.expires_at.map(|end| format!(" until {}", common::text::rfc3339(end)));
     let done = format!("signed in to {} as {}{}", client.addr(), me.name, until.unwrap_or_default());
     output::print_result(&answer, &done, json)?;
+    warn_of_given_token(options);
+    Ok(0)
+}
+
+fn warn_of_given_token(options: ClusterOptions<'_>) {
     if options.token.is_some() {
         output::notice("commands use this login only without TROUPE_TOKEN and --token");
     }
-    Ok(0)
 }
 
 fn read_token() -> Result<String, Failure> {

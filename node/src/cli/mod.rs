@@ -1,12 +1,14 @@
 //! The command line, with one module per group of commands. `failure` maps errors to exit codes.
 //!
 //! Commands use the HTTP API, except for `join`, `node`, `config`, `ca`, `completions`, `verify`, the offline `workflow`
-//! commands, `cluster recover`, `cluster restore`, `cluster backup --verify`, and benchmarks of the cluster
+//! commands, `cluster recover`, `cluster restore`, `cluster backup --verify`, those with `--local`, and benchmarks of the cluster
 //! port.
 
 mod artifacts;
 mod audit;
 mod backup;
+mod backup_list;
+mod backup_source;
 mod bench;
 mod ca;
 mod caches;
@@ -39,10 +41,12 @@ mod images;
 mod interrupts;
 mod jobs;
 pub mod join;
+mod left_machines;
 mod lint;
 mod lint_needs;
 mod live_view;
 mod local_run;
+mod local_token;
 mod login;
 mod logs;
 mod lost_output;
@@ -152,7 +156,12 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Make this machine the first node of a new cluster, start it, and print the commands for the others.
-    Init(setup::Args),
+    Init {
+        #[command(flatten)]
+        args: setup::Args,
+        #[command(flatten)]
+        restore: setup::RestoreArgs,
+    },
     /// Make this machine a node of a cluster, and start it.
     Join {
         /// Token from `troupe init`, or from `troupe token create NAME --right join` or `--right worker`; set
@@ -389,7 +398,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Node { command: Some(command), .. } => {
             return nodes::run(&client()?, command, cli.json).await;
         }
-        Command::Init(args) => Box::pin(setup::init(&args, cli.json)).await?,
+        Command::Init { args, restore } => Box::pin(setup::init(&args, &restore, cli.json)).await?,
         Command::Join { ticket, args } => Box::pin(setup::join(&args, &ticket, cli.json)).await?,
         Command::Config(command) => config::run(&command, cli.json)?,
         Command::Ca(command) => ca::run(&command, cli.json)?,

@@ -9,6 +9,7 @@ use raft_store::recovery::{Recovery, StoredCluster};
 use serde_json::json;
 
 use super::failure::EXIT_REFUSED;
+use super::left_machines::LeftMachines;
 use super::{Failure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
@@ -31,8 +32,9 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
         output::notice(&format!("{doubt}; prefer a node that has those entries"));
     }
     lost_output::warn_of_lost_output(&lost);
+    let machines = LeftMachines::find(&state, &config).await;
     if !yes {
-        show(&found, node, None, &lost, json)?;
+        show(&found, node, None, &lost, &machines, json)?;
         output::notice(
             "nothing was changed. Make sure that all other nodes are stopped for good and that none has a later last entry. \
              Then run this again with --yes: this node becomes the only member of a new cluster, with all its data",
@@ -43,12 +45,14 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     let address =
         NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
     let cluster = recovery.recover(address, api::now()).await?;
-    show(&found, node, Some(cluster), &lost, json)?;
+    show(&found, node, Some(cluster), &lost, &machines, json)?;
     if !json {
-        output::notice(
-            "start this node. On the other machines that still have their disks, run `troupe cluster reseed \
-             --config FILE`; new ones join with a token from `troupe token create NAME --right join`",
-        );
+        output::notice(&format!(
+            "start this node. If you have no admin token, run `troupe login --local --config {}` then. On the other \
+             machines that still have their disks, run `troupe cluster reseed --config FILE`; new ones join with a \
+             token from `troupe token create NAME --right join`",
+            path.display()
+        ));
     }
     Ok(0)
 }
@@ -58,6 +62,7 @@ fn show(
     node: NodeId,
     new_cluster: Option<ClusterId>,
     lost: &LostOutputView,
+    machines: &LeftMachines,
     json: bool,
 ) -> Result<(), Failure> {
     let new_cluster = new_cluster.map(|new_cluster| new_cluster.to_string());
@@ -71,7 +76,7 @@ fn show(
         return output::print_json(&json!({
             "node": node.to_string(), "cluster": found.cluster.to_string(), "term": found.term,
             "last_log": found.last_log, "committed": found.committed, "runs": found.runs, "at": found.at.0,
-            "members": members, "new_cluster": new_cluster, "lost": lost,
+            "members": members, "new_cluster": new_cluster, "lost": lost, "left_over": machines,
         }));
     }
     let last = format!("{} of term {}, {} ago", found.last_log, found.term, times::age(Some(found.at.0)));
@@ -88,5 +93,6 @@ fn show(
         vec![address.name.clone(), id.to_string(), role, address.cluster_addr.clone()]
     };
     table::print(&["member", "id", "role", "address"], found.members.iter().map(row))?;
-    lost_output::list(lost)
+    lost_output::list(lost)?;
+    machines.print()
 }

@@ -2,17 +2,19 @@
 //! the first node. Logs, artifacts and caches already on that machine are kept.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use domain::ClusterState;
 use domain::settings::{RETENTION_HOURS, Value};
+use domain::{ClusterState, Digest, NodeId};
 use expansion::job_secrets::stored_secrets;
-use raft_store::NodeAddress;
-use raft_store::backup::{Backup, BackupError};
+use raft_store::backup::{Backup, BackupError, RestoreSummary};
+use raft_store::{NodeAddress, TOKEN_FILE};
 use secrets::Vault;
 use serde_json::json;
 
 use super::backup::{to_fields, to_json};
+use super::backup_source::{BucketOptions, Source};
+use super::left_machines::LeftMachines;
 use super::{Failure, join, lost_output, output, reseed, table};
 use crate::config::Config;
 use crate::server::{self, Error};
@@ -21,7 +23,7 @@ use api::dto::LostOutputView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Backup file.
+    /// Backup file, or its URL in a bucket; for the newest scheduled backup, their folder or backup.bucket.
     file: PathBuf,
     /// Configuration file of the node.
     #[arg(long, value_name = "FILE")]
@@ -33,66 +35,163 @@ pub struct Args {
     /// caches.
     #[arg(long)]
     replace: bool,
+    #[command(flatten)]
+    bucket: BucketOptions,
 }
 
 /// Creates a new cluster from a backup. Rejects a truncated or corrupt backup before writing anything.
 pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
-    let (file, config) = (&args.file, Config::load(Some(&args.config))?);
-    let address =
-        NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
-    let unusable = |source| Failure::RestoreBackup { path: file.clone(), source };
-    let backup = Backup::open(file).map_err(unusable)?;
-    let (contents, blobs) = (backup.contents(), BackupBlobs::from_contents(backup.contents()));
-    check_retention(backup.state(), &config)?;
-    let sealed = undecryptable_repos(backup.state(), &load_vault(&config)?);
-    let data = &config.node.data_dir;
-    let in_data = |source| Error::DataDir { path: data.clone(), source };
-    let mut survivors = list_output(&backup).map_err(|error| unusable(BackupError::Read(error)))?;
-    let complete = survivors.blobs.clone();
-    survivors.add_disk(backup.state(), data).map_err(in_data)?;
-    let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);
-    let mut all = to_json(file, contents, blobs.as_ref());
-    (all["lost"], all["unopened_repositories"]) = (json!(lost), json!(sealed));
+    let config = Config::load(Some(&args.config))?;
+    let source = Source::parse(&args.file, &args.bucket.added_to(config.backup.options()))?;
+    let (backup, path) = source.open().await?;
+    let plan = RestorePlan::new(backup, path, &config, &load_vault(&config)?).await?;
     if args.dry_run {
+        plan.warn();
         if json {
-            output::print_json(&all)?;
+            output::print_json(&plan.to_json(None))?;
         } else {
-            table::print_fields(&to_fields(contents, blobs.as_ref()))?;
-            lost_output::list(&lost)?;
+            plan.print(None)?;
         }
-        warn_of_losses(&lost, &sealed);
         output::notice("nothing was changed");
         return Ok(0);
     }
+    let data = &config.node.data_dir;
     let _lock = server::lock_data_dir(data)?;
     if args.replace && Backup::check_empty(data).is_err() {
-        let aside = reseed::set_aside(data, &[])?;
-        output::notice(&format!("moved the state of the old node to {}", aside.display()));
+        plan.set_node_aside(data, &[])?;
     }
     Backup::check_empty(data)?;
-    warn_of_losses(&lost, &sealed);
-    let node = Backup::claim(data)?;
-    let files = unpack(&backup, &complete, data).map_err(in_data)?;
-    let restored = backup.restore(data, node, address, api::now(), |digest| files.contains(digest)).await?;
+    plan.warn();
+    let restored = plan.execute(data).await?;
     if json {
-        all["node"] = json!(node.to_string());
-        all["new_cluster"] = json!(restored.cluster.to_string());
-        all["interrupted_jobs"] = json!(restored.interrupted);
-        all["dropped_statuses"] = json!(restored.dropped);
-        output::print_json(&all)?;
+        output::print_json(&plan.to_json(Some(&restored)))?;
     } else {
-        let mut all = to_fields(contents, blobs.as_ref());
-        all.push(("interrupted jobs", restored.interrupted.to_string()));
-        all.push(("statuses not sent", restored.dropped.to_string()));
-        all.push(("new cluster", restored.cluster.to_string()));
-        table::print_fields(&all)?;
-        lost_output::list(&lost)?;
-        output::notice(
-            "start this node; the tokens of the old cluster still work. Other machines join as new nodes, \
-             each with a token from `troupe token create NAME --right join`",
-        );
+        plan.print(Some(&restored))?;
+        output::notice(&format!(
+            "start this node; the tokens of the old cluster still work, and `troupe login --local --config {}` \
+             gives root a new one. Other machines join as new nodes, each with a token from `troupe token create \
+             NAME --right join`",
+            args.config.display()
+        ));
     }
     Ok(0)
+}
+
+/// A verified backup, and what a restore of it on this machine would lack or leave behind.
+pub(super) struct RestorePlan {
+    backup: Backup,
+    /// The backup's path or URL.
+    path: PathBuf,
+    address: NodeAddress,
+    /// The blobs that the backup holds whole.
+    complete: BTreeSet<Digest>,
+    lost: LostOutputView,
+    unopened: Vec<String>,
+    other_settings: Vec<String>,
+    machines: LeftMachines,
+}
+
+pub(super) struct RestoredNode {
+    node: NodeId,
+    summary: RestoreSummary,
+}
+
+impl RestorePlan {
+    /// Changes nothing.
+    pub(super) async fn new(
+        backup: Backup,
+        path: PathBuf,
+        config: &Config,
+        vault: &Vault,
+    ) -> Result<Self, Failure> {
+        let address =
+            NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(config)? };
+        let state = backup.state();
+        check_retention(state, config)?;
+        let mut survivors = list_output(&backup).map_err(|error| Failure::RestoreBackup {
+            path: path.clone(),
+            source: BackupError::Read(error),
+        })?;
+        let complete = survivors.blobs.clone();
+        let data = &config.node.data_dir;
+        survivors.add_disk(state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
+        Ok(Self {
+            lost: LostOutputView::new(&survivors.lost(state), usize::MAX),
+            unopened: undecryptable_repos(state, vault),
+            other_settings: other_settings(state, config),
+            machines: LeftMachines::find(state, config).await,
+            backup,
+            path,
+            address,
+            complete,
+        })
+    }
+
+    /// Moves the old node's state and the files in `more` away. The caller must hold the data directory's lock.
+    pub(super) fn set_node_aside(&self, data: &Path, more: &[&Path]) -> Result<(), Failure> {
+        let token_file = data.join(TOKEN_FILE);
+        let is_unknown =
+            |token: String| self.backup.state().find_token(&api::auth::hash(token.trim())).is_none();
+        let stale_token = std::fs::read_to_string(&token_file).is_ok_and(is_unknown).then_some(&*token_file);
+        let aside = reseed::set_aside(data, &Vec::from_iter(more.iter().copied().chain(stale_token)))?;
+        output::notice(&format!("moved the state of the old node to {}", aside.display()));
+        Ok(())
+    }
+
+    /// The caller must hold the data directory's lock.
+    pub(super) async fn execute(&self, data: &Path) -> Result<RestoredNode, Failure> {
+        let node = Backup::claim(data)?;
+        let files = unpack(&self.backup, &self.complete, data)
+            .map_err(|source| Error::DataDir { path: data.to_owned(), source })?;
+        let has = |digest: &Digest| files.contains(digest);
+        let summary = self.backup.restore(data, node, self.address.clone(), api::now(), has).await?;
+        Ok(RestoredNode { node, summary })
+    }
+
+    pub(super) fn warn(&self) {
+        lost_output::warn_of_lost_output(&self.lost);
+        if !self.unopened.is_empty() {
+            output::notice(&format!(
+                "cannot decrypt the secrets of {}. Set secrets.key_file to the key file of the old cluster, or \
+                 store them again",
+                self.unopened.join(", ")
+            ));
+        }
+        if !self.other_settings.is_empty() {
+            output::notice(&format!(
+                "the old cluster had other settings than this node; to get them back, edit its configuration:\n{}",
+                self.other_settings.join("\n")
+            ));
+        }
+    }
+
+    pub(super) fn to_json(&self, restored: Option<&RestoredNode>) -> serde_json::Value {
+        let contents = self.backup.contents();
+        let mut all = to_json(&self.path, contents, BackupBlobs::from_contents(contents).as_ref());
+        all["lost"] = json!(self.lost);
+        all["unopened_repositories"] = json!(self.unopened);
+        all["left_over"] = json!(self.machines);
+        if let Some(RestoredNode { node, summary }) = restored {
+            all["node"] = json!(node.to_string());
+            all["new_cluster"] = json!(summary.cluster.to_string());
+            all["interrupted_jobs"] = json!(summary.interrupted);
+            all["dropped_statuses"] = json!(summary.dropped);
+        }
+        all
+    }
+
+    pub(super) fn print(&self, restored: Option<&RestoredNode>) -> Result<(), Failure> {
+        let contents = self.backup.contents();
+        let mut all = to_fields(contents, BackupBlobs::from_contents(contents).as_ref());
+        if let Some(RestoredNode { summary, .. }) = restored {
+            all.push(("interrupted jobs", summary.interrupted.to_string()));
+            all.push(("statuses not sent", summary.dropped.to_string()));
+            all.push(("new cluster", summary.cluster.to_string()));
+        }
+        table::print_fields(&all)?;
+        lost_output::list(&self.lost)?;
+        self.machines.print()
+    }
 }
 
 /// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
@@ -105,15 +204,11 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
     }
 }
 
-fn warn_of_losses(lost: &LostOutputView, sealed: &[String]) {
-    lost_output::warn_of_lost_output(lost);
-    if !sealed.is_empty() {
-        output::notice(&format!(
-            "cannot decrypt the secrets of {}. Before you start this node, set \
-             secrets.key_file to the key file of the old cluster",
-            sealed.join(", ")
-        ));
-    }
+/// Lists the settings that the old cluster had agreed on, and for which this node has other values.
+fn other_settings(state: &ClusterState, config: &Config) -> Vec<String> {
+    let own = config.shared_settings();
+    let others = state.settings.iter().filter(|(name, old)| own.get(*name).is_some_and(|own| own != *old));
+    others.map(|(name, old)| format!("{name} = {old}")).collect()
 }
 
 fn load_vault(config: &Config) -> Result<Vault, Error> {

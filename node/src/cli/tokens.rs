@@ -4,8 +4,9 @@ use clap::Subcommand;
 use common::duration;
 use domain::TokenId;
 
+use super::client::Reply;
 use super::pagination::ListFormat;
-use super::{Client, Failure, output, table, times};
+use super::{Client, Failure, local_token, output, table, times};
 use api::Code;
 use api::dto::{NewOwnToken, NewToken, TokenRight, TokenView};
 use api::operations::account::{CreateOwnToken, GetMe, ListOwnTokens, RevokeOwnToken};
@@ -38,8 +39,10 @@ pub enum Command {
         #[arg(long, conflicts_with = "own")]
         reusable: bool,
         /// Create a token that acts as you, and never allows more than your roles.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "local")]
         own: bool,
+        #[command(flatten)]
+        peer: local_token::Args,
     },
     /// List the service and join tokens, without their secrets.
     List {
@@ -70,7 +73,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 
 async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Create { name, right, expires_in, repos, ad_hoc, pool, reusable, own } => {
+        Command::Create { name, right, expires_in, repos, ad_hoc, pool, reusable, own, peer } => {
             let repos = (!repos.is_empty()).then_some(repos);
             let answer = if own {
                 let body = NewOwnToken {
@@ -85,7 +88,12 @@ async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             } else {
                 let body =
                     NewToken { name, right, expires_in_seconds: expires_in, repos, ad_hoc, pool, reusable };
-                client.call_with(&CreateToken {}, &body).await?
+                if peer.local {
+                    let created = local_token::create(&peer.load_config()?, &body).await?;
+                    Reply::new(serde_json::json!(created), "the local peer")
+                } else {
+                    client.call_with(&CreateToken {}, &body).await?
+                }
             };
             if json {
                 output::print_json(&answer)?;

@@ -1,6 +1,7 @@
 //! A node's configuration: one TOML file, overridden by `TROUPE_SECTION__KEY` environment variables, and
 //! validated before the node starts.
 
+mod backup;
 mod image;
 pub(crate) mod labels;
 mod mail;
@@ -22,6 +23,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use api::config::{Http, Queue};
+pub use backup::Backup;
 pub use image::Image;
 pub use mail::Mail;
 pub use pools::{Pools, Provider};
@@ -66,6 +68,8 @@ pub struct Config {
     pub mail: Mail,
     /// Where logs, artifacts and caches are kept. Use the same on all nodes.
     pub storage: Storage,
+    /// Scheduled backups of the cluster's state. Use the same on all nodes.
+    pub backup: Backup,
     /// Limits of artifacts. Use the same on all nodes.
     pub artifacts: Artifacts,
     /// Caches, which jobs keep for later jobs.
@@ -137,6 +141,7 @@ impl Config {
     #[must_use]
     pub fn masked(mut self) -> Self {
         self.storage.bucket_options.values_mut().for_each(|value| *value = MASK.into());
+        self.backup.bucket_options.values_mut().for_each(|value| *value = MASK.into());
         let Actions { source, sources, node_url, node_musl_url, .. } = &mut self.actions;
         for url in
             [&mut self.mail.url, source, node_url, node_musl_url].into_iter().chain(sources.values_mut())
@@ -218,7 +223,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 36] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 38] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -248,6 +253,8 @@ impl Config {
             ("image.refresh_days", self.image.refresh_days, 1, 3650),
             ("storage.replicas", u64::from(self.storage.replicas), 1, 7),
             ("storage.copy_timeout_ms", self.storage.copy_timeout_ms, 100, 1_800_000),
+            ("backup.interval_seconds", self.backup.interval_seconds, 0, 3 * 86_400),
+            ("backup.keep", self.backup.keep, 1, 1000),
             ("artifacts.files", self.artifacts.files, 1, 1_000_000),
             ("artifacts.artifact_mib", self.artifacts.artifact_mib, 1, 1 << 24),
             ("artifacts.repository_mib", self.artifacts.repository_mib, 0, 1 << 24),

@@ -13,6 +13,7 @@ impl Config {
         let Self {
             actions,
             artifacts,
+            backup,
             caches,
             cluster,
             http,
@@ -36,6 +37,7 @@ impl Config {
             settings::ARTIFACT_FILES.with(artifacts.files),
             settings::ARTIFACTS_REPOSITORY_MIB.with(artifacts.repository_mib),
             settings::PROVENANCE_DAYS.with(artifacts.provenance_days),
+            settings::BACKUP_KEEP.with(backup.keep),
             settings::CACHES_REPOSITORY_MIB.with(caches.repository_mib),
             settings::DEAD_AFTER_MS.with(cluster.dead_after_ms),
             settings::MAX_VOTERS.with(cluster.max_voters as u64),
@@ -47,6 +49,8 @@ impl Config {
             settings::REPLICAS.with(storage.replicas.into()),
         ];
         let compared = [
+            settings::BACKUP_BUCKET.with(backup.bucket.trim_end_matches('/').to_owned()),
+            settings::BACKUP_INTERVAL_SECONDS.with(backup.interval_seconds),
             Setting::new("leases.leader_ms").with(leases.leader_ms),
             Setting::new("leases.node_ms").with(leases.node_ms),
             Setting::new("mail.from").with(mail.from),
@@ -66,9 +70,10 @@ impl Config {
     /// Returns the settings that a joining machine takes over, as far as they are not the defaults. Mail and
     /// providers are left out, because they need files of this machine.
     pub(crate) fn settings_for_new_nodes(&self) -> Result<String, toml::ser::Error> {
-        const MORE: [&str; 5] = [
+        const MORE: [&str; 6] = [
             "actions.source",
             "actions.sources",
+            "backup.bucket_options",
             "runner.default_image",
             "runner.images",
             "storage.bucket_options",
@@ -115,7 +120,8 @@ mod tests {
                     .extend(Some(format!("{section}.{key}")).filter(|name| !announced.contains_key(&**name)));
             }
         }
-        assert_eq!(missing, ["mail.password_file", "storage.bucket_options"]);
+        missing.sort();
+        assert_eq!(missing, ["backup.bucket_options", "mail.password_file", "storage.bucket_options"]);
     }
 
     #[test]

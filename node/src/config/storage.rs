@@ -26,12 +26,16 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Returns the bucket options as strings, so that `allow_http = true` and `"true"` are equivalent.
     #[must_use]
     pub fn options(&self) -> BTreeMap<String, String> {
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        self.bucket_options.iter().map(|(key, value)| (key.clone(), text(value))).collect()
+        options_as_text(&self.bucket_options)
     }
+}
+
+/// Returns a bucket's options as strings, so that `allow_http = true` and `"true"` are equivalent.
+pub(super) fn options_as_text(options: &BTreeMap<String, Value>) -> BTreeMap<String, String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    options.iter().map(|(key, value)| (key.clone(), text(value))).collect()
 }
 
 impl Default for Storage {

@@ -29,6 +29,8 @@ pub enum Error {
     HttpsIncomplete,
     #[error("set cluster.ca_key and secrets.key_file, because cluster.manages_keys needs both")]
     ManagedKeysMissing,
+    #[error("cannot use backup.bucket with backup.bucket_options: {0}")]
+    BackupBucket(#[source] replication::buckets::InvalidBucket),
     #[error("cannot send mail: {0}")]
     Mail(#[from] notify::Error),
     #[error(

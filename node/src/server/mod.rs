@@ -20,6 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use workers::{Hub, HubParts};
 
+use crate::admin_socket::AdminSocket;
+use crate::backups::Keeper;
 use crate::config::{Config, Mail};
 use crate::http::{Destination, Routes};
 use crate::managed_keys::{self, CertificateRenewal};
@@ -77,6 +79,7 @@ impl Server {
             renewal.renew_if_due().await;
         }
         let (vault, mailer) = (load_vault(config)?, build_mailer(config)?);
+        let backup_bucket = Keeper::bucket(config).map_err(Error::BackupBucket)?;
         // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
         let (mut process, http) = Process::open(config).await?;
@@ -189,6 +192,13 @@ impl Server {
         });
         actors.answer_other_requests(other_requests(examined, Arc::downgrade(&hub)));
         process.spawn(hub.run(worker_links));
+        process.spawn(Keeper::new(config, node, store.clone(), backup_bucket, program).run());
+        match AdminSocket::bind(&config.node.data_dir) {
+            Ok(socket) => process.spawn(socket.serve(store.clone(), node)),
+            Err(error) => {
+                tracing::warn!(%error, "cannot open admin.sock, so `troupe login --local` will fail")
+            }
+        }
         process.serve_http(config, http, Destination::Here(routes));
         tracing::info!(%node, %http_addr, "the node is running");
         Ok(Self { http_addr, node, store, actors, links, streams, process })

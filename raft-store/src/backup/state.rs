@@ -51,6 +51,11 @@ impl CapturedState {
     }
 
     #[must_use]
+    pub fn about(&self) -> &BackupInfo {
+        &self.about
+    }
+
+    #[must_use]
     pub fn state(&self) -> &ClusterState {
         &self.applied.state
     }

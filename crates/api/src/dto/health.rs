@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::health::Report;
+use crate::health::{Report, last_backup_at};
 
 /// The answering node's verdict on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -25,7 +25,7 @@ pub struct HealthView {
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `quarantine`,
     /// `lag`, `certificates`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
-    /// `trust`, `upgrade` or `backup`.
+    /// `trust`, `upgrade`, `backup`, `backup_failures` or `backup_damage`.
     pub check: String,
     /// `critical`, `warning` or `notice`.
     pub severity: String,
@@ -50,7 +50,7 @@ impl HealthView {
             well: verdict.is_well(),
             summary: verdict.summary(facts.has_leader),
             tolerated_failures: verdict.tolerated_failures,
-            last_backup_at: facts.state.last_backup.get(&()).map(|at| at.0),
+            last_backup_at: last_backup_at(facts).map(|at| at.0),
             findings: findings.collect(),
         }
     }

@@ -5,6 +5,7 @@
 mod actors;
 mod attempts;
 mod audit;
+mod backups;
 mod caches;
 mod cluster;
 mod comparisons;
@@ -48,6 +49,7 @@ pub use actors::{ActorState, ActorView};
 pub(crate) use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
 pub use audit::AuditView;
+pub use backups::{BackupFolderView, BackupView};
 pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
 pub use cluster::{
     ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,

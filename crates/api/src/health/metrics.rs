@@ -9,12 +9,14 @@ const WELL_METRIC: &str = "troupe_health_well";
 const TOLERATED_FAILURES_METRIC: &str = "troupe_health_tolerated_failures";
 const PROBLEMS_METRIC: &str = "troupe_health_problems";
 const FIT_METRIC: &str = "troupe_node_fit";
+const BACKUP_METRIC: &str = "troupe_backup_timestamp_seconds";
 
 pub fn describe() {
     describe_gauge!(WELL_METRIC, "1 if this node finds the cluster well, as `troupe health` does");
     describe_gauge!(TOLERATED_FAILURES_METRIC, "Voters that may still fail before the cluster stops");
     describe_gauge!(PROBLEMS_METRIC, "Warnings and critical findings of `troupe health`, by check");
     describe_gauge!(FIT_METRIC, "0 if this node takes no work because of its disk, its keys or its firewall");
+    describe_gauge!(BACKUP_METRIC, "When the latest backup was taken, in seconds since 1970; 0 without one");
 }
 
 pub(super) fn record(verdict: &Verdict, is_fit: bool) {
@@ -25,4 +27,8 @@ pub(super) fn record(verdict: &Verdict, is_fit: bool) {
         let problems = verdict.problems().filter(|(name, _)| *name == check).count();
         gauge!(PROBLEMS_METRIC, "check" => check).set(problems as f64);
     }
+}
+
+pub(super) fn record_backup(at: Option<domain::Timestamp>) {
+    gauge!(BACKUP_METRIC).set(at.map_or(0.0, |at| (at.0 / 1000) as f64));
 }

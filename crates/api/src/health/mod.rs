@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
 //! therefore needs neither a leader nor free disk space.
 
+mod backup_checks;
 mod image_checks;
 mod metrics;
 mod monitor;
@@ -14,6 +15,7 @@ mod verdict;
 mod work_checks;
 mod worker_checks;
 
+pub(crate) use backup_checks::last_backup_at;
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
 pub use monitor::{Condition, LocalNode, Report};
@@ -23,7 +25,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 23] = [
+const CHECKS: [(&str, Check); 25] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -46,5 +48,7 @@ const CHECKS: [(&str, Check); 23] = [
     ("connections", work_checks::connections),
     ("trust", work_checks::trust),
     ("upgrade", node_checks::upgrade),
-    ("backup", work_checks::backup),
+    ("backup", backup_checks::age),
+    ("backup_failures", backup_checks::failures),
+    ("backup_damage", backup_checks::damage),
 ];

@@ -163,6 +163,7 @@ impl Monitor {
         let facts = self.gather_facts(&mut history).await;
         let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, started_at });
         metrics::record(&report.verdict, self.obstacles().is_empty());
+        metrics::record_backup(super::last_backup_at(&report.facts));
         self.last.send_replace(Some(Arc::clone(&report)));
         report
     }

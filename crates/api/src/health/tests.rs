@@ -153,6 +153,77 @@ fn expiry_is_a_warning_within_two_weeks_and_critical_afterwards() {
     assert_eq!(found(&facts), expected);
 }
 
+/// Reports one backup for each of these times, of a node that takes one every hour.
+fn report_backups(
+    facts: &mut Facts,
+    node: u64,
+    times: &[u64],
+    change: impl FnOnce(&mut domain::ReportBackups),
+) {
+    let file = |at: &u64| domain::BackupFile {
+        name: format!("{at}.backup"),
+        cluster: ClusterId(1),
+        index: 1,
+        at: Timestamp(*at),
+        size: 1,
+        is_damaged: false,
+    };
+    let folder = domain::BackupFolder {
+        path: "/b".to_owned(),
+        files: times.iter().map(file).collect(),
+        failure: None,
+    };
+    let mut report = domain::ReportBackups { node: NodeId(node), is_bucket: false, folder: folder.into() };
+    change(&mut report);
+    apply(facts, report);
+    let values = Arc::new([domain::settings::BACKUP_INTERVAL_SECONDS.with(3600)].into());
+    apply(facts, domain::AnnounceSettings { node: NodeId(node), values });
+}
+
+#[test]
+fn schedule_that_has_stopped_is_a_warning_even_with_a_backup_from_the_future() {
+    let mut facts = well(3);
+    report_backups(&mut facts, 1, &[START, START + 365 * DAY], |_| {});
+    facts.now = Timestamp(START + 120 * MINUTE);
+    assert_eq!(found(&facts), [""; 0]);
+    facts.now = Timestamp(START + 180 * MINUTE);
+    assert_eq!(found(&facts), ["warning backup: the last scheduled backup was taken 3 hours ago"]);
+    report_backups(&mut facts, 2, &[START + 179 * MINUTE], |_| {});
+    assert_eq!(found(&facts), [""; 0]);
+}
+
+#[test]
+fn failed_and_damaged_backups_name_their_place() {
+    use domain::BackupFailure::{Storage, Verification};
+    let mut facts = well(3);
+    report_backups(&mut facts, 1, &[START], |report| {
+        report.is_bucket = true;
+        Arc::make_mut(&mut report.folder).failure = Some(Storage("denied".to_owned()));
+    });
+    report_backups(&mut facts, 2, &[], |report| {
+        Arc::make_mut(&mut report.folder).failure = Some(Verification("cut".to_owned()));
+    });
+    report_backups(&mut facts, 3, &[START], |report| {
+        Arc::make_mut(&mut report.folder).files[0].is_damaged = true;
+    });
+    let expected = [
+        "warning backup_failures: backups fail in the bucket: denied",
+        "warning backup_damage: a new backup on n2 failed its verification: cut",
+        "warning backup_damage: found damage in 1 stored backup on n3",
+    ];
+    assert_eq!(found(&facts), expected);
+}
+
+#[test]
+fn only_peer_is_told_to_keep_backups_elsewhere() {
+    let mut facts = well(1);
+    facts.now = Timestamp(START + 8 * DAY);
+    report_backups(&mut facts, 1, &[START + 8 * DAY], |_| {});
+    assert_eq!(found(&facts), ["notice backup: all backups are on the disk of the only peer"]);
+    report_backups(&mut facts, 1, &[START + 8 * DAY], |report| report.is_bucket = true);
+    assert_eq!(found(&facts), [""; 0]);
+}
+
 #[test]
 fn old_backup_and_fresh_lack_of_copies_are_only_notices() {
     let mut facts = well(3);

@@ -1,4 +1,4 @@
-//! Health checks of blob copies, deliveries, commit statuses, connections, repository trust and backups. Does no I/O.
+//! Health checks of blob copies, deliveries, commit statuses, connections and repository trust. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,6 @@ const MAX_SIGNING_DELAY: u64 = 5 * MINUTE;
 /// would keep the cluster unhealthy for ever.
 const MAX_REFUSAL_AGE: u64 = DAY;
 const MAX_CONNECTION_OUTAGE: u64 = MINUTE;
-const MAX_BACKUP_AGE: u64 = 7 * DAY;
 
 fn age(facts: &Facts, at: Timestamp) -> u64 {
     facts.now.millis_since(at)
@@ -152,13 +151,4 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
         ),
     ];
     notices.into_iter().flatten().filter(|_| facts.state.release >= Release::THIRD).collect()
-}
-
-pub(super) fn backup(facts: &Facts) -> Vec<Finding> {
-    let problem = match facts.state.last_backup.get(&()) {
-        Some(at) if age(facts, *at) < MAX_BACKUP_AGE => return Vec::new(),
-        Some(at) => format!("the last backup was taken {}", relative(at.0, facts.now.0)),
-        None => "no backup is on record".to_owned(),
-    };
-    vec![Finding::new(Notice, problem, "take one with `troupe cluster backup FILE`")]
 }

@@ -1,4 +1,4 @@
-//! Streams a backup of the running cluster.
+//! Streams a backup of the running cluster, and lists the scheduled ones.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use warp::http::header;
 use crate::call::Call;
 use crate::declaration::parameters::flag;
 use crate::declaration::{Media, Raw, operation};
+use crate::dto::BackupFolderView;
+use crate::page::Page;
 use crate::problem::{Code, Problem};
 use crate::response::set_header;
 use crate::services::Api;
@@ -26,6 +28,21 @@ use crate::{archive, response};
 /// Maximum number of chunks buffered for the client. This bounds the memory that a backup uses.
 const MAX_PENDING_CHUNKS: usize = 8;
 const CHUNK_BYTES: usize = 256 * 1024;
+
+operation! {
+    /// List the scheduled backups
+    ///
+    /// Shows what each peer and the leader have last reported of their disks and of the bucket.
+    ListBackups: GET "/v1/cluster/backups",
+    access: Admin,
+    tag: "cluster",
+    answer: Page<BackupFolderView> { 200 => "Each place that has backups or a failure; `next` is null." },
+    handler: list_backups,
+}
+
+async fn list_backups(call: &Call<'_, ListBackups>) -> Result<Page<BackupFolderView>, Problem> {
+    Ok(Page::complete(BackupFolderView::all(&call.api.store.state())))
+}
 
 operation! {
     /// Back up the cluster for `troupe cluster restore`

@@ -62,6 +62,7 @@ pub(crate) const ALL: &[&Declaration] = &[
     members::RemoveMember::DECLARATION,
     members::TransferLeader::DECLARATION,
     backup::TakeBackup::DECLARATION,
+    backup::ListBackups::DECLARATION,
     nodes::ListNodes::DECLARATION,
     storage::GetStorage::DECLARATION,
     storage::GetLostOutput::DECLARATION,

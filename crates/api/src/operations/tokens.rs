@@ -56,7 +56,7 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, 
     Ok(created)
 }
 
-fn check(input: &NewToken) -> Result<(), Problem> {
+pub(crate) fn check(input: &NewToken) -> Result<(), Problem> {
     if input.expires_in_seconds == Some(0) {
         return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
     }

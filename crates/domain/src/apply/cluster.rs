@@ -70,6 +70,7 @@ impl ClusterState {
         self.machines = crate::Table::default();
         // Backups leave the images out. The new cluster builds its own.
         self.remove_runner_images(|_| true);
+        self.backups = crate::Table::default();
         gone.extend(others.iter().cloned());
         let mut context = ApplyContext {
             state: self,

@@ -56,6 +56,7 @@ impl ApplyContext<'_> {
             self.state.close_logs_of(id);
             self.forget_caches_of(id);
             self.state.peer_index.remove(&id);
+            self.state.backups.remove(&crate::CopyLocation::Node(id));
         }
         if self.state.nodes.remove(&id).is_some() {
             self.node_changed(id, NodeChange::Removed);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
 use crate::{
-    Authority, Grant, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token, TokenId,
+    Authority, Grant, NodeId, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token, TokenId,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +34,8 @@ impl ApplyCommand for CreateToken {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { id, name, hash, right, expires_at, grant } = self.clone();
-        let (created_at, owner) = (context.state.now, None.into());
-        let token = Token { name, hash, right, created_at, expires_at, grant, owner };
-        context.check_new_token(id, &token)?;
+        let token = self.to_token(context.state.now);
+        context.check_new_token(self.id, &token)?;
         context.forget_expired_tokens();
         let count = context.state.tokens_of(None).count();
         if count >= MAX_TOKENS {
@@ -46,7 +44,39 @@ impl ApplyCommand for CreateToken {
                 format!("there are {count}, which is the limit; revoke some first"),
             ));
         }
-        context.state.insert_token(id, token);
+        context.state.insert_token(self.id, token);
+        Ok(Reply::Done)
+    }
+}
+
+impl CreateToken {
+    fn to_token(&self, created_at: Timestamp) -> Token {
+        let Self { name, hash, right, expires_at, grant, .. } = self.clone();
+        Token { name, hash, right, created_at, expires_at, grant, owner: None.into() }
+    }
+}
+
+/// Creates a token for root on a peer's machine, who needs no other token. The limit of tokens does not apply,
+/// because without this token nobody may be able to revoke one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateLocalToken {
+    pub node: NodeId,
+    pub token: CreateToken,
+}
+
+impl ApplyCommand for CreateLocalToken {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        // `Authority::Node` lets a peer speak for a worker.
+        if context.state.is_worker(self.node) {
+            return Err(wrong_state(format!("node {}", self.node), "a worker", "creating a token"));
+        }
+        let token = self.token.to_token(context.state.now);
+        context.check_new_token(self.token.id, &token)?;
+        context.state.insert_token(self.token.id, token);
         Ok(Reply::Done)
     }
 }

@@ -227,6 +227,7 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     };
     config.secrets.key_file = key;
     config.storage = config::Storage::default();
+    config.backup = config::Backup { interval_seconds: 0, ..config::Backup::default() };
     config.github_app = config::GithubApp::default();
     config.image.is_for_local_run = true;
     config.raft.log_segment_mib = LOG_SEGMENT_MIB;

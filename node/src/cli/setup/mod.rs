@@ -3,7 +3,9 @@
 //! Both can be repeated. A container runs its command at every start.
 
 mod config_file;
+mod from_backup;
 mod machine;
+mod old_settings;
 mod start;
 
 use std::collections::BTreeSet;
@@ -18,13 +20,15 @@ use url::Host;
 
 use super::join::{self, Error, file_error, write_atomically};
 use super::saved_logins::{SavedLogin, SavedLogins};
-use super::{Client, Failure, input, output};
+use super::{Client, Failure, input, local_token, output};
 use crate::config::{Config, Role, labels};
 use crate::server;
 use api::dto::{NewToken, TokenRight};
 use api::operations::tokens::CreateToken;
 use api::{Code, Problem};
 use config_file::ConfigFile;
+pub use from_backup::RestoreArgs;
+pub(super) use start::local_url;
 
 const PACKAGE_DIR: &str = "/etc/troupe";
 /// This file exists from before `init` writes a key until its node is ready.
@@ -89,7 +93,10 @@ impl Args {
         let found = Vec::from_iter(found).join(", ");
         Err(Problem::new(
             Code::Invalid,
-            format!("move these files away, because they may be another cluster's: {found}"),
+            format!(
+                "move these files away, because they may be another cluster's: {found}\n\
+                 to bring that cluster back from a backup: troupe init --restore BACKUP"
+            ),
         )
         .into())
     }
@@ -170,9 +177,11 @@ fn has_run(config: &Config) -> bool {
     config.node.data_dir.join("log").exists()
 }
 
-pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
+pub async fn init(args: &Args, restore: &RestoreArgs, json: bool) -> Result<(), Failure> {
+    let restored = Box::pin(from_backup::restore(args, restore, json)).await?;
     let unfinished = args.dir.join(UNFINISHED_INIT);
     let config = match args.existing_config()? {
+        Some(config) if restored.is_some() => config,
         Some(config) if has_run(&config) || join::is_admitted(&config.node.data_dir)? => args.keep(config),
         existing => {
             if !unfinished.exists() {
@@ -187,8 +196,8 @@ pub async fn init(args: &Args, json: bool) -> Result<(), Failure> {
     };
     start::start(args, &config, async || {
         let is_new = std::fs::remove_file(&unfinished).is_ok();
-        let tokens = if is_new { invite(&config).await? } else { Vec::new() };
-        report(args, &config, &tokens, json)
+        let tokens = if is_new { invite(args, &config).await? } else { Vec::new() };
+        report(args, &config, &tokens, restored, json)
     })
     .await
 }
@@ -232,7 +241,7 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
             Config::load(Some(&args.config_path()))?
         }
     };
-    start::start(args, &config, async || report(args, &config, &[], json)).await
+    start::start(args, &config, async || report(args, &config, &[], None, json)).await
 }
 
 /// Keeps the CA and the key for secrets of an interrupted try.
@@ -275,9 +284,14 @@ fn write_key(path: &Path, text: &str) -> Result<(), Error> {
 }
 
 /// Signs this user in as the administrator, and creates the tokens for a cluster of three.
-async fn invite(config: &Config) -> Result<Vec<String>, Failure> {
-    let (addrs, file) = (vec![start::local_url(config)], config.node.data_dir.join(raft_store::TOKEN_FILE));
-    let client = Client::new(&addrs, &input::read_secret_file(&file)?)?;
+async fn invite(args: &Args, config: &Config) -> Result<Vec<String>, Failure> {
+    let token = if args.dir.join(from_backup::RESTORED_FROM).exists() {
+        local_token::create_admin_token(config).await?.token
+    } else {
+        input::read_secret_file(&config.node.data_dir.join(raft_store::TOKEN_FILE))?
+    };
+    let addrs = vec![start::local_url(config)];
+    let client = Client::new(&addrs, &token)?;
     output::warn(
         SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert: None }).err(),
     );
@@ -291,28 +305,48 @@ async fn invite(config: &Config) -> Result<Vec<String>, Failure> {
 
 fn report(
     args: &Args,
-    Config { node, http, secrets, .. }: &Config,
+    config: &Config,
     tokens: &[String],
+    restored: Option<serde_json::Value>,
     json: bool,
 ) -> Result<(), Failure> {
+    let Config { node, http, .. } = config;
     let scheme = if http.is_tls() { "https" } else { "http" };
     let url =
         format!("{scheme}://{}", if http.advertise.is_empty() { &http.listen } else { &http.advertise });
     if json {
-        return output::print_json_line(
-            &json!({ "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens }),
-        );
+        return output::print_json_line(&json!({
+            "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens, "restored": restored,
+        }));
     }
     let mut text =
         format!("Node {} is running at {url}, configured in {}.", node.name, args.config_path().display());
     if !tokens.is_empty() {
         let commands = String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}\n\n")));
         text += &format!(
-            "\nYou are signed in as its administrator; try `troupe ui`. Keep a copy of {} elsewhere.\n\n\
+            "\nYou are signed in as its administrator; try `troupe ui`.\n\n{}\n\n\
              Run one of these on each of the next two machines, within an hour:\n\n{commands}\
              For more: troupe token create NAME --right join",
-            secrets.key_file.display()
+            what_to_keep(args, config)
         );
     }
     text.lines().try_for_each(output::print)
+}
+
+fn what_to_keep(args: &Args, Config { node, secrets, backup, .. }: &Config) -> String {
+    let backups = match (backup.interval_seconds, backup.bucket.as_str()) {
+        (0, _) => "No backups are scheduled; take them with `troupe cluster backup FILE`.".to_owned(),
+        (_, "") => format!(
+            "Each peer keeps backups in {}. Set backup.bucket to keep them elsewhere too.",
+            node.data_dir.join("backups").display()
+        ),
+        (_, bucket) => format!("Backups go to {bucket}."),
+    };
+    format!(
+        "Keep copies of {} and {} elsewhere.\n{backups}\n\
+         If all machines are lost: troupe init --restore BACKUP --key secrets.key\n\
+         If the admin token is lost, as root on any peer: troupe login --local",
+        secrets.key_file.display(),
+        args.config_path().display()
+    )
 }

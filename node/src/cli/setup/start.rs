@@ -61,7 +61,7 @@ pub(super) async fn start(
     }
 }
 
-pub(super) fn local_url(Config { http, .. }: &Config) -> String {
+pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {
     // A certificate is valid only for its name.
     if http.is_tls() {
         return http.base_url(&http.advertise);

@@ -1,0 +1,57 @@
+//! `troupe cluster backups`: lists the scheduled backups of a running cluster, or those in a folder or a bucket.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use common::size;
+
+use super::backup_source::{BucketOptions, Source};
+use super::{Client, Failure, output, table, times};
+use api::dto::{BackupFolderView, BackupView};
+use api::operations::backup::ListBackups;
+use api::page::Page;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Folder, or value of backup.bucket, to read instead of asking a cluster.
+    source: Option<PathBuf>,
+    #[command(flatten)]
+    bucket: BucketOptions,
+}
+
+pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
+    let folders = match &args.source {
+        Some(given) => {
+            let source = Source::parse(given, &args.bucket.added_to(BTreeMap::new()))?;
+            Page::complete(vec![BackupFolderView::new(None, &source.list().await?)])
+        }
+        None => client.get(&ListBackups {}).await?,
+    };
+    if json {
+        return output::print_json(&folders).map(|()| 0);
+    }
+    let folders = folders.items;
+    let rows = Vec::from_iter(
+        folders.iter().flat_map(|folder| folder.backups.iter().map(move |backup| row(folder, backup))),
+    );
+    if rows.is_empty() {
+        output::notice("found no scheduled backups");
+    } else {
+        table::print(&["node", "age", "size", "state", "backup"], rows.into_iter())?;
+    }
+    output::warn(folders.iter().filter_map(|folder| {
+        let place = folder.node.as_ref().unwrap_or(&folder.path);
+        Some(format!("the last backup for {place} has failed: {}", folder.failure.as_ref()?))
+    }));
+    Ok(0)
+}
+
+fn row(folder: &BackupFolderView, backup: &BackupView) -> Vec<String> {
+    vec![
+        table::or_dash(folder.node.as_deref()),
+        times::age(Some(backup.at)),
+        size::format(backup.size),
+        if backup.damaged { "damaged" } else { "stored" }.to_owned(),
+        format!("{}/{}", folder.path, backup.name),
+    ]
+}
