@@ -110,7 +110,11 @@ async fn root_on_any_peer_gets_an_admin_token_after_the_first_machine_is_lost() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_leads_from_the_bucket_and_the_key_to_a_running_node_and_names_left_over_machines() {
-    let bucket = BucketServer::gcs().unwrap();
+    let mut bucket = BucketServer::gcs().unwrap();
+    // Each `Machine` has a proxy that does not answer, and only another proxy replaces it.
+    for (key, value) in [("proxy_url", "http://127.0.0.1:1"), ("proxy_excludes", "127.0.0.0/8")] {
+        bucket.options.insert(key.to_owned(), value.to_owned());
+    }
     let cloud = tempfile::tempdir().unwrap();
     let provider = cloud.path().join("provider");
     fs::create_dir(cloud.path().join("machines")).unwrap();

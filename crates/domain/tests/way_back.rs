@@ -43,8 +43,9 @@ fn local_token_has_a_record_and_is_created_beyond_the_limit() {
     cluster.done(create_token(97, "filler"));
     let filler = cluster.state.tokens.get(&TokenId(97)).unwrap().clone();
     for id in 0..MAX_TOKENS {
-        cluster.state.insert_token(TokenId(1000 + id as u128), filler.clone());
+        cluster.state.tokens.insert(TokenId(1000 + id as u128), filler.clone());
     }
+    cluster.state.recount();
     assert!(cluster.refused(create_token(98, "one more")).contains("limit"));
     cluster.done(local_token(PEER));
     assert!(cluster.state.tokens.contains(&TokenId(99)));

@@ -126,7 +126,11 @@ impl LocalFolder {
         File::open(&self.path)?.sync_all()?;
         let max_bytes = DiskSpace::measure(&self.path)?.total / DISK_PARTS;
         self.delete(rotation::surplus(&list(&self.path, Some(own))?, keep, max_bytes))?;
-        self.mark_damaged(name, own)
+        // The new backup is good. As a failure it would be repeated, and rotate the older ones away.
+        if let Err(error) = self.mark_damaged(name, own) {
+            tracing::warn!(%error, "cannot check the older backups");
+        }
+        Ok(())
     }
 
     /// Reads the older backups again, because a disk can damage them long after they were verified.
