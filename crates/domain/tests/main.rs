@@ -36,5 +36,6 @@ mod teams;
 mod time;
 mod trials;
 mod trust;
+mod way_back;
 mod workers;
 mod workflow_policies;

@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
 //! therefore needs neither a leader nor free disk space.
 
+mod backup_checks;
 mod clock_checks;
 mod identity_checks;
 mod image_checks;
@@ -16,6 +17,7 @@ mod verdict;
 mod work_checks;
 mod worker_checks;
 
+pub(crate) use backup_checks::last_backup_at;
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
 pub use monitor::{Condition, LocalNode, Report};
@@ -25,7 +27,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 26] = [
+const CHECKS: [(&str, Check); 28] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -51,5 +53,7 @@ const CHECKS: [(&str, Check); 26] = [
     ("connections", work_checks::connections),
     ("trust", work_checks::trust),
     ("upgrade", node_checks::upgrade),
-    ("backup", work_checks::backup),
+    ("backup", backup_checks::age),
+    ("backup_failures", backup_checks::failures),
+    ("backup_damage", backup_checks::damage),
 ];
