@@ -19,6 +19,9 @@ pub const QUEUE_OVERDUE: &str = "troupe_queue_overdue_seconds";
 pub const POOL_UNMET_JOBS: &str = "troupe_pool_unmet_jobs";
 pub const POOL_WANTED_NODES: &str = "troupe_pool_wanted_nodes";
 pub const POOL_NODES: &str = "troupe_pool_nodes";
+pub const POOL_MACHINES_ADDED: &str = "troupe_pool_machines_added_total";
+pub const POOL_MACHINES_UNUSED: &str = "troupe_pool_machines_unused_total";
+pub const POOL_PROVIDER_FAILURES: &str = "troupe_pool_provider_failures_total";
 pub const PLAN_SECONDS: &str = "troupe_plan_seconds";
 pub const RESERVATIONS: &str = "troupe_reservations_total";
 pub const PREEMPTIONS: &str = "troupe_preemptions_total";
@@ -145,6 +148,13 @@ fn describe_disk_space() {
     counter!(TRASH_DELETED).increment(0);
 }
 
+/// Exports a pool's counters, so that Prometheus sees their first increase.
+pub(crate) fn start_pool_at_zero(pool: &str) {
+    for name in [POOL_MACHINES_ADDED, POOL_MACHINES_UNUSED, POOL_PROVIDER_FAILURES] {
+        counter!(name, "pool" => pool.to_owned()).increment(0);
+    }
+}
+
 fn describe_plans() {
     describe_gauge!(
         POOL_UNMET_JOBS,
@@ -158,6 +168,13 @@ fn describe_plans() {
     for name in [POOL_UNMET_JOBS, POOL_WANTED_NODES, POOL_NODES] {
         gauge!(name, "pool" => domain::DEFAULT_POOL).set(0.0);
     }
+    describe_counter!(POOL_MACHINES_ADDED, "Machines that the pool has asked for. Recorded by the leader");
+    describe_counter!(
+        POOL_MACHINES_UNUSED,
+        "Machines that the pool has handed back before they started any job. Recorded by the leader"
+    );
+    describe_counter!(POOL_PROVIDER_FAILURES, "Failed calls of the pool's provider. Recorded by the leader");
+    start_pool_at_zero(domain::DEFAULT_POOL);
     describe_gauge!(
         QUEUE_BOUND,
         Unit::Seconds,

@@ -325,6 +325,45 @@ tests:
         eval_time: 23m
         exp_samples: [{ value: 1 }]
 
+  - name: TroupePoolStuck
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="pools"}', values: 0x5 1x6 0x7 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupePoolStuck",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupePoolStuck",alertstate="firing"})
+        eval_time: 32m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupePoolProviderFails
+    interval: 1m
+    input_series:
+      - { series: 'troupe_pool_provider_failures_total{job="troupe",instance="a",pool="burst"}', values: 0x10 1x9 2+1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupePoolProviderFails",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupePoolProviderFails",alertstate="firing"})
+        eval_time: 26m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupePoolBuysInVain
+    interval: 1m
+    input_series:
+      - { series: 'troupe_pool_machines_unused_total{job="troupe",instance="a",pool="burst"}', values: 0x20 1+1x40 }
+      - { series: 'troupe_pool_machines_unused_total{job="troupe",instance="a",pool="busy"}', values: 0+1x60 }
+      - { series: 'troupe_pool_machines_added_total{job="troupe",instance="a",pool="burst"}', values: 0x20 1+1x40 }
+      - { series: 'troupe_pool_machines_added_total{job="troupe",instance="a",pool="busy"}', values: 0+10x60 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupePoolBuysInVain",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupePoolBuysInVain",alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{ value: 1 }]
+
   - name: TroupeDeliveriesStuck
     interval: 1m
     input_series:

@@ -137,6 +137,33 @@ groups:
           summary: "{{ $labels.job }} gave up on a notification"
           description: Find the rule with `troupe notify list`, and try it with `troupe notify test`.
 
+  - name: troupe-pools
+    rules:
+      - alert: TroupePoolStuck
+        expr: max by (job) (troupe_health_problems{check="pools"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A pool of {{ $labels.job }} gets no machines that work, or none that suit its jobs"
+          description: See why with `troupe health`.
+
+      - alert: TroupePoolProviderFails
+        expr: sum by (job, pool) (increase(troupe_pool_provider_failures_total[15m])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "The provider of the pool {{ $labels.pool }} failed more than 3 times in 15 minutes"
+          description: See its last error with `troupe pool show`. Machines that it cannot delete cost money.
+
+      - alert: TroupePoolBuysInVain
+        expr: >-
+          sum by (job, pool) (increase(troupe_pool_machines_unused_total[1h])) > 5
+          and sum by (job, pool) (increase(troupe_pool_machines_unused_total[1h]))
+          > sum by (job, pool) (increase(troupe_pool_machines_added_total[1h])) / 2
+        labels: { severity: warning }
+        annotations:
+          summary: "Most machines of the pool {{ $labels.pool }} were deleted without having run a job"
+          description: Look at `troupe pool show`. If nothing has failed, other nodes are free before the machines have started.
+
   - name: troupe-storage
     rules:
       - alert: TroupeDiskLow

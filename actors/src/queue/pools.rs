@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    AddMachines, Command, Demand, ForgetMachine, Growth, MachineState, NodeName, PoolDemand, PoolSettings,
-    Reply, ReportPool, RetireMachine, Scaler, Timestamp, machine_name,
+    AddMachines, Command, Demand, ForgetMachine, Growth, MachineState, NodeId, NodeName, PoolDemand,
+    PoolSettings, Reply, ReportPool, RetireMachine, Scaler, Timestamp, machine_name,
 };
 use expansion::clock;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use metrics::gauge;
+use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use raft_store::JoinTicket;
 use tokio::sync::Semaphore;
@@ -20,7 +20,12 @@ use tokio::time::{Instant, MissedTickBehavior, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::QueueContext;
-use crate::metrics::{POOL_NODES, POOL_UNMET_JOBS, POOL_WANTED_NODES};
+use crate::fitness::Obstacle;
+use crate::gateway::{Answer, Request};
+use crate::metrics::{
+    POOL_MACHINES_ADDED, POOL_MACHINES_UNUSED, POOL_NODES, POOL_PROVIDER_FAILURES, POOL_UNMET_JOBS,
+    POOL_WANTED_NODES, start_pool_at_zero,
+};
 use crate::providers::PoolProvider;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -79,10 +84,8 @@ impl Pools {
         let (demand, state) =
             tokio::task::spawn_blocking(move || (state.demand(&absences, now), state)).await?;
         self.gauges.record(&demand);
-        join_all(
-            self.scaler.shrink(&state, &demand, now).into_iter().map(|command| commit(&self.queue, command)),
-        )
-        .await;
+        let shrinking = self.scaler.shrink(&state, &demand, now);
+        join_all(shrinking.into_iter().map(|command| shrink(&self.queue, command))).await;
         for growth in demand.growth(&state, now) {
             self.grow(growth).await;
         }
@@ -128,6 +131,7 @@ impl Pools {
                 continue;
             };
             tracing::info!(machine = %name, "creating a machine");
+            counter!(POOL_MACHINES_ADDED, "pool" => machine.settings.name().clone()).increment(1);
             self.busy.insert(name.clone());
             self.call(&machine.settings, |queue, provider| async move {
                 // It may have been retired while this call waited for its turn.
@@ -138,6 +142,7 @@ impl Pools {
                     .get(&name)
                     .is_some_and(|machine| machine.state == MachineState::Starting);
                 if is_wanted && let Err(why) = provider.create(&name, &ticket.to_string()).await {
+                    count_failure(&provider);
                     commit(&queue, RetireMachine { name: name.clone(), failure: Some(why) }.into()).await;
                 }
                 Finished::Create(name)
@@ -152,8 +157,9 @@ impl Pools {
         tracing::info!(machine = %name, "deleting a machine");
         self.call(pool, |queue, provider| async move {
             match provider.delete(&name).await {
-                Ok(()) => commit(&queue, ForgetMachine { name: name.clone() }.into()).await,
+                Ok(()) => _ = commit(&queue, ForgetMachine { name: name.clone() }.into()).await,
                 Err(why) => {
+                    count_failure(&provider);
                     commit(
                         &queue,
                         ReportPool { pool: provider.pool.name().clone(), why: format!("{name}: {why}") }
@@ -175,6 +181,7 @@ impl Pools {
                 // A deposed leader would take its successor's machines for strays.
                 Ok(names) => queue.replica.confirm().await.is_ok().then_some((asked, names)),
                 Err(why) => {
+                    count_failure(&provider);
                     commit(&queue, ReportPool { pool: provider.pool.name().clone(), why }.into()).await;
                     None
                 }
@@ -232,8 +239,43 @@ impl Pools {
     }
 }
 
-/// A later round decides again whatever fails.
-async fn commit(queue: &QueueContext, command: Command) {
+fn count_failure(provider: &PoolProvider) {
+    counter!(POOL_PROVIDER_FAILURES, "pool" => provider.pool.name().clone()).increment(1);
+}
+
+/// Commits one of the scaler's commands.
+async fn shrink(queue: &QueueContext, mut command: Command) {
+    let state = queue.replica.state();
+    let mut unused_in = None;
+    if let Command::RetireMachine(RetireMachine { name, failure }) = &mut command
+        && let Some(machine) = state.machines.get(name)
+    {
+        if let (MachineState::Joined(worker), Some(failure)) = (machine.state, failure)
+            && let Some(obstacle) = obstacle_of(queue, worker).await
+        {
+            // The machine's own log is about to be deleted with it.
+            *failure = format!("{failure}: {obstacle}");
+        }
+        let is_busy =
+            matches!(machine.state, MachineState::Joined(id) if state.held_jobs(id).next().is_some());
+        unused_in = (!is_busy && !state.has_worked(machine)).then(|| machine.settings.name().clone());
+    }
+    if commit(queue, command).await
+        && let Some(pool) = unused_in
+    {
+        counter!(POOL_MACHINES_UNUSED, "pool" => pool).increment(1);
+    }
+}
+
+/// Asks a worker's peer why the worker cannot work. None if it can, or the peer does not answer.
+async fn obstacle_of(queue: &QueueContext, worker: NodeId) -> Option<Obstacle> {
+    let peer = queue.replica.state().peer_of(worker)?;
+    let Ok(Answer::Checkup(checkup)) = queue.gateway.call(peer, Request::Checkup).await else { return None };
+    checkup.workers.obstacles.into_iter().find(|(id, _)| *id == worker).map(|(_, obstacle)| obstacle)
+}
+
+/// Returns whether the command is known to be applied. A later round decides again whatever fails.
+async fn commit(queue: &QueueContext, command: Command) -> bool {
     match &command {
         Command::RetireMachine(RetireMachine { name, failure: Some(why) }) => {
             tracing::warn!(machine = %name, why, "a machine has failed")
@@ -242,8 +284,11 @@ async fn commit(queue: &QueueContext, command: Command) {
         _ => {}
     }
     match queue.replica.propose(command).await {
-        Ok(Reply::Done) => {}
-        answer => tracing::debug!(?answer, "cannot change a pool now"),
+        Ok(Reply::Done) => true,
+        answer => {
+            tracing::debug!(?answer, "cannot change a pool now");
+            false
+        }
     }
 }
 
@@ -255,6 +300,7 @@ impl Gauges {
     fn record(&mut self, demand: &Demand) {
         self.0.extend(demand.pools.keys().cloned());
         for pool in &self.0 {
+            start_pool_at_zero(pool);
             let PoolDemand { nodes, unmet_jobs, wanted, .. } =
                 demand.pools.get(pool).copied().unwrap_or_default();
             for (name, value) in

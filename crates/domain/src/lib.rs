@@ -61,9 +61,9 @@ pub use planted_bugs::{plant as plant_bugs, plant_divergence};
 pub use query::JobCounts;
 pub use queue::{
     Allowance, Amount, DEFAULT_POOL, Explanation, Expression, ExpressionError, JobCount, LimitKind, Limits,
-    Machine, Machines, Meter, Mismatch, MissingLabels, NodeContents, NodeProperties, Policy, ReachedLimit,
-    RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory, Shortage, Strategy, Tally, Turn, WaitExplainer,
-    WaitReason, check_identifier,
+    Machine, Machines, Meter, Mismatch, MissingLabels, NodeContents, NodeProperties, Policy, PoolObstacle,
+    ReachedLimit, RefusedJobs, RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory, Shortage, Strategy,
+    Tally, Turn, WaitExplainer, WaitReason, check_identifier,
 };
 pub use release::Release;
 pub use replicas::ReplicaPolicy;

@@ -17,6 +17,7 @@ mod members;
 mod notifications;
 mod order;
 mod output;
+mod pool_waste;
 mod pools;
 mod queue;
 mod release;

@@ -10,7 +10,7 @@ use domain::{
 use crate::support::workers::{job_for, join, name, pool, registration};
 use crate::support::{Cluster, NODE, START, run, submit};
 
-fn queue(cluster: &mut Cluster, count: usize, job: &NewJob) {
+pub fn queue(cluster: &mut Cluster, count: usize, job: &NewJob) {
     for _ in 0..count {
         cluster.reply(submit(run(cluster.index.into(), vec![job.clone()])));
     }
@@ -26,7 +26,7 @@ fn figures(cluster: &Cluster, pool: &str) -> [u32; 3] {
     [own.unmet_jobs, own.missing, own.wanted]
 }
 
-fn growth(cluster: &Cluster) -> String {
+pub fn growth(cluster: &Cluster) -> String {
     let all = demand(cluster).growth(&cluster.state, Timestamp(cluster.now));
     Vec::from_iter(all.iter().map(|one| format!("{}+{}", one.pool, one.machines))).join(" ")
 }
@@ -39,7 +39,7 @@ fn retirements(cluster: &Cluster, scaler: &mut Scaler) -> Vec<bool> {
         .collect()
 }
 
-fn fail(cluster: &mut Cluster, number: u64) {
+pub fn fail(cluster: &mut Cluster, number: u64) {
     cluster.done(RetireMachine { name: name(number), failure: Some("no quota".to_owned()) });
     cluster.done(ForgetMachine { name: name(number) });
 }
@@ -178,14 +178,16 @@ fn machine_that_never_gets_ready_is_a_failure_and_not_idle() {
 }
 
 #[test]
-fn machine_that_is_lost_while_it_starts_is_a_failure() {
+fn new_machine_that_is_lost_before_its_first_job_is_a_failure() {
     let mut cluster = Cluster::with_pools([pool("a", 1)]);
     cluster.add_machines("a", &[2, 3]);
     cluster.done(join(2, 2));
     cluster.register(registration(2, &pool("a", 1)));
     cluster.boot(3);
     (2..=3).for_each(|number| cluster.done(LoseNode { node: NodeId(number), boot: BootId(1) }));
-    assert_eq!(retirements(&cluster, &mut Scaler::default()), [true, false]);
+    assert_eq!(retirements(&cluster, &mut Scaler::default()), [true, true]);
+    // Once the time to start is over, a machine that waits for jobs can be lost without a fault.
+    assert_eq!(retirements(cluster.at(START + 600_000), &mut Scaler::default()), [true, false]);
 }
 
 fn with_used_machine() -> Cluster {

@@ -1,7 +1,10 @@
 //! `troupe pool`: shows the demand for pools, and sets how they follow it.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
 use clap::Subcommand;
-use common::{duration, size};
+use common::{duration, size, text};
 
 use super::dispatches::parse_assignment;
 use super::pagination::ListFormat;
@@ -164,6 +167,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
+fn assignments(values: &BTreeMap<String, impl Display>) -> String {
+    Vec::from_iter(values.iter().map(|(name, value)| format!("{name}={value}"))).join(",")
+}
+
 fn show(pool: PoolView) -> Result<(), Failure> {
     let mut fields = Vec::from_iter(PoolView::COLUMNS.into_iter().zip(pool.clone().into_row()));
     if let Some(own) = pool.settings {
@@ -175,16 +182,9 @@ fn show(pool: PoolView) -> Result<(), Failure> {
             ("cpus", (f64::from(own.cpu_millis) / 1000.0).to_string()),
             ("memory", bytes(own.memory_mib)),
             ("disk", bytes(own.disk_mib)),
-            (
-                "attributes",
-                Vec::from_iter(own.attributes.iter().map(|(name, value)| format!("{name}={value}")))
-                    .join(","),
-            ),
+            ("attributes", assignments(&own.attributes)),
             ("taints", Vec::from_iter(own.taints).join(",")),
-            (
-                "devices",
-                Vec::from_iter(own.devices.iter().map(|(kind, count)| format!("{kind}={count}"))).join(","),
-            ),
+            ("devices", assignments(&own.devices)),
             ("single job", own.single_job.to_string()),
             ("forks", own.forks.to_string()),
             ("cooldown", time(own.cooldown_seconds)),
@@ -192,6 +192,17 @@ fn show(pool: PoolView) -> Result<(), Failure> {
             ("start timeout", time(own.start_seconds)),
         ]);
     }
+    fields.extend(pool.last_worker.map(|worker| {
+        let devices = Some(assignments(&worker.devices)).filter(|all| !all.is_empty());
+        let devices = devices.as_deref().unwrap_or("none");
+        ("last worker", format!("{}: {}; devices: {devices}", worker.name, assignments(&worker.attributes)))
+    }));
+    let now = expansion::clock::now().0;
+    fields.extend(
+        pool.paused_until
+            .filter(|until| *until > now)
+            .map(|until| ("pause ends", text::relative(until, now))),
+    );
     fields.extend(
         pool.failure.map(|why| ("last failure", format!("{} ago: {why}", times::age(pool.failed_at)))),
     );

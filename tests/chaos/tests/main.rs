@@ -25,6 +25,7 @@ mod old_git;
 mod partitions;
 mod pausing;
 mod planted;
+mod pool_waste;
 mod pools;
 mod prometheus;
 mod provenance;

@@ -74,7 +74,7 @@ pub use people::{
 pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };
-pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolView};
+pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolView, WorkerSampleView};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use rebuilds::{RebuildResult, RebuildView};
 pub use repos::{

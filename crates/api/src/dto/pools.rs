@@ -148,6 +148,21 @@ pub struct PoolView {
     pub failure: Option<String>,
     /// Time of that failure.
     pub failed_at: Option<u64>,
+    /// Time before which it adds no machine, because its last ones have failed; null if none has.
+    pub paused_until: Option<u64>,
+    /// The last worker that has joined with these settings; null if none has.
+    pub last_worker: Option<WorkerSampleView>,
+}
+
+/// What a worker of a pool had when it joined. The pool grows only for jobs that one of its last workers suits.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct WorkerSampleView {
+    /// Name of the worker.
+    pub name: String,
+    /// Its attributes, with those that it has found out by itself, such as `arch`.
+    pub attributes: BTreeMap<String, String>,
+    /// Number of its devices of each kind.
+    pub devices: BTreeMap<String, usize>,
 }
 
 /// A machine of an elastic pool.
@@ -185,7 +200,24 @@ impl PoolView {
         let (settings, machines) =
             (pool.map(|pool| PoolSettingsView::new(&pool.settings)), machines.collect());
         let PoolDemand { nodes, unmet_jobs, wanted: wanted_nodes, .. } = demand;
-        Self { name, nodes, wanted_nodes, unmet_jobs, settings, machines, failure, failed_at }
+        let paused_until = pool.filter(|pool| pool.is_failing()).map(|pool| pool.next_growth().0);
+        let last_worker = pool.and_then(|pool| pool.samples.last()).map(|sample| WorkerSampleView {
+            name: sample.name.to_string(),
+            attributes: sample.properties.attributes.clone(),
+            devices: by_name(&sample.properties.devices, BTreeSet::len),
+        });
+        Self {
+            name,
+            nodes,
+            wanted_nodes,
+            unmet_jobs,
+            settings,
+            machines,
+            failure,
+            failed_at,
+            paused_until,
+            last_worker,
+        }
     }
 
     pub const COLUMNS: [&str; 7] =

@@ -8,6 +8,7 @@ mod metrics;
 mod monitor;
 mod node_checks;
 pub mod obstacles;
+mod pool_checks;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -37,7 +38,7 @@ const CHECKS: [(&str, Check); 23] = [
     ("certificates", node_checks::certificates),
     ("settings", node_checks::settings),
     ("workers", worker_checks::workers),
-    ("pools", worker_checks::pools),
+    ("pools", pool_checks::pools),
     ("images", image_checks::images),
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),

@@ -1,16 +1,12 @@
-//! Health checks of workers and pools. Does no I/O.
+//! Health checks of workers. Does no I/O.
 
 use std::collections::BTreeMap;
 
-use common::text::relative;
 use domain::WorkerKind;
 
 use super::node_checks::finding_for;
 use super::verdict::Severity::Warning;
 use super::verdict::{Facts, Finding};
-
-/// Longer than the longest pause between two tries of a pool.
-const RECENT_MILLIS: u64 = 6 * 60 * 1000;
 
 /// Other workers that are gone are removed without an operator.
 pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
@@ -35,18 +31,4 @@ pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
         finding_for(&names, |names| Finding::new(Warning, format!("no jobs on {names}: {why}"), advice))
     });
     gone.into_iter().chain(unfit).collect()
-}
-
-pub(super) fn pools(facts: &Facts) -> Vec<Finding> {
-    let failing = facts.state.pools.iter().filter_map(|(name, pool)| {
-        let (at, why) =
-            pool.last_failure.as_ref().filter(|(at, _)| facts.now.millis_since(*at) < RECENT_MILLIS)?;
-        let problem = format!("the pool {name} failed {}: {why}", relative(at.0, facts.now.0));
-        Some(Finding::new(
-            Warning,
-            problem,
-            format!("check its provider; `troupe pool set {name}` then tries again at once"),
-        ))
-    });
-    failing.collect()
 }

@@ -53,6 +53,10 @@ impl ApplyContext<'_> {
         let now = self.state.now;
         self.state.paused_attempts.remove(&attempt);
         self.state.kept_attempts.remove(&attempt);
+        if let Some(node) = self.state.jobs.get(&id).filter(|_| outcome != Outcome::Lost).map(|job| job.node)
+        {
+            self.state.note_work(node);
+        }
         self.state.attempts.update(&attempt, |attempt| {
             attempt.outcome = Some(outcome);
             attempt.finished_at = now;

@@ -41,9 +41,14 @@ impl ApplyCommand for AddMachines {
         }
         for (name, token_hash) in self.machines.iter().cloned() {
             let settings = Arc::clone(&settings);
-            state
-                .machines
-                .insert(name, PoolMachine { settings, token_hash, added_at, state: MachineState::Starting });
+            let machine = PoolMachine {
+                settings,
+                token_hash,
+                added_at,
+                state: MachineState::Starting,
+                awaits_start: false.into(),
+            };
+            state.machines.insert(name, machine);
         }
         state.pools.update(&self.pool, |pool| pool.grown_at = added_at);
         Ok(Reply::Done)
@@ -78,14 +83,8 @@ impl ApplyCommand for RetireMachine {
             ),
         }
         let Some(why) = &self.failure else { return Ok(Reply::Done) };
-        let (pool, now) = (machine.settings.name().clone(), context.state.now);
-        context.state.pools.update(&pool, |pool| {
-            // All machines that were added before a failure count as that one.
-            if pool.failed_rounds == 0 || machine.added_at >= pool.grown_at {
-                pool.failed_rounds = pool.failed_rounds.saturating_add(1);
-                pool.grown_at = now.max(machine.added_at.plus_millis(1));
-            }
-        });
+        context.state.note_failure(&machine);
+        let pool = machine.settings.name().clone();
         ReportPool { pool, why: format!("{}: {why}", self.name) }.apply(context)
     }
 }

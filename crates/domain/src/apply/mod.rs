@@ -33,6 +33,7 @@ mod joining;
 mod linked_repos;
 mod logs;
 mod lost_output;
+mod machine_lessons;
 mod machines;
 mod members;
 mod missing_labels;

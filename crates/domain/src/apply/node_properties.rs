@@ -39,6 +39,7 @@ impl ApplyCommand for AnnounceTraits {
                 format!("this worker's token was for the pool {}", worker.pool),
             ));
         }
+        state.sample_worker(self.node, &self.traits);
         state.traits.insert(self.node, Arc::clone(&self.traits));
         state.end_reservation_on(self.node);
         Ok(Reply::Done)

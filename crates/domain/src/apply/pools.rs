@@ -38,11 +38,18 @@ impl ApplyCommand for PutPool {
             }
             _ => {}
         }
+        let unchanged = state.pools.get(name).filter(|old| {
+            old.settings.provider == self.0.provider && old.settings.has_same_machines(&self.0)
+        });
         let pool = Pool {
             settings: Arc::clone(&self.0),
             grown_at: Timestamp(0),
             failed_rounds: 0,
             last_failure: None,
+            wasted_rounds: 0.into(),
+            wasted_at: Timestamp(0).into(),
+            samples: unchanged.map(|old| old.samples.clone()).unwrap_or_default(),
+            sampled_at: Timestamp(0).into(),
         };
         state.pools.insert(name.clone(), pool);
         Ok(Reply::Done)

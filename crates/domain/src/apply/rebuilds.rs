@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::side_runs::{side_job, side_run};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::queue::NodeProfile;
+use crate::queue::{NodeProfile, PoolOffer};
 use crate::{
     Amount, ArtifactEntry, AttemptId, Authority, ClusterState, Concurrency, Job, JobDefinition, JobId,
     KeyTarget, Material, MaterialKind, Materials, Outcome, Refusal, Reply, Requirements, Right, Run, RunId,
@@ -209,7 +209,8 @@ impl ClusterState {
         let require = require.parse().map_err(|error| invalid("x-troupe.require", format!("{error}")))?;
         new.requirements = Requirements { require: Some(require), ..origin.requirements().clone() }.stored();
         let wanted = Amount::required_by(new);
-        let pools = self.pools.iter().map(|(_, pool)| NodeProfile::of_pool(self, &pool.settings));
+        let pools =
+            self.pools.iter().flat_map(|(_, pool)| PoolOffer::from_state(self, pool).expected().to_vec());
         let mut nodes =
             self.nodes.iter().map(|(id, node)| NodeProfile::from_state(self, *id, node)).chain(pools);
         if nodes.any(|node| node.mismatch(new, &wanted).is_none()) {

@@ -117,6 +117,7 @@ impl ApplyContext<'_> {
                     self.state.jobs.update(&id, |job| job.started_at = *at);
                     self.state.attempts.update(&report.attempt, |attempt| attempt.started_at = *at);
                     self.move_job(id, JobState::Running);
+                    self.state.note_work(report.node);
                 }
             }
             Progress::Steps { steps } => {

@@ -54,11 +54,8 @@ impl ApplyContext<'_> {
             return;
         }
         self.state.workers.update(&node, |worker| worker.attempts += 1);
-        let is_first = self.state.workers.get(&node).is_some_and(|worker| worker.attempts == 1);
-        if is_first
-            && let Some(pool) = self.state.machine_of(node).map(|machine| machine.settings.name().clone())
-        {
-            self.state.pools.update(&pool, |pool| pool.failed_rounds = 0);
+        if self.state.workers.get(&node).is_some_and(|worker| worker.attempts == 1) {
+            self.state.note_first_placement(node);
         }
         if self.state.is_used_up(node) {
             self.state.nodes.update(&node, |node| node.drain = true);

@@ -65,5 +65,7 @@ pub use spec::*;
 pub use test_results::*;
 pub use token::*;
 pub use trigger::*;
-pub use worker::{MachineState, Pool, PoolMachine, PoolSettings, Worker, WorkerGrant, WorkerKind};
+pub use worker::{
+    MachineState, Pool, PoolMachine, PoolSettings, Worker, WorkerGrant, WorkerKind, WorkerSample,
+};
 pub use workflow_summary::*;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, Timestamp};
+use crate::{Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, SinceFormat, Timestamp};
 
 /// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -67,6 +67,23 @@ pub struct Pool {
     /// Rounds of new machines that have failed since a machine last took its first job.
     pub failed_rounds: u32,
     pub last_failure: Option<(Timestamp, Arc<str>)>,
+    /// Rounds of machines that were paid for and never worked, since a machine last started its first job.
+    pub wasted_rounds: SinceFormat<4, u32>,
+    /// When the last of these rounds failed.
+    pub wasted_at: SinceFormat<4, Timestamp>,
+    /// The last workers that have joined with these settings, oldest first.
+    pub samples: SinceFormat<4, Vec<WorkerSample>>,
+    /// When the last of them joined. Zero if the pool was set since, so that it checks them at once.
+    pub sampled_at: SinceFormat<4, Timestamp>,
+}
+
+/// What a new worker of a pool really offered.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WorkerSample {
+    pub name: NodeName,
+    pub labels: Labels,
+    pub capacity: Capacity,
+    pub properties: Arc<NodeProperties>,
 }
 
 /// A machine that may exist at a provider. It is recorded before the provider is asked, and until the provider has
@@ -79,6 +96,8 @@ pub struct PoolMachine {
     pub token_hash: [u8; 32],
     pub added_at: Timestamp,
     pub state: MachineState,
+    /// Whether jobs were placed on it, but none has started.
+    pub awaits_start: SinceFormat<4, bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -86,6 +105,21 @@ pub enum MachineState {
     Starting,
     Joined(NodeId),
     Deleting,
+}
+
+impl Pool {
+    /// Returns whether machines have failed, and no new one has worked since.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.failed_rounds > 0 || *self.wasted_rounds > 0
+    }
+}
+
+impl PoolMachine {
+    /// Returns whether the time within which it must be able to work is over.
+    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
+        now.millis_since(self.added_at) >= u64::from(self.settings.start_seconds) * 1000
+    }
 }
 
 impl PoolSettings {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::shapes::shape_key;
-use crate::queue::{Amount, NodeProfile, PlannedUsage, Sign};
+use crate::queue::{Amount, NodeProfile, PlannedUsage, PoolOffer, Prospect, Sign};
 use crate::{
     ClusterState, Job, MachineState, NodeId, PoolMachine, Timestamp, Unavailability, UnavailableNodes,
 };
@@ -29,31 +29,77 @@ pub struct Demand {
     pub pools: BTreeMap<String, PoolDemand>,
     /// The nodes that have jobs, or room for queued ones.
     pub(super) needed: BTreeSet<NodeId>,
+    /// The pools that lack workers for jobs which they expect to suit.
+    pub(super) short: BTreeSet<String>,
+    pub(super) absences: UnavailableNodes,
 }
 
 /// The free room on a node, or on a worker that is still to come.
 struct Room {
     node: Option<NodeId>,
-    host: NodeProfile,
-    free: Amount,
+    /// False if the worker is still to come, or is about to be replaced.
+    is_real: bool,
+    pool: String,
+    is_empty: bool,
+    /// What the worker is, with what it has free. One that is still to come can be any of several kinds.
+    kinds: Vec<(NodeProfile, Amount)>,
 }
 
 impl Room {
-    fn empty(host: NodeProfile) -> Self {
-        Self { node: None, free: host.total.clone(), host }
+    fn to_come(pool: &str, kinds: &[NodeProfile]) -> Self {
+        let kinds = kinds.iter().map(|host| (host.clone(), host.total.clone())).collect();
+        Self { node: None, is_real: false, pool: pool.to_owned(), is_empty: true, kinds }
     }
 
     fn fits(&self, job: &Job, wanted: &Amount) -> bool {
-        self.free.covers(wanted) && self.host.mismatch(job, wanted).is_none()
+        self.kinds.iter().any(|(host, free)| free.covers(wanted) && host.mismatch(job, wanted).is_none())
+    }
+
+    fn take(&mut self, job: &Job, wanted: &Amount) {
+        self.kinds.retain(|(host, free)| free.covers(wanted) && host.mismatch(job, wanted).is_none());
+        self.kinds.iter_mut().for_each(|(_, free)| free.change(Sign::Minus, wanted));
+        self.is_empty = false;
     }
 }
 
 /// A pool's next worker, and how many of them it may add now.
 struct Template {
-    room: Room,
+    offer: PoolOffer,
     allowed: u32,
     /// Among pools that may add none, those with room come first, then full ones, then those without settings.
     rank: u8,
+    /// Whether a worker is to come, which will show what the pool's machines are.
+    awaits_worker: bool,
+}
+
+/// Why a pool would get a worker for a job. The better reason comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Purchase {
+    Expected,
+    /// One machine finds out whether the pool's machines suit the job.
+    Probe,
+}
+
+impl Template {
+    fn purchase(&self, job: &Job, wanted: &Amount, now: Timestamp) -> Option<Purchase> {
+        let is_doubtful = match self.offer.prospect(job, wanted) {
+            Prospect::Expected => return Some(Purchase::Expected),
+            Prospect::Unverified => true,
+            Prospect::Refuted { recheck_at, .. } => recheck_at <= now,
+            Prospect::Unsuited(_) => false,
+        };
+        (is_doubtful && !self.awaits_worker).then_some(Purchase::Probe)
+    }
+
+    fn add_room(&mut self, purchase: Purchase) -> Room {
+        self.allowed = self.allowed.saturating_sub(1);
+        self.awaits_worker = true;
+        let kinds = match purchase {
+            Purchase::Expected => self.offer.expected(),
+            Purchase::Probe => std::slice::from_ref(&self.offer.promised),
+        };
+        Room::to_come(self.offer.pool(), kinds)
+    }
 }
 
 impl ClusterState {
@@ -61,8 +107,9 @@ impl ClusterState {
     /// limit of the policy holds back.
     #[must_use]
     pub fn demand(&self, absences: &UnavailableNodes, now: Timestamp) -> Demand {
-        let (mut rooms, mut templates) = (self.rooms(absences), self.templates(now));
-        let mut demand = Demand::default();
+        let mut demand = Demand { absences: absences.clone(), ..Demand::default() };
+        let mut templates = self.templates(&demand, now);
+        let mut rooms = self.rooms(absences, &templates);
         // No room ever grows, so each shape goes on where it last found one.
         let (mut cursors, mut planned) = (BTreeMap::new(), PlannedUsage::default());
         let mut waiting = VecDeque::from_iter(self.turns().take(MAX_JOBS).map(|turn| (turn.job, false)));
@@ -75,26 +122,28 @@ impl ClusterState {
             let cursor = cursors.entry(shape_key(job)).or_insert(0);
             *cursor += rooms[*cursor..].iter().take_while(|room| !room.fits(job, &wanted)).count();
             if *cursor == rooms.len() {
-                let suitable = templates.values_mut().filter(|template| template.room.fits(job, &wanted));
-                let Some(template) = suitable.min_by_key(|template| (template.allowed == 0, template.rank))
-                else {
-                    continue;
-                };
+                let suitable = templates
+                    .values_mut()
+                    .filter_map(|template| Some((template.purchase(job, &wanted, now)?, template)));
+                let best = suitable
+                    .min_by_key(|(purchase, template)| (template.allowed == 0, template.rank, *purchase));
+                let Some((purchase, template)) = best else { continue };
                 // A worker that will not come must take neither jobs nor a part of a limit from those that will.
                 if template.allowed == 0 && !was_put_off {
                     waiting.push_back((id, true));
                     continue;
                 }
-                template.allowed = template.allowed.saturating_sub(1);
-                demand.of(&template.room).missing += 1;
-                rooms.push(Room::empty(template.room.host.clone()));
+                let room = template.add_room(purchase);
+                demand.of(&room).missing += 1;
+                demand.short.extend((purchase == Purchase::Expected).then(|| room.pool.clone()));
+                rooms.push(room);
             }
             let room = &mut rooms[*cursor];
-            room.free.change(Sign::Minus, &wanted);
-            demand.of(room).unmet_jobs += u32::from(room.node.is_none());
+            room.take(job, &wanted);
+            demand.of(room).unmet_jobs += u32::from(!room.is_real);
             planned.add(self.start_limits(&tenant, &job.labels), 1, 1);
         }
-        for room in rooms.iter().filter(|room| room.free.slots < room.host.total.slots) {
+        for room in rooms.iter().filter(|room| !room.is_empty) {
             demand.of(room).wanted += 1;
             demand.needed.extend(room.node);
         }
@@ -120,24 +169,34 @@ impl ClusterState {
         }
     }
 
-    fn rooms(&self, absences: &UnavailableNodes) -> Vec<Room> {
-        // Silent nodes count, because all are silent to a new leader. A machine that offers nothing is replaced instead.
-        let counts = |id: NodeId| match self.machine_of(id) {
-            Some(machine) => !self.is_starting(machine),
-            None => absences.get(&id) != Some(&Unavailability::NoOffer),
-        };
-        let mut rooms = Vec::from_iter(self.nodes.iter().filter(|(id, _)| counts(**id)).map(|(id, node)| {
-            let host = NodeProfile::from_state(self, *id, node);
-            Room { node: Some(*id), free: host.total.minus(self.tally.used(*id)), host }
-        }));
-        rooms.sort_by_key(|room| room.free.slots == room.host.total.slots);
-        let starting = self.machines.iter().filter(|(_, machine)| self.is_starting(machine));
-        rooms.extend(starting.map(|(_, machine)| Room::empty(NodeProfile::of_pool(self, &machine.settings))));
+    fn rooms(&self, absences: &UnavailableNodes, templates: &BTreeMap<&str, Template>) -> Vec<Room> {
+        let mut rooms = Vec::new();
+        for (id, node) in self.nodes.iter() {
+            // Silent nodes count, because all are silent to a new leader.
+            let is_real = absences.get(id) != Some(&Unavailability::NoOffer);
+            // A machine that offers nothing stands for its replacement. Otherwise, a pool whose machines are all unfit
+            // would grow to its maximum before the first has failed.
+            if self.machine_of(*id).map_or(is_real, |machine| !self.is_starting(machine)) {
+                let host = NodeProfile::from_state(self, *id, node);
+                let free = host.total.minus(self.tally.used(*id));
+                let is_empty = free.slots == host.total.slots;
+                let pool = host.traits.pool.clone();
+                rooms.push(Room { node: Some(*id), is_real, pool, is_empty, kinds: vec![(host, free)] });
+            }
+        }
+        rooms.sort_by_key(|room| (!room.is_real, room.is_empty));
+        for (_, machine) in self.machines.iter().filter(|(_, machine)| self.is_starting(machine)) {
+            let pool = machine.settings.name();
+            let is_current =
+                self.pools.get(pool).is_some_and(|own| own.settings.has_same_machines(&machine.settings));
+            let template = templates.get(pool.as_str()).filter(|_| is_current);
+            rooms.extend(template.map(|template| Room::to_come(pool, template.offer.expected())));
+        }
         rooms
     }
 
     /// A pool without settings is assumed to get more nodes like its first.
-    fn templates(&self, now: Timestamp) -> BTreeMap<&str, Template> {
+    fn templates(&self, demand: &Demand, now: Timestamp) -> BTreeMap<&str, Template> {
         let mut all = BTreeMap::new();
         for (name, pool) in self.pools.iter() {
             let present = match pool.settings.provider {
@@ -148,16 +207,21 @@ impl ClusterState {
                     .filter(|(id, node)| !node.lost && self.node_properties(**id).pool == *name)
                     .count(),
             };
-            let room = Room::empty(NodeProfile::of_pool(self, &pool.settings));
             let free = pool.settings.max.saturating_sub(present as u32);
-            let allowed = self.growth_after_failure(pool, now).map_or(free, |most| most.min(free));
-            all.insert(name.as_str(), Template { room, allowed, rank: u8::from(free == 0) });
+            let template = Template {
+                offer: PoolOffer::from_state(self, pool),
+                allowed: demand.growth_after_failure(self, pool, now).map_or(free, |most| most.min(free)),
+                rank: u8::from(free == 0),
+                awaits_worker: self.machines_of(name).any(|(_, machine)| self.is_starting(machine)),
+            };
+            all.insert(name.as_str(), template);
         }
         for (id, node) in self.nodes.iter().filter(|(_, node)| node.capacity.slots > 0) {
             let traits = self.node_properties(*id);
-            let room =
-                || Room::empty(NodeProfile::unnamed(self, &node.labels, node.capacity, Arc::clone(traits)));
-            all.entry(traits.pool.as_str()).or_insert_with(|| Template { room: room(), allowed: 0, rank: 2 });
+            all.entry(traits.pool.as_str()).or_insert_with(|| {
+                let first = NodeProfile::unnamed(self, &node.labels, node.capacity, Arc::clone(traits));
+                Template { offer: PoolOffer::assumed(first), allowed: 0, rank: 2, awaits_worker: false }
+            });
         }
         all
     }
@@ -165,6 +229,6 @@ impl ClusterState {
 
 impl Demand {
     fn of(&mut self, room: &Room) -> &mut PoolDemand {
-        self.pools.entry(room.host.traits.pool.clone()).or_default()
+        self.pools.entry(room.pool.clone()).or_default()
     }
 }

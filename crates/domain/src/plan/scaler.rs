@@ -7,14 +7,18 @@ use common::Backoff;
 
 use super::Demand;
 use crate::{
-    ClusterState, Command, MachineState, NodeId, NodeName, Pool, RemoveWorker, RetireMachine, Timestamp,
-    WorkerKind,
+    ClusterState, Command, MachineState, NodeId, NodeName, Pool, PoolMachine, PoolSettings, RemoveWorker,
+    RetireMachine, Timestamp, Unavailability, WorkerKind,
 };
 
 /// Most machines that a pool adds in one round.
 const MAX_GROWTH: u32 = 100;
 /// The pause after a failed round. It doubles with each further one.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
+/// The same for machines that were paid for. A pool that cannot work thus ends at four machines a day.
+const WASTE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(6 * 3600));
+/// A machine that refuses jobs for this long is replaced. A sound one does so for a heartbeat or two, when its lease is new.
+const UNFIT_MILLIS: u64 = 10_000;
 /// A worker that joined with a reusable token is removed once it is gone for this long.
 const EPHEMERAL_MILLIS: u64 = 300_000;
 /// A cloud may take this long to list a machine that it has created.
@@ -50,13 +54,20 @@ enum Activity {
 pub struct Scaler {
     /// With the worker's number of attempts, which shows jobs that came and went between two looks.
     seen: BTreeMap<NodeId, (Activity, u64, Timestamp)>,
+    /// Since when each machine offers no slots, or rests after it has lost jobs.
+    unfit_since: BTreeMap<NodeId, Timestamp>,
 }
 
 impl Pool {
-    fn next_growth(&self) -> Timestamp {
-        let cooled = self.grown_at.plus_millis(u64::from(self.settings.cooldown_seconds) * 1000);
-        let Some(doublings) = self.failed_rounds.checked_sub(1) else { return cooled };
-        cooled.max(self.grown_at.plus_millis(BACKOFF.delay(doublings).as_millis() as u64))
+    /// Returns when the pool may add machines again.
+    #[must_use]
+    pub fn next_growth(&self) -> Timestamp {
+        let pause = |backoff: Backoff, rounds: u32| {
+            rounds.checked_sub(1).map_or(0, |doublings| backoff.delay(doublings).as_millis() as u64)
+        };
+        let cooldown = u64::from(self.settings.cooldown_seconds) * 1000;
+        let after_round = self.grown_at.plus_millis(cooldown.max(pause(BACKOFF, self.failed_rounds)));
+        after_round.max(self.wasted_at.plus_millis(pause(WASTE_BACKOFF, *self.wasted_rounds)))
     }
 }
 
@@ -71,7 +82,7 @@ impl Demand {
             let (counted, missing) =
                 (state.machines_of(name).count() as u32, self.pools.get(name).map_or(0, |own| own.missing));
             let wanted = missing.max(pool.settings.min.saturating_sub(staying_machines(state, name)));
-            let most = state.growth_after_failure(pool, now).unwrap_or(MAX_GROWTH);
+            let most = self.growth_after_failure(state, pool, now).unwrap_or(MAX_GROWTH);
             Growth {
                 pool: name.clone(),
                 counted,
@@ -104,7 +115,7 @@ impl Scaler {
         });
         let mut commands = Vec::from_iter(gone.map(|(node, _)| Command::from(RemoveWorker { node: *node })));
         for (_, pool) in state.pools.iter() {
-            self.shrink_pool(state, pool, now, &mut commands);
+            self.shrink_pool(state, demand, &pool.settings, now, &mut commands);
         }
         commands
     }
@@ -112,12 +123,12 @@ impl Scaler {
     fn shrink_pool(
         &self,
         state: &ClusterState,
-        Pool { settings, .. }: &Pool,
+        demand: &Demand,
+        settings: &PoolSettings,
         now: Timestamp,
         commands: &mut Vec<Command>,
     ) {
-        let [idle_millis, start_millis] =
-            [settings.idle_seconds, settings.start_seconds].map(|seconds| u64::from(seconds) * 1000);
+        let idle_millis = u64::from(settings.idle_seconds) * 1000;
         let mut machines = Vec::new();
         for (name, machine) in state.machines_of(settings.name()) {
             let (node, (activity, millis)) = match machine.state {
@@ -125,30 +136,16 @@ impl Scaler {
                 MachineState::Starting => (None, (Activity::Absent, 0)),
                 MachineState::Joined(id) => (state.nodes.get(&id), self.activity(id, now)),
             };
-            let (is_starting, is_lost) = (state.is_starting(machine), node.is_some_and(|node| node.lost));
-            let is_late = is_starting && now.millis_since(machine.added_at) >= start_millis;
-            let failure = match activity {
-                _ if is_late && machine.state == MachineState::Starting => Some("did not join"),
-                _ if is_late => Some("joined, but did not get its Docker engine to answer"),
-                _ if is_starting && is_lost => Some("joined, but was lost"),
-                Activity::Needed if millis >= start_millis => Some("took none of the waiting jobs"),
-                _ => None,
-            };
-            let is_done = is_lost
-                || node.is_some_and(|node| node.drain)
-                || !machine.settings.has_same_machines(settings);
-            if failure.is_some() || is_done {
-                let failure = failure
-                    .map(|what| format!("it {what} within {}", common::duration::format(start_millis)));
-                if activity != Activity::Busy || node.is_some_and(|node| !node.drain) {
-                    commands.push(RetireMachine { name: name.clone(), failure }.into());
-                }
-            } else {
-                machines.push((
-                    activity == Activity::Busy,
-                    is_starting || activity != Activity::Idle || millis < idle_millis,
-                    name,
-                ));
+            let is_idle = !state.is_starting(machine) && activity == Activity::Idle && millis >= idle_millis;
+            let is_dismissed =
+                node.is_some_and(|node| node.drain) || !machine.settings.has_same_machines(settings);
+            let is_passed_over = is_idle && !is_dismissed && demand.short.contains(settings.name());
+            let failure = self.failure(state, machine, is_passed_over, now);
+            let is_done = is_dismissed || node.is_some_and(|node| node.lost) || self.is_unfit(machine, now);
+            if failure.is_none() && !is_done {
+                machines.push((activity == Activity::Busy, !is_idle, name));
+            } else if activity != Activity::Busy || node.is_some_and(|node| !node.drain) {
+                commands.push(RetireMachine { name: name.clone(), failure }.into());
             }
         }
         machines.sort();
@@ -160,7 +157,55 @@ impl Scaler {
         );
     }
 
+    /// Returns why a machine counts as bought in vain. `is_passed_over` says that it is idle while jobs wait for more
+    /// machines of its pool.
+    fn failure(
+        &self,
+        state: &ClusterState,
+        machine: &PoolMachine,
+        is_passed_over: bool,
+        now: Timestamp,
+    ) -> Option<String> {
+        let start_millis = u64::from(machine.settings.start_seconds) * 1000;
+        let within = |what| format!("it {what} within {}", common::duration::format(start_millis));
+        let is_overdue = machine.is_overdue(now);
+        let MachineState::Joined(id) = machine.state else {
+            return is_overdue.then(|| within("did not join"));
+        };
+        let is_lost = state.nodes.get(&id).is_some_and(|node| node.lost);
+        let is_starting = state.is_starting(machine);
+        let is_unused = !state.has_worked(machine);
+        let is_used_up = state.is_used_up(id) && state.held_jobs(id).next().is_none();
+        match self.activity(id, now) {
+            _ if is_starting && is_overdue => {
+                Some(within("joined, but did not get its Docker engine to answer"))
+            }
+            // An old machine that waits for the minimum may be lost without being faulty.
+            _ if is_lost && is_unused && !is_overdue => Some(within("joined, but was lost")),
+            _ if is_unused && self.is_unfit(machine, now) => Some("it joined, but cannot work".to_owned()),
+            _ if is_unused && is_used_up => Some("it did not start its job".to_owned()),
+            _ if is_unused && is_passed_over => Some("it suited none of the waiting jobs".to_owned()),
+            (Activity::Needed, millis) if millis >= start_millis => {
+                Some(within("took none of the waiting jobs"))
+            }
+            _ => None,
+        }
+    }
+
+    fn is_unfit(&self, machine: &PoolMachine, now: Timestamp) -> bool {
+        let MachineState::Joined(id) = machine.state else { return false };
+        self.unfit_since.get(&id).is_some_and(|since| now.millis_since(*since) >= UNFIT_MILLIS)
+    }
+
     fn observe(&mut self, state: &ClusterState, demand: &Demand, now: Timestamp) {
+        let unfit_before = std::mem::take(&mut self.unfit_since);
+        for (id, absence) in &demand.absences {
+            // Silence begins no trouble, because all are silent to a new leader. Nor does it end any.
+            let since = unfit_before.get(id).copied().or((*absence != Unavailability::Silent).then_some(now));
+            if state.machine_of(*id).is_some_and(|machine| !state.is_starting(machine)) {
+                self.unfit_since.extend(since.map(|since| (*id, since)));
+            }
+        }
         let before = std::mem::take(&mut self.seen);
         for (id, worker) in state.workers.iter() {
             let activity = match state.nodes.get(id).filter(|node| !node.lost) {
@@ -182,17 +227,34 @@ impl Scaler {
     }
 }
 
-impl ClusterState {
-    /// Returns how many machines a failing pool may add now: one at a time finds out whether its provider works again.
-    /// None if the pool does not fail.
-    pub(super) fn growth_after_failure(&self, pool: &Pool, now: Timestamp) -> Option<u32> {
-        (pool.failed_rounds > 0).then(|| {
-            let mut machines = self.machines_of(pool.settings.name());
-            let is_trying = machines.any(|(_, one)| one.added_at >= pool.grown_at && self.is_starting(one));
+impl Demand {
+    /// Returns how many machines a failing pool may add now: one at a time finds out whether they work again. None if
+    /// the pool does not fail.
+    pub(super) fn growth_after_failure(
+        &self,
+        state: &ClusterState,
+        pool: &Pool,
+        now: Timestamp,
+    ) -> Option<u32> {
+        // A fit machine that no job needs proves nothing, but must not keep the pool below its minimum.
+        let is_on_trial = |machine: &PoolMachine| match machine.state {
+            MachineState::Starting => true,
+            MachineState::Joined(id) => {
+                let is_tested =
+                    *machine.awaits_start || self.needed.contains(&id) || self.absences.contains_key(&id);
+                state.is_starting(machine) || is_tested && !state.has_worked(machine)
+            }
+            MachineState::Deleting => false,
+        };
+        pool.is_failing().then(|| {
+            let mut machines = state.machines_of(pool.settings.name()).map(|(_, machine)| machine);
+            let is_trying = machines.any(|machine| machine.added_at >= pool.grown_at && is_on_trial(machine));
             u32::from(!is_trying && pool.next_growth() <= now)
         })
     }
+}
 
+impl ClusterState {
     /// Returns the listed machines that have no record. The state must be newer than the list. Ignores names that
     /// Troupe does not give, in case a provider lists too much.
     #[must_use]

@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Amount, Mismatch, NodeProfile, ScopeUsage, Shortage, Turn, WaitReason};
+use super::{
+    Amount, Mismatch, NodeProfile, PoolObstacle, PoolOffer, Prospect, ScopeUsage, Shortage, Turn, WaitReason,
+};
 use crate::{
     ClusterState, Job, JobId, JobState, NewJob, NodeId, Pool, RepoId, RunId, Timestamp, Unavailability,
     UnavailableNodes,
 };
+
+/// [`WaitExplainer::refused_jobs`] looks at this many queued jobs, and explains a tenth of them at most.
+const MAX_SCANNED_JOBS: usize = 5000;
 
 /// Explains why jobs are waiting. Computes the nodes' free capacity once, and reuses it for all jobs.
 pub struct WaitExplainer<'a> {
@@ -16,7 +21,7 @@ pub struct WaitExplainer<'a> {
     absences: UnavailableNodes,
     nodes: OnceLock<Vec<NodeCapacity>>,
     /// Each pool's next worker, and why it may not come.
-    pools: OnceLock<Vec<(NodeProfile, Option<&'static str>)>>,
+    pools: OnceLock<Vec<(PoolOffer, Option<PoolObstacle>)>>,
 }
 
 struct NodeCapacity {
@@ -44,6 +49,15 @@ pub struct Explanation {
     pub rejected: Vec<(&'static str, String, Vec<NodeId>)>,
 }
 
+/// Jobs that wait because the machines of a pool are not what its settings promise.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RefusedJobs {
+    pub count: usize,
+    pub first: JobId,
+    /// Why the pool's last machine could not take the first job.
+    pub why: String,
+}
+
 impl NodeCapacity {
     fn mismatch<'a>(&'a self, id: JobId, job: &'a Job, wanted: &'a Amount) -> Option<Mismatch<'a>> {
         let is_reserved = self.reserved.as_ref().is_some_and(|(by, left)| *by != id && !left.covers(wanted));
@@ -55,11 +69,11 @@ impl NodeCapacity {
 }
 
 impl Pool {
-    fn obstacle(&self) -> Option<&'static str> {
+    fn obstacle(&self) -> Option<PoolObstacle> {
         if self.settings.max == 0 {
-            return Some("its maximum is 0");
+            return Some(PoolObstacle::NoMachines);
         }
-        (self.failed_rounds > 0).then_some("its last machines have failed")
+        self.is_failing().then_some(PoolObstacle::Failing)
     }
 }
 
@@ -96,6 +110,31 @@ impl<'a> WaitExplainer<'a> {
         self.explanation(turn, &self.state.new_job_record(job, repo), repo)
     }
 
+    /// Returns, by pool, the queued jobs that only its settings suit: neither its machines nor any other node.
+    #[must_use]
+    pub fn refused_jobs(&self) -> BTreeMap<String, RefusedJobs> {
+        let mut by_pool = BTreeMap::<_, RefusedJobs>::new();
+        if self.state.pools.iter().all(|(_, pool)| pool.samples.is_empty()) {
+            return by_pool;
+        }
+        let is_refuted = |job: &Job| {
+            let wanted = Amount::required_by(job);
+            self.offers()
+                .iter()
+                .any(|(offer, _)| matches!(offer.prospect(job, &wanted), Prospect::Refuted { .. }))
+        };
+        let queued = self.state.queue.iter().take(MAX_SCANNED_JOBS);
+        let jobs = queued.filter_map(|(key, ())| Some((key.job, self.state.jobs.get(&key.job)?)));
+        for (id, job) in jobs.filter(|(_, job)| is_refuted(job)).take(MAX_SCANNED_JOBS / 10) {
+            if let Some(WaitReason::NoWorker { pool, obstacle: Some(PoolObstacle::OtherMachines(why)) }) =
+                self.why(id, job)
+            {
+                by_pool.entry(pool).or_insert(RefusedJobs { count: 0, first: id, why }).count += 1;
+            }
+        }
+        by_pool
+    }
+
     fn explanation(&self, turn: Turn, job: &Job, repo: Option<RepoId>) -> Explanation {
         let (state, wanted) = (self.state, Amount::required_by(job));
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
@@ -130,22 +169,13 @@ impl<'a> WaitExplainer<'a> {
             let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
             self.limit(id, job, repo).or(node.map(|node| WaitReason::Reserved { node: node.name.clone() }))
         };
-        let pools = self.pools.get_or_init(|| {
-            self.state
-                .pools
-                .iter()
-                .map(|(_, pool)| (NodeProfile::of_pool(self.state, &pool.settings), pool.obstacle()))
-                .collect()
-        });
-        let suitable = pools.iter().filter(|(worker, _)| worker.mismatch(job, &wanted).is_none());
         if closest <= Mismatch::Draining
-            && let Some((worker, obstacle)) = suitable.min_by_key(|(_, obstacle)| obstacle.is_some())
+            && let Some(reason) = self.awaited_pool(job, &wanted)
         {
-            let reason = WaitReason::NoWorker { pool: worker.traits.pool.clone(), obstacle: *obstacle };
             return self.limit(id, job, repo).or(Some(reason));
         }
-        let closest =
-            pools.iter().filter_map(|(worker, _)| worker.mismatch(job, &wanted)).fold(closest, Ord::max);
+        let of_pools = self.offers().iter().filter_map(|(offer, _)| offer.promised.mismatch(job, &wanted));
+        let closest = of_pools.fold(closest, Ord::max);
         Some(match closest {
             Mismatch::Lost => WaitReason::NoNode,
             Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {
@@ -169,6 +199,28 @@ impl<'a> WaitExplainer<'a> {
         let state = self.state;
         let limit = state.reached_limit_with_reservations(id, &state.tenant(repo), &job.labels, self.now)?;
         Some(WaitReason::Limit { scope: state.describe_scope(&limit.scope), limit })
+    }
+
+    /// Returns the pool that is closest to giving the job a worker, unless none could.
+    fn awaited_pool(&self, job: &Job, wanted: &Amount) -> Option<WaitReason> {
+        let suitable = self.offers().iter().filter_map(|(offer, obstacle)| {
+            let obstacle = match offer.prospect(job, wanted) {
+                Prospect::Expected | Prospect::Unverified => obstacle.clone(),
+                Prospect::Refuted { why, .. } => {
+                    obstacle.clone().max(Some(PoolObstacle::OtherMachines(why.to_string())))
+                }
+                Prospect::Unsuited(_) => return None,
+            };
+            Some((obstacle, offer.pool()))
+        });
+        suitable.min().map(|(obstacle, pool)| WaitReason::NoWorker { pool: pool.clone(), obstacle })
+    }
+
+    fn offers(&self) -> &[(PoolOffer, Option<PoolObstacle>)] {
+        self.pools.get_or_init(|| {
+            let pools = self.state.pools.iter();
+            pools.map(|(_, pool)| (PoolOffer::from_state(self.state, pool), pool.obstacle())).collect()
+        })
     }
 
     fn capacities(&self) -> &[NodeCapacity] {

@@ -139,6 +139,15 @@ impl NodeProfile {
         }
     }
 
+    /// Gives a worker that is still to come a name that differs from `other` in its last character. Any fixed name
+    /// would let a job that requires it buy machines for ever.
+    pub(crate) fn named_like(self, other: &NodeName) -> Self {
+        let mut name = other.to_string();
+        let digit = if name.pop() == Some('0') { '1' } else { '0' };
+        name.push(digit);
+        Self { name: name.parse().ok(), ..self }
+    }
+
     /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
     pub(crate) fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
         let (more, pool) = (job.requirements(), &self.traits.pool);

@@ -10,7 +10,7 @@ pub enum WaitReason {
     /// No node can receive jobs now.
     NoNode,
     /// No node suits the job, but a new worker of this pool would. `obstacle` says why none may come.
-    NoWorker { pool: String, obstacle: Option<&'static str> },
+    NoWorker { pool: String, obstacle: Option<PoolObstacle> },
     /// No live node has all the labels.
     NoLabels { wanted: Labels },
     /// Not even a lost node has all the labels, so this job of a workflow will fail.
@@ -35,6 +35,25 @@ pub enum WaitReason {
     Full,
     /// The nodes that have room are silent, in a cooldown or not offering their slots.
     Unavailable,
+}
+
+/// Why a pool may give a job no worker. The earlier the variant, the closer the pool is to giving one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PoolObstacle {
+    Failing,
+    /// The pool's settings suit the job, but its real machines do not, for this reason.
+    OtherMachines(String),
+    NoMachines,
+}
+
+impl fmt::Display for PoolObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failing => f.write_str("its last machines have failed"),
+            Self::OtherMachines(why) => write!(f, "the pool's last machine did not suit the job: {why}"),
+            Self::NoMachines => f.write_str("its maximum is 0"),
+        }
+    }
 }
 
 impl WaitReason {
@@ -62,7 +81,7 @@ impl fmt::Display for WaitReason {
         match self {
             Self::NoNode => f.write_str("no node can be given jobs now"),
             Self::NoWorker { pool, obstacle } => {
-                let but = obstacle.map(|why| format!(", but {why}")).unwrap_or_default();
+                let but = obstacle.as_ref().map(|why| format!(", but {why}")).unwrap_or_default();
                 write!(f, "it waits for a new worker of the pool {pool}{but}; see `troupe pool show {pool}`")
             }
             Self::NoLabels { wanted } => {

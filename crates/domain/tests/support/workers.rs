@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::{
     AddMachines, AnnounceTraits, BootId, Capacity, CreateJoinToken, CreateWorkerToken, Join, Labels, NewJob,
-    NodeId, NodeName, NodeProperties, NodeRegistration, PoolSettings, PutPool, Resources, Retry, Timestamp,
-    TokenId, WorkerGrant,
+    NodeId, NodeName, NodeProperties, NodeRegistration, PoolSettings, PutPool, Requirements, Resources,
+    Retry, Timestamp, TokenId, WorkerGrant,
 };
 
 use super::{Cluster, START, node_facts};
@@ -28,6 +28,11 @@ pub fn pool(name: &str, slots: u16) -> PoolSettings {
 
 pub fn job_for(label: &str) -> NewJob {
     NewJob { labels: Labels::from_iter([label]), retry: Retry::only_on_loss(5), ..NewJob::named("job") }
+}
+
+pub fn job_requiring(label: &str, expression: &str) -> NewJob {
+    let require = Some(expression.parse().expect("a good expression"));
+    NewJob { requirements: Requirements { require, ..Default::default() }.stored(), ..job_for(label) }
 }
 
 pub fn name(number: u64) -> NodeName {

@@ -1,13 +1,13 @@
 //! Draws jobs, settings, the acts of administrators, and the faults of machines.
 
 use domain::{
-    Labels, Policy, PoolSettings, PutPolicy, PutPool, RaiseRelease, Release, RemoveMember, RemovePool,
-    SetDrain,
+    Labels, NewJob, Policy, PoolSettings, PutPolicy, PutPool, RaiseRelease, Release, RemoveMember,
+    RemovePool, SetDrain,
 };
 
-use super::host::Host;
-use super::{LEASE, PEERS, POOLS, World};
-use crate::support::workers::{job_for, name, pool, worker_token};
+use super::host::{Flaw, Host};
+use super::{ARCHITECTURES, LEASE, PEERS, POOLS, World};
+use crate::support::workers::{job_for, job_requiring, name, pool, worker_token};
 use crate::support::{job, run, submit};
 
 const REUSABLE_TOKEN: u64 = 0;
@@ -20,7 +20,8 @@ impl World {
             self.add_host(None, &PoolSettings { labels: Labels::from_iter([OWN]), ..pool("default", 1) });
         }
         self.step();
-        assert!(self.log.apply(RaiseRelease { to: Release::THIRD }));
+        let to = self.draw.pick(&[Release::THIRD, Release::FOURTH, Release::FOURTH]);
+        assert!(self.log.apply(RaiseRelease { to }));
         assert!(self.log.apply(worker_token(REUSABLE_TOKEN, OWN, true)));
         POOLS.into_iter().for_each(|pool| self.set_pool(pool));
     }
@@ -49,6 +50,11 @@ impl World {
             19 => self.log.reload(),
             20..22 => _ = self.depose("between rounds"),
             22..42 => self.disturb_host(),
+            42 => self.upgrade(),
+            43 => {
+                let pool = self.draw.pick(&POOLS);
+                self.provider.change_architecture(pool);
+            }
             _ => {}
         }
     }
@@ -61,7 +67,16 @@ impl World {
     fn submit(&mut self) {
         let (id, label) =
             (self.new_number().into(), self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]));
-        if self.log.apply(submit(run(id, vec![job_for(label)]))) {
+        let new = match self.draw.within(0..=11) {
+            0 => job_requiring(label, "name == ''"),
+            1 | 2 => job_requiring(label, &format!("arch != {}", self.draw.pick(&ARCHITECTURES))),
+            _ => job_for(label),
+        };
+        self.queue(id, new);
+    }
+
+    pub(super) fn queue(&mut self, id: u128, new: NewJob) {
+        if self.log.apply(submit(run(id, vec![new]))) {
             self.log.open_jobs.insert(job(id, 0));
         }
     }
@@ -84,7 +99,7 @@ impl World {
         let at = self.draw.within(0..=self.hosts.len() as u64 - 1) as usize;
         let host = self.hosts.values_mut().nth(at).expect("it is there");
         let (node, name) = (host.facts.node, host.facts.name.clone());
-        match self.draw.within(0..=if node.0 <= PEERS { 2 } else { 7 }) {
+        match self.draw.within(0..=if node.0 <= PEERS { 2 } else { 8 }) {
             0 | 1 => host.cut_until = self.now + self.draw.within(1..=3 * LEASE),
             2 => {
                 host.facts.boot.0 += 1;
@@ -97,6 +112,10 @@ impl World {
             // The machine stays at its provider.
             4 => _ = self.hosts.remove(&name),
             5 => _ = self.log.apply(RemoveMember { node, name }),
+            8 if self.log.state.machine_of(node).is_some() => {
+                host.flaw = Some(Flaw::NoOffer);
+                self.log.note("became unfit");
+            }
             choice => _ = self.log.apply(SetDrain { node, drain: choice == 6, until: None, boot: None }),
         }
     }

@@ -1,22 +1,30 @@
 //! A model of a peer or a worker: it joins, links, keeps its lease, and runs what the state places on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use domain::{
     AnnounceTraits, AttemptId, AttemptReport, Command, Fence, Heartbeat, HeldAttempt, JobId, Join,
-    LinkWorker, NodeId, NodeName, NodeRegistration, Outcome, PoolSettings, Progress,
+    LinkWorker, NodeId, NodeName, NodeRegistration, Outcome, PoolSettings, Progress, Unplace,
 };
 
 use super::{PEERS, World};
 use crate::support::workers::{announcement, join, registration};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
     NeverJoins,
     /// Registers, but never announces its properties.
     NoEngine,
     NoOffer,
+    /// Ends as soon as it has announced its properties.
+    Crashes,
+    /// Offers its slots, but starts no job.
+    IgnoresJobs,
 }
+
+pub const FLAWS: [Flaw; 5] =
+    [Flaw::NeverJoins, Flaw::NoEngine, Flaw::NoOffer, Flaw::Crashes, Flaw::IgnoresJobs];
 
 pub struct Host {
     pub facts: NodeRegistration,
@@ -38,9 +46,19 @@ struct Held {
 
 impl Host {
     pub fn new(number: u64, name: NodeName, token: Option<u64>, offer: &PoolSettings) -> Self {
-        let (facts, announcement) =
-            (NodeRegistration { name, ..registration(number, offer) }, announcement(number, offer));
+        let facts = NodeRegistration { name, version: "0.4.0".to_owned(), ..registration(number, offer) };
+        let announcement = announcement(number, offer);
         Self { facts, flaw: None, cut_until: 0, announcement, token, deadline: 0, held: BTreeMap::new() }
+    }
+
+    pub fn pool(&self) -> &String {
+        &self.announcement.traits.pool
+    }
+
+    pub fn set_architecture(&mut self, architecture: &str) {
+        Arc::make_mut(&mut self.announcement.traits)
+            .attributes
+            .insert("arch".to_owned(), architecture.to_owned());
     }
 
     pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
@@ -48,7 +66,10 @@ impl Host {
     }
 
     pub fn is_settled(&self, world: &World) -> bool {
-        self.cut_until < world.now && self.deadline > world.now && !self.needs_link(world)
+        self.flaw.is_none_or(|flaw| flaw == Flaw::IgnoresJobs)
+            && self.cut_until < world.now
+            && self.deadline > world.now
+            && !self.needs_link(world)
     }
 
     fn needs_link(&self, world: &World) -> bool {
@@ -84,7 +105,11 @@ impl Host {
         {
             assert!(world.log.apply(AnnounceTraits { boot, ..self.announcement.clone() }));
         }
-        self.work(world);
+        match self.flaw {
+            Some(Flaw::Crashes) => return false,
+            Some(Flaw::IgnoresJobs) => self.ignore_jobs(world),
+            _ => self.work(world),
+        }
         self.renew(world);
         true
     }
@@ -97,6 +122,17 @@ impl Host {
         world.log.note_if(is_repeated, "join repeated");
         self.token = world.fails(5).then_some(token);
         is_admitted
+    }
+
+    /// Stands in for the leader, which takes back what a node does not start.
+    fn ignore_jobs(&self, world: &mut World) {
+        let node = self.facts.node;
+        let placed = world.log.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence));
+        for (attempt, fence) in Vec::from_iter(placed) {
+            assert!(world.log.apply(Unplace { attempt, fence, reason: "not started".to_owned() }));
+            let clock = world.leader.clock(world.now);
+            world.leader.leases.start_cooldown(node, clock);
+        }
     }
 
     fn work(&mut self, world: &mut World) {
@@ -123,7 +159,8 @@ impl Host {
             number: id.number,
             fence: held.fence,
         });
-        let slots = if self.flaw.is_some() { 0 } else { capacity.slots - self.held.len() as u16 };
+        let offers = matches!(self.flaw, None | Some(Flaw::IgnoresJobs));
+        let slots = if offers { capacity.slots - self.held.len() as u16 } else { 0 };
         let received_at = world.leader.clock(world.now);
         if let Ok(granted) = world.leader.leases.renew(Heartbeat {
             node,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use domain::{
     AddMachines, Command, ForgetMachine, ForgetRuns, Growth, LeaseTable, LoseNode, MachineState, NodeName,
-    Planner, ReportPool, RetireMachine, Scaler, Timestamp, machine_name,
+    Planner, ReportPool, RetireMachine, Scaler, Timestamp, WaitExplainer, machine_name,
 };
 
 use super::host::Host;
@@ -109,6 +109,8 @@ impl World {
         let plan = leader.planner.plan(state, &leader.leases.candidates(state, clock), now);
         let demand = state.demand(&leader.leases.unavailable_nodes(state, clock), now);
         let (shrinking, growth) = (leader.scaler.shrink(state, &demand, now), demand.growth(state, now));
+        let has_refusals = !WaitExplainer::new(state, now).refused_jobs().is_empty();
+        self.log.note_if(has_refusals, "job refused by a pool");
         let mut batches = [Vec::from_iter(plan.commands()), shrinking];
         batches.rotate_left(self.draw.pick(&[0, 1]));
         for command in batches.into_iter().flatten() {

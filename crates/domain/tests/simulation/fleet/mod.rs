@@ -5,10 +5,11 @@ mod host;
 mod leader;
 mod log;
 mod provider;
+mod waste;
 
 use std::collections::BTreeMap;
 
-use domain::{CancelRun, Command, Labels, NodeName, Timestamp, WorkerKind};
+use domain::{CancelRun, Command, Job, NodeName, Pool, RaiseRelease, Release, Timestamp, WorkerKind};
 use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
@@ -23,6 +24,8 @@ const FAULTS_END: u64 = 400;
 const LEASE: u64 = 15;
 const POOLS: [&str; 2] = ["a", "b"];
 const PEERS: u64 = 3;
+/// What a provider's machines can be. No pool's settings name it.
+const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 enum Event {
     /// A command that nobody waits for any more reaches the log.
@@ -47,18 +50,43 @@ struct World {
     last_number: u64,
     /// Faults are this many times rarer than in the worst histories.
     calm: u64,
+    faults_end: u64,
 }
 
 impl World {
-    fn play(seed: u64) -> Log {
+    /// Returns a world with its peers and pools, after `seconds` of jobs and faults.
+    fn disturbed(seed: u64, seconds: u64) -> Self {
         let (log, provider, hosts, events) = Default::default();
         let (draw, leader, calm) = (Draw::new(seed), Leader::new(0, 0, 0), 1 + seed % 3);
-        let mut world = Self { now: 0, draw, log, leader, provider, hosts, events, last_number: 0, calm };
+        let mut world = Self {
+            now: 0,
+            draw,
+            log,
+            leader,
+            provider,
+            hosts,
+            events,
+            last_number: 0,
+            calm,
+            faults_end: seconds,
+        };
         world.set_up();
-        while world.now < FAULTS_END {
+        while world.now < seconds {
             world.disturb();
             world.step();
         }
+        world.upgrade();
+        world
+    }
+
+    fn upgrade(&mut self) {
+        if self.log.state.release < Release::FOURTH {
+            assert!(self.log.apply(RaiseRelease { to: Release::FOURTH }));
+        }
+    }
+
+    fn play(seed: u64) -> Log {
+        let mut world = Self::disturbed(seed, FAULTS_END);
         world.step_until("all jobs that a pool suits have ended", Self::has_served_all);
         for (id, _) in world.log.state.jobs.clone().iter() {
             world.log.apply(CancelRun { run: id.run, force: true });
@@ -94,7 +122,7 @@ impl World {
     }
 
     fn step_until(&mut self, what: &str, is_reached: fn(&Self) -> bool) {
-        let deadline = self.now + 3600;
+        let deadline = self.now + 8 * 3600;
         while !is_reached(self) {
             let state = &self.log.state;
             assert!(
@@ -110,11 +138,16 @@ impl World {
 
     fn has_served_all(&self) -> bool {
         let state = &self.log.state;
-        let is_offered = |labels: &Labels| {
-            let mut pools = state.pools.iter().map(|(_, pool)| &pool.settings);
-            pools.any(|pool| pool.max > 0 && pool.labels.covers(labels, domain::Release::THIRD))
+        let suits = |pool: &Pool, job: &Job| {
+            let settings = &pool.settings;
+            let is_met = job.requirements().require.as_ref().is_none_or(|require| {
+                // A pool that is always full cannot try whether its provider's machines have changed.
+                let other = ARCHITECTURES[1 - self.provider.architecture(settings.name())];
+                settings.min < settings.max && require.to_string() == format!("arch != {other}")
+            });
+            settings.max > 0 && settings.labels.covers(&job.labels, state.release) && is_met
         };
-        !state.jobs.iter().any(|(_, job)| is_offered(&job.labels))
+        !state.jobs.iter().any(|(_, job)| state.pools.iter().any(|(_, pool)| suits(pool, job)))
     }
 
     fn is_at_rest(&self) -> bool {
@@ -139,7 +172,7 @@ impl World {
 
     /// Never true once the faults have ended.
     fn fails(&mut self, one_in: u64) -> bool {
-        self.now < FAULTS_END && self.draw.one_in(one_in * self.calm)
+        self.now < self.faults_end && self.draw.one_in(one_in * self.calm)
     }
 
     fn after(&mut self, seconds: u64, event: Event) {

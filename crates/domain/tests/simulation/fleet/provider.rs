@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use domain::NodeName;
 
-use super::host::{Flaw, Host};
+use super::host::{FLAWS, Flaw, Host};
 use super::leader::Answer;
-use super::{Event, World};
+use super::{ARCHITECTURES, Event, World};
 
 #[derive(Default)]
 pub struct Provider {
@@ -15,9 +15,26 @@ pub struct Provider {
     listed: BTreeMap<NodeName, Range<u64>>,
     asked_for: BTreeSet<NodeName>,
     deleted: BTreeSet<NodeName>,
+    /// The pools whose machines have the second architecture.
+    switched: BTreeSet<&'static str>,
+    /// If set, all new machines have this flaw, or none.
+    pub lasting_flaw: Option<Option<Flaw>>,
+    /// The machines whose `create` has succeeded.
+    pub bought: usize,
 }
 
 impl Provider {
+    /// Returns an index into [`ARCHITECTURES`].
+    pub fn architecture(&self, pool: &str) -> usize {
+        usize::from(self.switched.contains(pool))
+    }
+
+    pub fn change_architecture(&mut self, pool: &'static str) {
+        if !self.switched.remove(pool) {
+            self.switched.insert(pool);
+        }
+    }
+
     /// The machines that exist, or that lists still show.
     pub fn names(&self, now: u64) -> impl Iterator<Item = &NodeName> {
         self.listed.iter().filter(move |(_, shown)| shown.end > now).map(|(name, _)| name)
@@ -43,6 +60,7 @@ impl World {
         let (delay, is_ok) = (self.latency(), !self.fails(5));
         self.log.note(what);
         if is_ok {
+            self.provider.bought += usize::from(matches!(effect, Event::Create(_)));
             self.after(delay, effect);
         } else if self.draw.one_in(2) {
             self.log.note(&format!("{what} half failed"));
@@ -88,7 +106,9 @@ impl World {
         self.log.note_if(self.provider.deleted.contains(&name), "created after its delete");
         self.provider.listed.insert(name.clone(), shown..u64::MAX);
         host.cut_until = self.now + self.draw.within(0..=8);
-        host.flaw = self.fails(3).then(|| self.draw.pick(&[Flaw::NeverJoins, Flaw::NoEngine, Flaw::NoOffer]));
+        let by_chance = self.fails(3).then(|| self.draw.pick(&FLAWS));
+        host.flaw = self.provider.lasting_flaw.unwrap_or(by_chance);
+        host.set_architecture(ARCHITECTURES[self.provider.architecture(host.pool())]);
         self.hosts.insert(name, host);
     }
 
