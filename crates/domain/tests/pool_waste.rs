@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AnnounceTraits, AttemptReport, Command, ForgetMachine, NewJob, NodeId, NodeRegistration, PoolSettings,
-    Progress, PutPool, Release, Requirements, RetireMachine, Scaler, Timestamp, Unavailability,
+    AnnounceTraits, AttemptReport, Command, ForgetMachine, NewJob, NodeId, NodeRegistration, Outcome,
+    PoolSettings, Progress, PutPool, Release, Requirements, RetireMachine, Scaler, Timestamp, Unavailability,
     UnavailableNodes, WaitExplainer,
 };
 
@@ -49,9 +49,12 @@ fn why(cluster: &Cluster) -> String {
 }
 
 fn start_job_on(cluster: &mut Cluster, number: u64) {
+    report_on(cluster, number, Progress::Started { at: Timestamp(cluster.now) });
+}
+
+fn report_on(cluster: &mut Cluster, number: u64, what: Progress) {
     let node = NodeId(number);
     let (id, job) = cluster.state.held_jobs(node).next().unwrap();
-    let what = Progress::Started { at: Timestamp(cluster.now) };
     cluster.done(Command::Report(AttemptReport {
         attempt: job.attempt_id(id),
         fence: job.fence,
@@ -228,6 +231,20 @@ fn pause_after_paid_machines_grows_to_hours_until_one_starts_a_job() {
     assert_eq!(growth(&cluster), "");
     start_job_on(&mut cluster, 99);
     assert_eq!(growth(&cluster), "a+4");
+}
+
+#[test]
+fn jobs_that_are_lost_before_their_start_cause_no_long_pause() {
+    let mut cluster = with_pool(pool("a", 1));
+    queue(&mut cluster, 20, &job_for("a"));
+    for number in 2..12 {
+        boot(&mut cluster, number, "amd64");
+        cluster.place_all();
+        report_on(&mut cluster, number, Progress::finished(Outcome::Lost, "cannot fetch an action"));
+        fail(&mut cluster, number);
+        let end = cluster.now + 5001;
+        assert_eq!(growth(cluster.at(end)), "a+1");
+    }
 }
 
 #[test]

@@ -38,6 +38,7 @@ impl ApplyContext<'_> {
         }
         if counts {
             self.effects.push(Effect::AttemptLost { node });
+            self.state.note_lost_job(node);
         }
         match (cancelled, lost_too_often) {
             (true, _) => self.move_job(id, JobState::Finished(Outcome::Cancelled)),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{ClusterState, MachineState, NodeId, NodeProperties, PoolMachine, Release, WorkerSample};
+use crate::{
+    ClusterState, MachineState, NodeId, NodeProperties, PoolMachine, Probation, Release, WorkerSample,
+};
 
 /// With several samples, one odd machine does not stop a pool. Each costs a machine when the provider's have changed.
 const MAX_SAMPLES: usize = 3;
@@ -39,20 +41,27 @@ impl ClusterState {
     pub(super) fn note_first_placement(&mut self, id: NodeId) {
         let Some(pool) = self.machine_of(id).map(|machine| machine.settings.name().clone()) else { return };
         self.pools.update(&pool, |pool| pool.failed_rounds = 0);
-        self.set_awaits_start(id, self.release >= Release::FOURTH);
+        self.set_probation(id, (self.release >= Release::FOURTH).then_some(Probation::AwaitsStart));
     }
 
     /// Records that a node has started an attempt, or has ended one without losing it.
     pub(super) fn note_work(&mut self, id: NodeId) {
-        let first = self.machine_of(id).filter(|machine| *machine.awaits_start);
+        let first = self.machine_of(id).filter(|machine| machine.probation.is_some());
         let Some(pool) = first.map(|machine| machine.settings.name().clone()) else { return };
         self.pools.update(&pool, |pool| *pool.wasted_rounds = 0);
-        self.set_awaits_start(id, false);
+        self.set_probation(id, None);
     }
 
-    fn set_awaits_start(&mut self, id: NodeId, awaits_start: bool) {
+    /// Records that a node has lost an attempt, at the cost of one of the job's tries.
+    pub(super) fn note_lost_job(&mut self, id: NodeId) {
+        if self.machine_of(id).is_some_and(|machine| machine.probation.is_some()) {
+            self.set_probation(id, Some(Probation::LostJob));
+        }
+    }
+
+    fn set_probation(&mut self, id: NodeId, probation: Option<Probation>) {
         if let Some(worker) = self.workers.get(&id) {
-            self.machines.update(&worker.name, |machine| *machine.awaits_start = awaits_start);
+            self.machines.update(&worker.name, |machine| *machine.probation = probation);
         }
     }
 
@@ -60,7 +69,9 @@ impl ClusterState {
     pub(super) fn note_failure(&mut self, machine: &PoolMachine) {
         // A machine that failed earlier was refused by the provider, which costs nothing.
         let is_paid = machine.state != MachineState::Starting || machine.is_overdue(self.now);
-        let is_wasted = is_paid && self.release >= Release::FOURTH;
+        // Jobs that cannot start anywhere must not pause their pool for hours. Their tries limit what they cost.
+        let may_be_sound = *machine.probation == Some(Probation::LostJob);
+        let is_wasted = is_paid && !may_be_sound && self.release >= Release::FOURTH;
         let failed_at = self.now.max(machine.added_at.plus_millis(1));
         // All machines that were added before a failure count as that one.
         self.pools.update(machine.settings.name(), |pool| {
@@ -79,6 +90,6 @@ impl ClusterState {
     #[must_use]
     pub fn has_worked(&self, machine: &PoolMachine) -> bool {
         let MachineState::Joined(id) = machine.state else { return false };
-        !*machine.awaits_start && self.workers.get(&id).is_some_and(|worker| worker.attempts > 0)
+        machine.probation.is_none() && self.workers.get(&id).is_some_and(|worker| worker.attempts > 0)
     }
 }

@@ -46,7 +46,7 @@ impl ApplyCommand for AddMachines {
                 token_hash,
                 added_at,
                 state: MachineState::Starting,
-                awaits_start: false.into(),
+                probation: None.into(),
             };
             state.machines.insert(name, machine);
         }

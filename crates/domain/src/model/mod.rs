@@ -66,6 +66,6 @@ pub use test_results::*;
 pub use token::*;
 pub use trigger::*;
 pub use worker::{
-    MachineState, Pool, PoolMachine, PoolSettings, Worker, WorkerGrant, WorkerKind, WorkerSample,
+    MachineState, Pool, PoolMachine, PoolSettings, Probation, Worker, WorkerGrant, WorkerKind, WorkerSample,
 };
 pub use workflow_summary::*;

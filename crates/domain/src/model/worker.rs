@@ -96,8 +96,17 @@ pub struct PoolMachine {
     pub token_hash: [u8; 32],
     pub added_at: Timestamp,
     pub state: MachineState,
-    /// Whether jobs were placed on it, but none has started.
-    pub awaits_start: SinceFormat<4, bool>,
+    /// Set while it has got jobs, but has started none.
+    pub probation: SinceFormat<4, Option<Probation>>,
+}
+
+/// What has become of the jobs of a machine that has started none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Probation {
+    /// They are still placed, or were taken back.
+    AwaitsStart,
+    /// It has lost one, which may be that job's fault.
+    LostJob,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -240,8 +240,9 @@ impl Demand {
         let is_on_trial = |machine: &PoolMachine| match machine.state {
             MachineState::Starting => true,
             MachineState::Joined(id) => {
-                let is_tested =
-                    *machine.awaits_start || self.needed.contains(&id) || self.absences.contains_key(&id);
+                let is_tested = machine.probation.is_some()
+                    || self.needed.contains(&id)
+                    || self.absences.contains_key(&id);
                 state.is_starting(machine) || is_tested && !state.has_worked(machine)
             }
             MachineState::Deleting => false,
