@@ -46,6 +46,7 @@ impl ApplyContext<'_> {
         }
         if counts {
             self.effects.push(Effect::AttemptLost { node });
+            self.state.note_lost_job(node);
         }
         match (cancelled, lost_too_often || is_deployment) {
             (true, _) => self.move_job(id, JobState::Finished(Outcome::Cancelled)),
@@ -61,6 +62,10 @@ impl ApplyContext<'_> {
         let now = self.state.now;
         self.state.paused_attempts.remove(&attempt);
         self.state.kept_attempts.remove(&attempt);
+        if let Some(node) = self.state.jobs.get(&id).filter(|_| outcome != Outcome::Lost).map(|job| job.node)
+        {
+            self.state.note_work(node);
+        }
         self.state.attempts.update(&attempt, |attempt| {
             attempt.outcome = Some(outcome);
             attempt.finished_at = now;

@@ -71,6 +71,23 @@ pub struct Pool {
     /// Rounds of new machines that have failed since a machine last took its first job.
     pub failed_rounds: u32,
     pub last_failure: Option<(Timestamp, Arc<str>)>,
+    /// Rounds of machines that were paid for and never worked, since a machine last started its first job.
+    pub wasted_rounds: SinceFormat<4, u32>,
+    /// When the last of these rounds failed.
+    pub wasted_at: SinceFormat<4, Timestamp>,
+    /// The last workers that have joined with these settings, oldest first.
+    pub samples: SinceFormat<4, Vec<WorkerSample>>,
+    /// When the last of them joined. Zero if the pool was set since, so that it checks them at once.
+    pub sampled_at: SinceFormat<4, Timestamp>,
+}
+
+/// What a new worker of a pool really offered.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WorkerSample {
+    pub name: NodeName,
+    pub labels: Labels,
+    pub capacity: Capacity,
+    pub properties: Arc<NodeProperties>,
 }
 
 /// A machine that may exist at a provider. It is recorded before the provider is asked, and until the provider has
@@ -83,6 +100,17 @@ pub struct PoolMachine {
     pub token_hash: [u8; 32],
     pub added_at: Timestamp,
     pub state: MachineState,
+    /// Set while it has got jobs, but has started none.
+    pub probation: SinceFormat<4, Option<Probation>>,
+}
+
+/// What has become of the jobs of a machine that has started none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Probation {
+    /// They are still placed, or were taken back.
+    AwaitsStart,
+    /// It has lost one, which may be that job's fault.
+    LostJob,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -90,6 +118,21 @@ pub enum MachineState {
     Starting,
     Joined(NodeId),
     Deleting,
+}
+
+impl Pool {
+    /// Returns whether machines have failed, and no new one has worked since.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.failed_rounds > 0 || *self.wasted_rounds > 0
+    }
+}
+
+impl PoolMachine {
+    /// Returns whether the time within which it must be able to work is over.
+    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
+        now.millis_since(self.added_at) >= u64::from(self.settings.start_seconds) * 1000
+    }
 }
 
 impl PoolSettings {
