@@ -302,8 +302,17 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held =
-            ActiveRunner { fence, slot, since, runner, paused, cancelled: false, is_safe, kill, ended_at: None };
+        let held = ActiveRunner {
+            fence,
+            slot,
+            since,
+            runner,
+            paused,
+            cancelled: false,
+            is_safe,
+            kill,
+            ended_at: None,
+        };
         context.active_runners().insert(attempt, held);
         Ok(())
     }

@@ -24,8 +24,8 @@ use crate::{
     ReplaceCredentials, ReplaceSegments, ReportBackups, ReportConnection, ReportContact, ReportImage,
     ReportNotification, ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs,
     Reseal, ResealShared, Reserve, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
-    RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SetTime, SignIn, SinceFormat, SubmitRun,
-    SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SetTime, SignIn, SinceFormat,
+    SubmitRun, SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,

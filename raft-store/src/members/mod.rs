@@ -51,8 +51,8 @@ pub use removal::RemovalNotice;
 pub(crate) use removal::run as watch_for_removal;
 pub use rules::Voting;
 pub(crate) use rules::VotingRules;
-pub(crate) use timekeeper::run as keep_time;
 pub use standing::Standing;
+pub(crate) use timekeeper::run as keep_time;
 
 use crate::clock::ClusterClock;
 use crate::connection::Connector;

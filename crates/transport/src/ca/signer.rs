@@ -98,7 +98,7 @@ impl Signer {
                 bundle,
                 ca_path: ca.to_owned(),
                 key_path: key.to_owned(),
- now: Arc::new(SystemTime::now),
+                now: Arc::new(SystemTime::now),
             });
         }
         Err(refused)

@@ -10,7 +10,10 @@ mod waste;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{AttemptId, BootId, CancelRun, Command, Job, NodeId, NodeName, Pool, RaiseRelease, Release, Timestamp, WorkerKind};
+use domain::{
+    AttemptId, BootId, CancelRun, Command, Job, NodeId, NodeName, Pool, RaiseRelease, Release, Timestamp,
+    WorkerKind,
+};
 use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
