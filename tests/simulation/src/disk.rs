@@ -168,7 +168,9 @@ impl State {
 
     fn no_space(&mut self) -> io::Result<()> {
         if self.full {
-            self.returned_error = true;
+            // A full disk may keep a new node from starting, but it must end no node that has a log.
+            self.returned_error |=
+                !self.names.keys().any(|path| path.extension().is_some_and(|it| it == "log"));
             self.counts.add("disk full");
             return Err(io::Error::new(io::ErrorKind::StorageFull, "injected: no space left"));
         }

@@ -288,7 +288,7 @@ async fn slow_disk(world: &World, fault: &Planned) -> Done {
 
 async fn full_disk(world: &World, fault: &Planned) -> Done {
     let number = some_node(world, fault);
-    // A nearly full disk differs from a full one: the node rejects only new work, or everything.
+    // A nearly full disk differs from a full one, on which the log has only its reserve.
     let left = if fault.strength < 0.5 { MIN_FREE_MIB / 2 } else { 2 };
     let full = {
         let cluster = world.cluster.lock().await;
