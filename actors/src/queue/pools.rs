@@ -91,6 +91,8 @@ impl Pools {
         }
         let state = self.queue.replica.state();
         self.created_at.retain(|name, _| state.machines.contains(name));
+        // A time in the future is from a clock that has been corrected since.
+        self.created_at.values_mut().for_each(|at| *at = now.min(*at));
         for (name, machine) in
             state.machines.iter().filter(|(_, machine)| machine.state == MachineState::Deleting)
         {

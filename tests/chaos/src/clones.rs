@@ -42,18 +42,6 @@ impl Cluster {
         clone.environment.clone_from(&original.environment);
         clone
     }
-
-    /// Kills a clone of node `number`, and returns whether it had been refused. If it has taken the place of an
-    /// original that was away, and so the original was refused, starts that again.
-    pub fn end_clone(&mut self, number: usize, mut clone: Node) -> bool {
-        let was_refused = clone.has_ended().is_some_and(|status| status.code() == Some(REFUSED));
-        drop(clone);
-        if let Some(status) = self.nodes[number].has_ended() {
-            assert_eq!(status.code(), Some(REFUSED), "{}", self.nodes[number].log_tail());
-            self.start_node(number);
-        }
-        was_refused
-    }
 }
 
 /// Replaces the host in every setting `key` of a configuration.

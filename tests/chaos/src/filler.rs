@@ -51,9 +51,3 @@ pub fn job(label: &str, filling: Filling, disk_mib: u64) -> Value {
 pub fn was_stopped(text: &str) -> bool {
     text.contains("out of disk space: the job was stopped")
 }
-
-/// Whether an attempt's reason says that it has failed beside such a job. Its outcome is then `lost`.
-#[must_use]
-pub fn was_bystander(reason: &str) -> bool {
-    reason.starts_with("another job has filled")
-}

@@ -109,8 +109,10 @@ async fn whole(settings: &Settings, shared: &Mutex<Option<Arc<World>>>) {
     };
     let docker = engine.as_ref().map(Engine::docker).unwrap_or_default();
     let evidence = Evidence::start(&docker);
-    let fills_disks =
-        settings.classes.iter().any(|class| matches!(class, Class::FullDisk | Class::FullDuringUpload));
+    let fills_disks = settings
+        .classes
+        .iter()
+        .any(|class| matches!(class, Class::FullDisk | Class::FullDuringUpload | Class::FillingJob));
     let safe_job_ms = if settings.seed % 4 >= 2 { SAFE_JOB_MS } else { 0 };
     let plan = Plan {
         workers: settings.workers,

@@ -1,6 +1,6 @@
 //! What the parts of a chaos run share: the cluster, its clients, and the history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use crate::client::Client;
+use crate::clones::REFUSED;
 use crate::cluster::Cluster;
 use crate::engine::Engine;
-use crate::history::{Claim, Fault, Gap, HealthAnswer, History, Operation, Sighting};
+use crate::history::{Claim, Fault, Gap, HealthAnswer, History, Nanos, Operation, Sighting};
 use crate::node::Node;
 use crate::now_nanos;
 
@@ -31,6 +32,8 @@ pub struct World {
     pub peers: usize,
     /// Nodes that were asked to exit, so that their exit is not a failure.
     pub leaving: Mutex<BTreeSet<usize>>,
+    /// When each node was last cloned. If the clone has taken its place, it is refused, and started again.
+    pub cloned: Mutex<BTreeMap<usize, Nanos>>,
     history: Mutex<History>,
     /// The last known leader, by index.
     leader: AtomicUsize,
@@ -48,6 +51,7 @@ impl World {
             engine: tokio::sync::Mutex::new(engine),
             clients,
             leaving: Mutex::default(),
+            cloned: Mutex::default(),
             history: Mutex::new(history),
             leader: AtomicUsize::new(0),
             stopped: watch::channel(false).0,
@@ -149,7 +153,12 @@ impl World {
                     continue;
                 }
                 let node = &mut cluster.nodes[number];
-                if let Some(status) = node.has_ended() {
+                let Some(status) = node.has_ended() else { continue };
+                let cloned_at = self.cloned.lock().unwrap().get(&number).copied();
+                if let Some(began) = cloned_at.filter(|_| status.code() == Some(REFUSED)) {
+                    cluster.start_node(number);
+                    self.was_away(number, began);
+                } else {
                     self.died(format!("{} exited by itself with {status}:\n{}", node.name, node.log_tail()));
                     self.history().gaps.push(Gap { node: number, began: now_nanos(), ended: u64::MAX });
                 }

@@ -85,14 +85,13 @@ async fn copy_of_a_peer_is_refused_and_joins_with_a_new_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_of_the_only_peer_does_not_become_a_second_cluster() {
-    let mut cluster = start(1, 0).await;
+    let cluster = start(1, 0).await;
     for advertised in [Advertised::Original, Advertised::Own] {
         let mut copy = cluster.clone_node(0, advertised);
         for _ in 0..2 {
             copy.start();
             assert_refused(&cluster, &mut copy).await;
         }
-        cluster.end_clone(0, copy);
     }
     cluster.runs_job_on("node-1").await;
 }

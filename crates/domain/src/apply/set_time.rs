@@ -160,6 +160,8 @@ impl Rewind {
         });
         state.pools.update_all(|pool| {
             self.event(&mut pool.grown_at);
+            self.event(&mut pool.wasted_at);
+            self.event(&mut pool.sampled_at);
             pool.last_failure.iter_mut().for_each(|(at, _)| self.event(at));
         });
         state.machines.update_all(|machine| self.event(&mut machine.added_at));

@@ -203,7 +203,7 @@ impl Scaler {
             // Silence begins no trouble, because all are silent to a new leader. Nor does it end any.
             let since = unfit_before.get(id).copied().or((*absence != Unavailability::Silent).then_some(now));
             if state.machine_of(*id).is_some_and(|machine| !state.is_starting(machine)) {
-                self.unfit_since.extend(since.map(|since| (*id, since)));
+                self.unfit_since.extend(since.map(|since| (*id, now.min(since))));
             }
         }
         let before = std::mem::take(&mut self.seen);
@@ -215,7 +215,9 @@ impl Scaler {
                 Some(_) => Activity::Idle,
             };
             let same = before.get(id).filter(|seen| (seen.0, seen.1) == (activity, worker.attempts));
-            self.seen.insert(*id, same.copied().unwrap_or((activity, worker.attempts, now)));
+            // A time in the future is from a clock that has been corrected since.
+            let since = same.map_or(now, |(_, _, since)| now.min(*since));
+            self.seen.insert(*id, (activity, worker.attempts, since));
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{Class, Planned, log, output};
+use super::{Class, Planned, accidents, log, output};
 use crate::history::{Fault, Gap, Nanos};
 use crate::link_quality::LinkQuality;
 use crate::now_nanos;
@@ -49,6 +49,8 @@ pub async fn act(world: &World, fault: &Planned) {
         Class::FullDuringUpload => output::full_during_upload(world, fault).await,
         Class::LostDuringCopy => output::lost_during_copy(world, fault).await,
         Class::ShortenedLog => log::shortened_log(world, fault).await,
+        Class::FillingJob => accidents::filling_job(world, fault).await,
+        Class::Clone => accidents::clone(world, fault, began).await,
     };
     let Done { nodes, words, effect } = done;
     world.hit(Fault { class: fault.class, nodes, words, began, ended: now_nanos(), effect });

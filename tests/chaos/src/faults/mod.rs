@@ -1,6 +1,7 @@
 //! The faults that the chaos suite injects: their classes, a plan of when each happens (from a seed), and how
 //! each is done.
 
+mod accidents;
 mod act;
 mod log;
 mod output;
@@ -64,6 +65,10 @@ pub enum Class {
     LostDuringCopy,
     /// Kill one process, cut acknowledged entries off its Raft log, and start it again later.
     ShortenedLog,
+    /// Run a job that writes more than its node's disk has left.
+    FillingJob,
+    /// Start a second process with a copy of a running node's disk.
+    Clone,
 }
 
 /// Groups faults that exclude each other. Each lane has at most one fault at a time; the lanes are
@@ -83,7 +88,7 @@ impl Lane {
 }
 
 impl Class {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::Kill,
         Self::KillLeader,
         Self::KillAll,
@@ -106,6 +111,8 @@ impl Class {
         Self::FullDuringUpload,
         Self::LostDuringCopy,
         Self::ShortenedLog,
+        Self::FillingJob,
+        Self::Clone,
     ];
 
     #[must_use]
@@ -120,6 +127,7 @@ impl Class {
             | Self::OtherSettings
             | Self::Engine
             | Self::ShortenedLog
+            | Self::Clone
             | Self::LostDuringCopy => Lane::Process,
             Self::Split
             | Self::CutLeader
@@ -132,6 +140,7 @@ impl Class {
             | Self::Clock
             | Self::FarClock
             | Self::FlippedByte
+            | Self::FillingJob
             | Self::FullDuringUpload => Lane::Machine,
         }
     }
@@ -161,6 +170,8 @@ impl Class {
             Self::FullDuringUpload => "full_during_upload",
             Self::LostDuringCopy => "lost_during_copy",
             Self::ShortenedLog => "shortened_log",
+            Self::FillingJob => "filling_job",
+            Self::Clone => "clone",
         }
     }
 
@@ -174,10 +185,12 @@ impl Class {
             Self::CutAll => 1_000..6_000,
             Self::SlowLinks | Self::LossyLinks | Self::SlowDisk => 3_000..9_000,
             Self::FullDisk => 2_000..8_000,
-            Self::OtherSettings => 5_000..10_000,
+            Self::OtherSettings | Self::Clone => 5_000..10_000,
             Self::Clock | Self::FarClock => 2_000..9_000,
             Self::FlippedByte => 100..200,
-            Self::PeersAway | Self::FullDuringUpload | Self::LostDuringCopy => 7_000..13_000,
+            Self::PeersAway | Self::FullDuringUpload | Self::LostDuringCopy | Self::FillingJob => {
+                7_000..13_000
+            }
         }
     }
 }

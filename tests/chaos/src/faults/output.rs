@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
+use serde_json::Value;
 
 use super::act::{Done, kill_nodes, some_node, some_peer};
 use super::{LONGEST, MIN_FREE_MIB, Planned};
@@ -33,14 +34,7 @@ pub(super) async fn flipped_byte(world: &World, fault: &Planned) -> Done {
 pub(super) async fn full_during_upload(world: &World, fault: &Planned) -> Done {
     let number = some_node(world, fault);
     world.cluster.lock().await.disks[number].leave(MIN_FREE_MIB + upload::MIB * 3 / 2);
-    let mut words = String::new();
-    if let Some(run) = submit_upload(world, number).await {
-        let reason = within(fault.lasts, async || {
-            let attempt = world.clients[number].found(&format!("/v1/attempts/{run}.0/1")).await?;
-            attempt["outcome"].as_str().and(attempt["reason"].as_str()).map(str::to_owned)
-        });
-        words = reason.await.unwrap_or_default();
-    }
+    let words = first_reason(world, number, submit_upload(world, number).await, fault.lasts).await;
     world.cluster.lock().await.disks[number].empty();
     Done { nodes: vec![number], effect: u64::from(upload::was_refused(&words)), words }
 }
@@ -62,12 +56,27 @@ pub(super) async fn lost_during_copy(world: &World, fault: &Planned) -> Done {
     Done { nodes: Vec::new(), words: "no copy began".to_owned(), effect: 0 }
 }
 
-/// Returns the run, or None if other faults keep the node from accepting it.
+/// Waits for the end of a run's first attempt, and returns its reason. Empty if it does not end in time.
+pub(super) async fn first_reason(world: &World, node: usize, run: Option<String>, limit: Duration) -> String {
+    let Some(run) = run else { return String::new() };
+    let reason = within(limit, async || {
+        let attempt = world.clients[node].found(&format!("/v1/attempts/{run}.0/1")).await?;
+        attempt["outcome"].as_str().and(attempt["reason"].as_str()).map(str::to_owned)
+    });
+    reason.await.unwrap_or_default()
+}
+
 async fn submit_upload(world: &World, node: usize) -> Option<String> {
-    let (job, key) = (upload::job(&world.history().nodes[node].name), now_nanos().to_string());
+    let job = upload::job(&world.history().nodes[node].name);
+    submit_to(world, node, &job).await
+}
+
+/// Returns the run, or None if other faults keep the node from accepting it.
+pub(super) async fn submit_to(world: &World, node: usize, job: &Value) -> Option<String> {
+    let key = now_nanos().to_string();
     within(Duration::from_secs(3), async || {
         let request = world.clients[node].request(Method::POST, "/v1/runs").header("idempotency-key", &key);
-        match change(request.json(&job)).await {
+        match change(request.json(job)).await {
             Answer::Done(run) => Some(run),
             Answer::Refused(_) | Answer::Uncertain(_) => None,
         }

@@ -1,8 +1,8 @@
 //! Draws jobs, settings, the acts of administrators, and the faults of machines.
 
 use domain::{
-    Labels, NewJob, Policy, PoolSettings, PutPolicy, PutPool, RaiseRelease, Release, RemoveMember,
-    RemovePool, SetDrain,
+    Concurrency, Labels, NewJob, Policy, PoolSettings, PutPolicy, PutPool, RaiseRelease, Release,
+    RemoveMember, RemovePool, SetDrain,
 };
 
 use super::host::{Flaw, Host};
@@ -56,6 +56,8 @@ impl World {
                 self.provider.change_architecture(pool);
             }
             44..52 => self.start_copy(),
+            52 => self.take_peers_away(),
+            53 => self.set_clocks_wrong(),
             _ => {}
         }
     }
@@ -67,10 +69,15 @@ impl World {
 
     fn submit(&mut self) {
         let (id, label) =
-            (self.new_number().into(), self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]));
+            (u128::from(self.new_number()), self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]));
         let new = match self.draw.within(0..=11) {
             0 => job_requiring(label, "name == ''"),
             1 | 2 => job_requiring(label, &format!("arch != {}", self.draw.pick(&ARCHITECTURES))),
+            3..=6 => {
+                let group =
+                    Concurrency { group: format!("{id}"), cancel_in_progress: false, queue_all: false };
+                NewJob { concurrency: Some(group), ..job_for(label) }
+            }
             _ => job_for(label),
         };
         self.queue(id, new);

@@ -9,7 +9,7 @@ use domain::{
 };
 
 use super::copies::Admission;
-use super::{LEASE, World};
+use super::{LEASE, SAFE_JOB_TIME, World};
 use crate::support::workers::{announcement, join, registration};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +43,15 @@ struct Held {
     fence: Fence,
     until: u64,
     outcome: Outcome,
+    is_safe: bool,
+    has_outlived_lease: bool,
+}
+
+impl Held {
+    /// Returns when the attempt is stopped, if its node's lease ends at `deadline`.
+    fn permit_end(&self, deadline: u64) -> u64 {
+        if self.is_safe { deadline + SAFE_JOB_TIME - LEASE } else { deadline }
+    }
 }
 
 impl Host {
@@ -74,8 +83,10 @@ impl Host {
         })
     }
 
+    /// Leaves out the jobs that are safe to run twice.
     pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
-        self.held.iter().filter(move |(_, held)| held.until.min(self.deadline) > now).map(|(id, _)| id.job)
+        let runs = move |held: &Held| !held.is_safe && held.until.min(self.deadline) > now;
+        self.held.iter().filter(move |(_, held)| runs(held)).map(|(id, _)| id.job)
     }
 
     pub fn is_settled(&self, world: &World) -> bool {
@@ -94,10 +105,15 @@ impl Host {
     /// Returns false if the process ends.
     pub fn step(&mut self, world: &mut World) -> bool {
         let NodeRegistration { node, boot, .. } = self.facts;
-        for held in self.held.values_mut().filter(|held| self.deadline <= world.now && held.until > world.now)
+        for held in
+            self.held.values_mut().filter(|held| self.deadline <= world.now && held.until > self.deadline)
         {
-            (held.until, held.outcome) = (0, Outcome::Lost);
-            world.log.note("fenced itself");
+            held.has_outlived_lease = true;
+            let end = held.permit_end(self.deadline);
+            if end <= world.now && held.until > end {
+                (held.until, held.outcome) = (0, Outcome::Lost);
+                world.log.note("fenced itself");
+            }
         }
         if world.now < self.cut_until || self.flaw == Some(Flaw::NeverJoins) {
             return true;
@@ -163,16 +179,27 @@ impl Host {
         let (node, now) = (self.facts.node, world.now);
         let report = |attempt, fence, what| Command::Report(AttemptReport { attempt, fence, node, what });
         for (attempt, held) in self.held.iter().filter(|(_, held)| held.until <= now) {
-            world.log.apply(report(*attempt, held.fence, Progress::finished(held.outcome, "")));
+            let counts = world.log.apply(report(*attempt, held.fence, Progress::finished(held.outcome, "")));
+            if counts && held.has_outlived_lease && held.outcome == Outcome::Succeeded {
+                assert!(held.is_safe, "{attempt} ran without a lease");
+                world.log.note("outlived its lease");
+            }
         }
-        self.held.retain(|_, held| held.until > now);
+        let is_placed = |attempt: &AttemptId| {
+            world.log.state.held_jobs(node).any(|(id, job)| job.attempt_id(id) == *attempt)
+        };
+        self.held.retain(|attempt, held| held.until > now && (!held.is_safe || is_placed(attempt)));
         let placed = world.log.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence));
         for (attempt, fence) in
             Vec::from_iter(placed.filter(|(id, _)| self.deadline > now && !self.held.contains_key(id)))
         {
             world.note_start(self, attempt);
             let until = now + world.draw.pick(&[1, 3, 10, 40]);
-            self.held.insert(attempt, Held { fence, until, outcome: Outcome::Succeeded });
+            let is_safe = world.log.state.is_safe_to_run_twice(attempt.job);
+            self.held.insert(
+                attempt,
+                Held { fence, until, outcome: Outcome::Succeeded, is_safe, has_outlived_lease: false },
+            );
             assert!(world.log.apply(report(attempt, fence, Progress::Started { at: world.log.clock })));
         }
     }

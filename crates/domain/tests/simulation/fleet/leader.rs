@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use domain::{
     AddMachines, Command, ForgetMachine, ForgetRuns, Growth, LeaseTable, LoseNode, MachineState, NodeName,
-    Planner, ReportPool, RetireMachine, Scaler, Timestamp, WaitExplainer, machine_name,
+    Planner, ReportPool, RetireMachine, Scaler, SetTime, Timestamp, WaitExplainer, machine_name,
 };
 
 use super::host::Host;
-use super::{Event, LEASE, POOLS, World};
+use super::{Event, LEASE, POOLS, SAFE_JOB_TIME, World};
 use crate::support::workers::hash;
 
 /// The pause between two lists, and before a failed deletion is repeated.
@@ -43,7 +43,8 @@ pub struct Deposed;
 impl Leader {
     pub fn new(term: u64, began: u64, skew: u64) -> Self {
         let (planner, scaler, busy, created_at, next_list) = Default::default();
-        let leases = LeaseTable::new(Duration::from_secs(LEASE));
+        let leases = LeaseTable::new(Duration::from_secs(LEASE))
+            .with_safe_job_time(Duration::from_secs(SAFE_JOB_TIME));
         Self { term, began, skew, leases, planner, scaler, busy, created_at, next_list }
     }
 
@@ -87,6 +88,11 @@ impl World {
     pub(super) fn lead(&mut self) -> Result<(), Deposed> {
         let clock = self.leader.clock(self.now);
         self.leader.leases.confirm(clock);
+        if self.log.state.needs_time(self.log.clock) {
+            self.propose(SetTime { to: self.log.clock })?;
+        }
+        let now = self.wall_clock();
+        self.leader.created_at.values_mut().for_each(|at| *at = now.min(*at));
         for effect in std::mem::take(&mut self.log.effects) {
             self.leader.leases.observe_effect(&self.log.state, &effect, clock);
         }

@@ -73,6 +73,9 @@ pub const FACTS: &[&str] = &[
     "copy outlived the first",
     "join repeated",
     "fenced itself",
+    "outlived its lease",
+    "deposed with all peers",
+    "time went back",
     "later attempt",
     "at maximum",
     "maximum lowered",
@@ -117,11 +120,13 @@ impl Log {
         assert_eq!(check_state(&self.state).and(check_step(&before, &self.state)), Ok(()), "{entry:?}");
         if matches!(reply, Reply::Refused(_)) {
             (before.now, before.audit) = (self.state.now, self.state.audit.clone());
+            before.time_jumps = self.state.time_jumps.clone();
             assert_eq!(before.hash(), self.state.hash(), "refused, but done in part: {entry:?}");
             self.note(&format!("refused {name}"));
             return false;
         }
         self.note(name);
+        self.note_if(self.state.now < before.now, "time went back");
         self.check_pools(&before);
         self.check_workers(&before);
         effects.iter().for_each(|effect| self.check_effect(effect));

@@ -6,6 +6,7 @@ mod host;
 mod leader;
 mod log;
 mod provider;
+mod time;
 mod waste;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
 use provider::Provider;
+use time::ClockError;
 
 use crate::scheduling::draw::Draw;
 use crate::scheduling::for_seeds;
@@ -26,6 +28,7 @@ use crate::support::START;
 /// All times are in seconds.
 const FAULTS_END: u64 = 400;
 const LEASE: u64 = 15;
+const SAFE_JOB_TIME: u64 = 50;
 const POOLS: [&str; 2] = ["a", "b"];
 const PEERS: u64 = 3;
 /// What a provider's machines can be. No pool's settings name it.
@@ -60,6 +63,7 @@ struct World {
     /// Faults are this many times rarer than in the worst histories.
     calm: u64,
     faults_end: u64,
+    clock_error: ClockError,
 }
 
 impl World {
@@ -81,9 +85,10 @@ impl World {
             last_number: 0,
             calm,
             faults_end: seconds,
+            clock_error: ClockError::default(),
         };
         world.set_up();
-        while world.now < seconds {
+        while world.now < world.faults_end {
             world.disturb();
             world.step();
         }
@@ -113,7 +118,7 @@ impl World {
 
     fn step(&mut self) {
         self.now += 1;
-        self.log.clock = Timestamp(START + (self.now + self.leader.skew) * 1000);
+        self.log.clock = Timestamp(START + (self.now + self.clock_lead()) * 1000);
         for event in self.events.remove(&self.now).unwrap_or_default() {
             match event {
                 Event::Commit(command) => {
@@ -168,6 +173,7 @@ impl World {
             works(name) && node.is_some_and(|node| !node.drain)
         };
         self.events.is_empty()
+            && !state.needs_time(self.log.clock)
             && self.copies.is_empty()
             && state.jobs.is_empty()
             && state
