@@ -79,6 +79,7 @@ fn answering() -> Handler {
                 | Request::Checkup
                 | Request::WriteToShell { .. }
                 | Request::WriteToWorkerShell { .. }
+                | Request::PingWorker { .. }
                 | Request::WorkerHeartbeats(_) => Err(Rejection::NotLeader),
                 Request::Ping | Request::CancelAttempt { .. } | Request::Introduce { .. } => Ok(Answer::Done),
             }

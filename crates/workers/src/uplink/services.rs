@@ -20,7 +20,7 @@ use storage::blobs::ByteStream;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use super::{BACKOFF, LINK_TIMEOUT, Uplink};
+use super::{BACKOFF, LINK_TIMEOUT, LinkStatus, Uplink};
 use crate::lock;
 use crate::protocol::{Purpose, Request};
 
