@@ -97,7 +97,13 @@ pub enum SnapshotError {
 
 impl From<SnapshotError> for io::Error {
     fn from(error: SnapshotError) -> Self {
-        io::Error::other(error)
+        match &error {
+            // The builder of snapshots waits for space only if it sees this kind.
+            SnapshotError::Io { source, .. } if crate::disk::is_out_of_space(source) => {
+                io::Error::new(source.kind(), error)
+            }
+            _ => io::Error::other(error),
+        }
     }
 }
 
