@@ -46,7 +46,6 @@ fn restart_keeps_the_jobs_and_a_copy_waits_for_the_lease() {
 #[test]
 fn node_without_jobs_moves_at_once() {
     let mut cluster = with_busy_node(Release::FOURTH);
-    cluster.start(job(1, 0));
     cluster.finish(job(1, 0), Outcome::Succeeded);
     cluster.done(register(NODE, BootId::new(1, 2)));
 }

@@ -23,6 +23,8 @@ impl World {
         assert!(self.log.apply(RaiseRelease { to: Release::THIRD }));
         assert!(self.log.apply(RaiseRelease { to: Release::FOURTH }));
         assert!(self.log.apply(worker_token(REUSABLE_TOKEN, OWN, true)));
+        // Otherwise too few histories have a worker of this kind that vanishes.
+        (0..2).for_each(|_| self.add_host(Some(REUSABLE_TOKEN), &pool(OWN, 1)));
         POOLS.into_iter().for_each(|pool| self.set_pool(pool));
     }
 
