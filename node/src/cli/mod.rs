@@ -416,7 +416,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
             // A benchmark must not flood a cluster only because it is remembered.
             let is_bench = matches!(*command, RemoteCommand::Bench(_));
             let client = if is_bench { options.client_without_login() } else { client() };
-            return run_remote(&client?, *command, cli.json).await;
+            return Box::pin(run_remote(&client?, *command, cli.json)).await;
         }
     }
     Ok(0)
