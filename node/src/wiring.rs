@@ -382,6 +382,7 @@ fn docker_options(config: &Config, data: &Path) -> DockerOptions {
         engine_capabilities: config.runner.engine_capabilities.clone(),
         private_images: Some(data.join("private-images")),
         ledger: Some(data.join("brought")),
+        own_folders: Some(containers::OwnFolders { data: data.to_owned(), attempts: data.join("attempts") }),
         budget: disk_budget(config),
         ..DockerOptions::default()
     }

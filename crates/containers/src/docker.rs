@@ -32,6 +32,7 @@ mod responses;
 mod rootless_engine;
 mod runner_images;
 mod running_builds;
+mod selinux;
 mod sidecars;
 mod snapshots;
 mod triggers;
@@ -50,6 +51,7 @@ use self::classify_error::request_error;
 use self::engine::Engine;
 pub use self::options::DockerOptions;
 pub use self::registries::Registry;
+pub use self::selinux::OwnFolders;
 use super::{
     ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, PreparingExecutor, SidecarExecutor,
 };

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use docker::{DockerExecutor, DockerOptions, Registry};
+pub use docker::{DockerExecutor, DockerOptions, OwnFolders, Registry};
 pub use fake::FakeExecutor;
 pub use prepared::PreparingExecutor;
 pub use reachable::Reachable;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use containers::Mount;
 use domain::{AttemptId, Fence};
+use init::selinux::with_sockets_for_containers;
 use init::wire::{TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 use job_services::{Access, IdentityError, IdentitySource, Job, Limits, ServedMaterials, Server};
 use storage::caches::CacheAccess;
@@ -45,7 +46,8 @@ pub(crate) fn start(
     let identity = identity_source(Arc::clone(node), attempt, fence);
     let materials = ServedMaterials::new(node.material_log(attempt));
     let job = Job { storage, attempt, fence, caches, access, identity, limits, materials, directory };
-    Server::start(job, &mounted_directory(&directories).join(TOOLKIT_SOCKET)).map(Some)
+    let socket = mounted_directory(&directories).join(TOOLKIT_SOCKET);
+    with_sockets_for_containers(|| Server::start(job, &socket)).map(Some)
 }
 
 pub(crate) fn limits(node: &NodeServices) -> Limits {

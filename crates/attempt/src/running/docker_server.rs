@@ -7,6 +7,7 @@ use containers::{ContainerRole, Error};
 use domain::{AttemptId, DockerAccess, Fence, Outcome};
 use futures::FutureExt;
 use init::docker_wire::{Access, NODE_SOCKET, SETTINGS_FILE, Service, Settings};
+use init::selinux::with_sockets_for_containers;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinSet;
@@ -141,7 +142,8 @@ impl DockerServer {
             Some(DockerAccess::Rootful) => Err("this job has a Docker engine already".to_owned()),
             Some(DockerAccess::Denied(denial)) => Err(denial.to_string()),
         };
-        let listener = job_services::listen(&toolkit::mount(&running.directories).from.join(NODE_SOCKET))?;
+        let socket = toolkit::mount(&running.directories).from.join(NODE_SOCKET);
+        let listener = with_sockets_for_containers(|| job_services::listen(&socket))?;
         let handler =
             Handler { services: ServiceFinder::new(running), engine, started: OnceCell::new(), events };
         Ok(Some((listener, Arc::new(handler))))

@@ -16,6 +16,7 @@ use super::labels::NODE;
 use super::ledger::Ledger;
 use super::options::DockerOptions;
 use super::running_builds::RunningBuilds;
+use super::selinux::{OwnFolders, Selinux};
 use super::{firewall, registries};
 use crate::eviction::Budget;
 use crate::{ContainerExtras, Reachable};
@@ -40,6 +41,8 @@ pub(super) struct Engine {
     pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
     /// Caches whether an image contains a path, keyed by image id and path.
     pub(super) paths: Mutex<HashMap<(String, String), bool>>,
+    pub(super) own_folders: Option<OwnFolders>,
+    pub(super) selinux: Selinux,
 }
 
 impl Engine {
@@ -70,6 +73,8 @@ impl Engine {
             hub_mirror: registries::public_hub_mirror(&options.registries),
             guarded: Mutex::default(),
             paths: Mutex::default(),
+            own_folders: options.own_folders.clone(),
+            selinux: Selinux::default(),
         })
     }
 

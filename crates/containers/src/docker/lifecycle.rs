@@ -87,6 +87,7 @@ impl Engine {
         if let Some(image) = &mut body.image {
             *image = self.images.local_name(image).await?;
         }
+        self.add_selinux_labels(body.host_config.get_or_insert_default()).await?;
         if self.images.is_podman().await? { podman::adapt(body) } else { Ok(()) }
     }
 

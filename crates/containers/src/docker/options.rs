@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::registries::Registry;
+use super::selinux::OwnFolders;
 use crate::Reachable;
 use crate::eviction::Budget;
 
@@ -39,6 +40,8 @@ pub struct DockerOptions {
     pub budget: Budget,
     /// The Linux capabilities granted to a job's own Docker engine.
     pub engine_capabilities: Vec<String>,
+    /// What may be labelled for SELinux. `None` labels nothing.
+    pub own_folders: Option<OwnFolders>,
 }
 
 impl Default for DockerOptions {
@@ -57,6 +60,7 @@ impl Default for DockerOptions {
             ledger: None,
             budget: Budget::default(),
             engine_capabilities: vec!["ALL".to_owned()],
+            own_folders: None,
         }
     }
 }

@@ -9,6 +9,8 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 
+use init::selinux::with_sockets_for_containers;
+
 use crate::relay;
 use crate::sys::namespaces;
 
@@ -67,7 +69,8 @@ pub fn join_with_daemon(mut init: UnixStream, mut daemon: UnixStream) -> io::Res
 }
 
 pub fn listen_as_engine() -> io::Result<UnixListener> {
-    UnixListener::bind_addr(&SocketAddr::from_abstract_name(ENGINE)?)
+    let address = SocketAddr::from_abstract_name(ENGINE)?;
+    with_sockets_for_containers(|| UnixListener::bind_addr(&address))
 }
 
 /// Starts to give this process's mount namespace to whoever asks. Entering it takes rights that no job has.

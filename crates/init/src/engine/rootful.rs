@@ -11,6 +11,7 @@ use std::process::Command;
 use std::sync::Once;
 
 use init::docker_wire::{DEFAULT_SOCKET, ENGINE_DIRECTORY, NODE_DIRECTORY, SETTINGS_FILE, SOCKET, Settings};
+use init::selinux::with_sockets_for_containers;
 
 use super::Context;
 use super::dns::Resolver;
@@ -32,12 +33,10 @@ pub fn run(argv: impl Iterator<Item = OsString>) -> io::Result<i32> {
         // Any option replaces those of the job. With `ndots` among them, Docker passes on no name without a dot.
         argv.extend([format!("--dns={address}").into(), "--dns-opt=attempts:2".into()]);
     }
-    router::listen(
-        &directory.join(SOCKET),
-        Daemon { shared: Once::new() },
-        settings,
-        Path::new(NODE_DIRECTORY),
-    )?;
+    let daemon = Daemon { shared: Once::new() };
+    with_sockets_for_containers(|| {
+        router::listen(&directory.join(SOCKET), daemon, settings, Path::new(NODE_DIRECTORY))
+    })?;
     let (program, args) = argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let status = sys::spawn_and_forward_term(Command::new(program).args(args))?.wait()?;
     Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
