@@ -45,6 +45,8 @@ echo "== the runner image"
 scripts/dev/test-runner-image.sh all
 echo "== the package on three hosts"
 scripts/dev/test-hosts.sh
+echo "== the package under systemd, with cgroup v2"
+scripts/dev/test-systemd.sh
 echo "== the Helm chart"
 scripts/dev/test-helm.sh
 echo "== the provider for EC2"
