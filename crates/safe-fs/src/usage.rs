@@ -39,8 +39,8 @@ pub fn measure_tree(root: &Path) -> Usage {
             let found = statat(directory, *name, AtFlags::SYMLINK_NOFOLLOW).ok();
             let Some(found) = found.filter(|found| found.st_dev == top.st_dev) else { return Ok(false) };
             let is_directory = *kind == FileType::Directory;
-            let names = if is_directory { 1 } else { (found.st_nlink as u64).max(1) };
-            usage += Usage { bytes: found.st_blocks as u64 * BLOCK_BYTES / names, inodes: 1 };
+            let names = if is_directory { 1 } else { (found.st_nlink as usize).max(1) };
+            usage += Usage { bytes: found.st_blocks as u64 * BLOCK_BYTES / names as u64, inodes: 1 };
             // One directory that this user may not read must not end the walk.
             Ok(is_directory && may_read(*directory, name))
         });
