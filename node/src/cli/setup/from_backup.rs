@@ -12,6 +12,7 @@ use super::old_settings::{self, SourceBucket};
 use super::{Args, UNFINISHED_INIT, create_keys, machine, write_key};
 use crate::cli::backup_source::{BucketOptions, Source};
 use crate::cli::join::{file_error, write_atomically};
+use crate::cli::rejoin::Settings;
 use crate::cli::restore::RestorePlan;
 use crate::cli::{Failure, input, output};
 use crate::config::Config;
@@ -89,7 +90,7 @@ pub(super) async fn restore(
         args.ensure_no_keys(existing.as_ref())?;
     }
 
-    args.write_config(&machine::ELSEWHERE, false).await?;
+    args.write_config(&machine::ELSEWHERE, false, Settings::Own).await?;
     let mut file = ConfigFile::read(&args.config_path())?;
     let bucket = source.bucket_url().map(|url| SourceBucket { url, options: &options });
     old_settings::suggest(&mut file, backup.state(), bucket.as_ref());
