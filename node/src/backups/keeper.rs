@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    BackupFailure, BackupFile, BackupFolder, ClusterId, CopyLocation, NodeId, Release, ReportBackups,
-    settings,
+    BackupFailure, BackupFile, BackupFolder, ClusterId, ClusterState, CopyLocation, Edition, NodeId, Release,
+    ReportBackups, settings,
 };
 use raft_store::Store;
 use raft_store::backup::CapturedState;
@@ -17,12 +17,17 @@ use super::bucket::BackupBucket;
 use super::folder::{FOLDER, LocalFolder, storage_failure};
 use super::schedule::{Retries, Schedule};
 use super::{metrics, names};
-use crate::config::Config;
+use crate::config::{Backup, Config};
 
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest that a bucket may keep the peer from its next backup. Each request has a limit of its own.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(3600);
 const MAX_FAILURE_CHARS: usize = 500;
+
+/// The schedule is a default of edition 0.4. Like every protection, it stays when the cluster goes back from that.
+fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
+    is_chosen || state.edition() >= Edition::V0_4 || !state.backups.is_empty()
+}
 
 pub(crate) struct Keeper {
     node: NodeId,
@@ -30,6 +35,8 @@ pub(crate) struct Keeper {
     started_at: Instant,
     interval: Duration,
     keep: u64,
+    /// Whether any setting of `[backup]` differs from its default.
+    is_chosen: bool,
     folder: LocalFolder,
     schedule: Schedule,
     /// `None` until the first try since the node's start. Till then, a failure that is on record stands.
@@ -61,6 +68,7 @@ impl Keeper {
             started_at: Instant::now(),
             interval,
             keep: config.backup.keep,
+            is_chosen: config.backup != Backup::default(),
             folder: LocalFolder {
                 path: std::path::absolute(&path).unwrap_or(path),
                 // Well above the limit at which the node takes no more work.
@@ -85,7 +93,7 @@ impl Keeper {
             // rotate others away.
             let Some(cluster) = self.store.live_leader().and(self.store.state().cluster) else { continue };
             let mut local = self.read_folder(cluster).await;
-            if self.is_due(&local, cluster) {
+            if is_scheduled(&self.store.state(), self.is_chosen) && self.is_due(&local, cluster) {
                 self.back_up(cluster).await;
                 local = self.read_folder(cluster).await;
             }
@@ -200,5 +208,18 @@ fn shorten(failure: BackupFailure) -> BackupFailure {
     match failure {
         BackupFailure::Storage(_) => BackupFailure::Storage(why),
         BackupFailure::Verification(_) => BackupFailure::Verification(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_of_an_earlier_edition_has_a_schedule_only_if_it_asks_for_one() {
+        let mut state = ClusterState::default();
+        assert!(!is_scheduled(&state, false) && is_scheduled(&state, true));
+        state.recorded_edition.insert((), Edition::V0_4);
+        assert!(is_scheduled(&state, false));
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use common::text::count;
+use domain::Edition;
 
 use super::{Client, Failure, confirm_removal, output};
 use api::dto::{self, EditionChangesView, EditionSwitchView};
@@ -55,6 +56,9 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
     }
     if let Some(from) = &cluster_from {
         output::print(&format!("the cluster, from {from} to {to}:\n  new repositories get edition {to}"))?;
+        if to.parse().is_ok_and(|to: Edition| to >= Edition::V0_4) {
+            output::print("  peers take scheduled backups (backup.interval_seconds)")?;
+        }
     }
     print_changes(&repos, &to)?;
     if dry_run {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::ClusterState;
+use domain::{ClusterState, Edition};
 use expansion::job_secrets::stored_secrets;
 use raft_store::backup::Backup;
 use secrets::Vault;
@@ -97,6 +97,11 @@ pub(super) async fn restore(
     file.write()?;
     let config = Config::load(Some(&args.config_path()))?;
     let vault = key.as_ref().map(|key| key.vault.clone()).unwrap_or_default();
+    if backup.state().edition() < Edition::V0_4 && config.backup == crate::config::Backup::default() {
+        output::notice(
+            "scheduled backups begin after `troupe edition upgrade`, or once backup.bucket is set",
+        );
+    }
     let plan = RestorePlan::new(backup, path, &config, &vault).await?;
 
     let data = &config.node.data_dir;
