@@ -115,8 +115,8 @@ start_waiting_job() {
     local run
     # shellcheck disable=SC2016  # The job expands it.
     run=$(in_machine 'troupe submit --image troupe/busybox:local -' <<<'
-        echo before; touch waits; until [ -e go ] || [ "$CI_RUN_ATTEMPT" != 1 ]; do sleep 1; done; echo after')
-    await_in_machine "the job runs" 'find /var/lib/troupe/attempts -name waits | grep .'
+        touch waits; echo before; until [ -e go ] || [ "$CI_RUN_ATTEMPT" != 1 ]; do sleep 1; done; echo after')
+    await_in_machine "the job runs" "troupe logs $run | grep -x before"
     echo "$run"
 }
 
