@@ -129,7 +129,7 @@ async fn one_command_leads_from_the_bucket_and_the_key_to_a_running_node_and_nam
     succeed(&old, "repo add team/app http://127.0.0.1:1/app.git --secret webhooks").await;
     succeed(&old, "pool set burst --provider cloud --min 1 --max 1").await;
     let created = || fs::read_dir(cloud.path().join("machines")).unwrap().next();
-    crate::setup_support::until(|| created().is_some()).await;
+    crate::setup_support::until(async || created().is_some()).await;
     let known = created().unwrap().unwrap();
     let index = old.run("cluster backup now.backup --json").await.json()["index"].as_u64();
     let is_uploaded =

@@ -43,8 +43,7 @@ fn errors_have_the_status_and_the_exit_code_that_they_had() {
             code.exit_code()
         ));
     }
-    let (node, name, data_dir) = (NodeId(1), "one".to_owned(), "data".into());
-    let removed = Failure::Server(Error::Removed { node, name, data_dir });
+    let removed = Failure::Server(Error::Removed { node: NodeId(1), name: "one".to_owned() });
     facts.offer(format!("a node that was removed: exit code {}", removed.exit_code()));
     baseline::hold("errors.txt", &facts);
 }
