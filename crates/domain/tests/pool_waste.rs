@@ -45,7 +45,7 @@ fn sample(cluster: &mut Cluster, number: u64, architecture: &str) {
 }
 
 fn why(cluster: &Cluster) -> String {
-    cluster.why(cluster.state.queue.first().unwrap().0.job).unwrap().to_string()
+    cluster.why(cluster.state.queue.first().expect("a job is queued").0.job).expect("it waits").to_string()
 }
 
 fn start_job_on(cluster: &mut Cluster, number: u64) {
@@ -54,7 +54,7 @@ fn start_job_on(cluster: &mut Cluster, number: u64) {
 
 fn report_on(cluster: &mut Cluster, number: u64, what: Progress) {
     let node = NodeId(number);
-    let (id, job) = cluster.state.held_jobs(node).next().unwrap();
+    let (id, job) = cluster.state.held_jobs(node).next().expect("the node has a job");
     cluster.done(Command::Report(AttemptReport {
         attempt: job.attempt_id(id),
         fence: job.fence,

@@ -117,13 +117,13 @@ fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
 
 #[test]
 fn leader_stops_waiting_once_that_would_hold_anything_up() {
-    let changes: [&dyn Fn(&mut Cluster, &mut LeaseTable); 3] = [
-        &|cluster, _| cluster.done(CancelRun { run: RunId(1), force: false }),
-        &|cluster, _| {
+    let changes: [fn(&mut Cluster, &mut LeaseTable); 3] = [
+        |cluster, _| cluster.done(CancelRun { run: RunId(1), force: false }),
+        |cluster, _| {
             let labels = domain::Labels::from_iter(["linux"]);
             cluster.done(domain::PutPool(domain::PoolSettings { labels, ..pool("burst", 1) }.into()));
         },
-        &|cluster, table| {
+        |cluster, table| {
             cluster.register(node_facts(3, "0.4.0"));
             beat(table, NodeId(3), 100).unwrap();
         },

@@ -81,7 +81,7 @@ impl Belongings {
             "script",
             "--right",
             "read",
-            "--expires",
+            "--expires-in",
             "30d",
             "--json",
         ]);

@@ -148,6 +148,7 @@ impl Hub {
                 uploads,
                 changed,
                 shell_calls,
+                heard_at: Mutex::new(tokio::time::Instant::now()),
                 obstacles,
                 clock_error_millis: 0.into(),
                 other_runs,

@@ -26,6 +26,7 @@ use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
 use replication::bulk::WorkerLinks;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::{Identity, Link};
 
@@ -36,6 +37,8 @@ use crate::view::OtherRuns;
 const MIN_WAKE_INTERVAL: Duration = Duration::from_millis(10);
 /// Keeps a checkup within the size of a message.
 const MAX_REPORTED_OBSTACLES: usize = 100;
+/// A link can stay open although nothing passes. Whatever its lease, a worker of 0.4 asks for the time more often.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 pub struct HubParts {
     pub store: Store,
@@ -77,6 +80,8 @@ struct LinkedWorker {
     changed: Notify,
     /// Open while it has a session here.
     shell_calls: Mutex<Option<mpsc::Sender<ShellCall>>>,
+    /// When its last message arrived on a control link.
+    heard_at: Mutex<Instant>,
     obstacles: Mutex<Vec<Obstacle>>,
     clock_error_millis: AtomicI64,
     other_runs: Mutex<OtherRuns>,
@@ -113,7 +118,9 @@ impl Hub {
             match self
                 .find(*id)
                 .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
-            {
+                .filter(|worker| {
+                    state.release < Release::FOURTH || lock(&worker.heard_at).elapsed() < MAX_SILENCE
+                }) {
                 Some(worker) => {
                     troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);

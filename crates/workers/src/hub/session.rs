@@ -11,6 +11,7 @@ use raft_store::ProposeError;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::codec::LengthDelimitedCodec;
 use transport::Link;
 
@@ -39,6 +40,7 @@ impl Hub {
         mut pings: Pings,
     ) -> io::Result<()> {
         let (sender, mut shell_calls) = mpsc::channel(MAX_SHELL_CALLS);
+        *lock(&worker.heard_at) = Instant::now();
         *lock(&worker.shell_calls) = Some(sender);
         let mut link = LengthDelimitedCodec::builder().max_frame_length(MAX_REQUEST_BYTES).new_read(stream);
         let (mut view, mut message) = (View::default(), Some(self.welcome(worker)));
@@ -72,6 +74,7 @@ impl Hub {
                     }
                     frame = link.next() => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
                 };
+                *lock(&worker.heard_at) = Instant::now();
                 worker.paces.messages.wait(units(frame.len())).await;
                 match codec::decode(&frame, MAX_REQUEST_BYTES)? {
                     ToPeer::ShellAnswer(number, result) => {

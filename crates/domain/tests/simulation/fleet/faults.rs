@@ -46,7 +46,8 @@ impl World {
             17 => self.add_host(Some(REUSABLE_TOKEN), &pool(OWN, 1)),
             18 => {
                 let token = self.new_number();
-                assert!(self.log.apply(worker_token(token, OWN, false)));
+                // The token is refused if a wrong clock has passed its end.
+                self.log.apply(worker_token(token, OWN, false));
                 self.add_host(Some(token), &pool(OWN, 1));
             }
             19 => self.log.reload(),
