@@ -122,7 +122,7 @@ impl Api {
         let (secret, mut state) = (secret.trim(), self.store.state());
         let (token, record) =
             state.find_token(&hash(secret)).ok_or_else(|| unauthorized(what, "unknown token"))?;
-        if record.expires_at.is_some_and(|end| end <= now()) {
+        if record.expires_at.is_some_and(|end| state.credential_end(end) <= now()) {
             return Err(unauthorized(what, "the token has expired"));
         }
         if let Some(person) = record.person() {
