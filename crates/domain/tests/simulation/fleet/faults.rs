@@ -58,7 +58,8 @@ impl World {
                 let pool = self.draw.pick(&POOLS);
                 self.provider.change_architecture(pool);
             }
-            44..52 => self.start_copy(),
+            // Release 0.3 cannot tell a copy from the first process.
+            44..52 if self.log.state.release >= Release::FOURTH => self.start_copy(),
             52 => self.take_peers_away(),
             53 => self.set_clocks_wrong(),
             _ => {}

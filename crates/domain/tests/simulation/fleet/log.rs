@@ -61,7 +61,6 @@ pub const FACTS: &[&str] = &[
     "it joined, but was lost",
     "it joined, but cannot work",
     "it did not start its job",
-    "it suited none of the waiting jobs",
     "became unfit",
     "job refused by a pool",
     "vanished",
