@@ -189,3 +189,22 @@ fn clock_that_starts_in_1970_ends_no_token() {
     assert!(cluster.accepts_token(1));
     assert!(!cluster.at(30 * DAY).accepts_token(1));
 }
+
+#[test]
+fn correction_revives_no_join_token_that_has_expired_by_the_wrong_clock() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.set_time(START + YEAR);
+    for (id, lifetime) in [(1, MINUTE), (2, HOUR)] {
+        let expires_at = Timestamp(START + YEAR + lifetime);
+        cluster.done(CreateJoinToken {
+            id: TokenId(id.into()),
+            name: format!("n{id}"),
+            hash: hash(id),
+            expires_at,
+        });
+    }
+    cluster.set_time(START + YEAR + 10 * MINUTE);
+    cluster.set_time(START + 10 * MINUTE);
+    let ends = Vec::from_iter(cluster.state.join_tokens.iter().map(|(_, token)| token.expires_at.0));
+    assert_eq!(ends, [START + 10 * MINUTE, START + HOUR]);
+}

@@ -272,6 +272,16 @@ fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
 /// A process that leads its own group, such as git with its helpers. Dropping this value while it runs kills them all.
 pub struct ProcessGroup(pub Child);
 
+/// Starts git with the OOM score of a job. It has no memory limit, so it must not inherit the node's protection.
+async fn spawn(command: &mut Command) -> std::io::Result<ProcessGroup> {
+    let group = ProcessGroup(command.spawn()?);
+    if let Some(id) = group.0.id() {
+        // This fails only if git has ended, or has a higher score already.
+        drop(tokio::fs::write(format!("/proc/{id}/oom_score_adj"), "200").await);
+    }
+    Ok(group)
+}
+
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // `id()` is None once git has been reaped. Its process id may have been reused, so kill nothing.
@@ -285,7 +295,7 @@ impl Drop for ProcessGroup {
 /// Runs the command to completion. Returns its exit status, its stdout, and the end of its stderr.
 async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
-    let mut group = ProcessGroup(command.spawn().map_err(io)?);
+    let mut group = spawn(command).await.map_err(io)?;
     let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
     // Read both outputs to their ends before waiting for git. A child that keeps them open is in the process
     // group and is killed with it.
@@ -301,7 +311,7 @@ async fn run_until_limit(
     max_bytes: u64,
 ) -> Result<(Option<ExitStatus>, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
-    let mut group = ProcessGroup(command.spawn().map_err(io)?);
+    let mut group = spawn(command).await.map_err(io)?;
     let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
     let mut bytes = Vec::new();
     if let Some(stdout) = stdout {

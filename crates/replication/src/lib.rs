@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 pub use audit::AuditRecords;
 pub use index::IndexError;
+pub use read::JobSource;
 pub use survey::{AtRisk, Health};
 
 /// The next replica is tried if one has not begun to answer after this long.

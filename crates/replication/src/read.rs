@@ -19,14 +19,19 @@ use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 impl Source for ClusterStorage {
     /// Returns once the first bytes have arrived. A whole blob is also checked against its digest.
     fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
-        async move {
-            let range = range.start..range.end.min(blob.size);
-            let digest = (range == (0..blob.size)).then(Sha256::new);
-            let mut places = self.remote_places(blob);
-            places.push_front(self.local_place());
-            BlobReader { digest, ..BlobReader::new(self, blob, range, places) }.start().await
-        }
-        .boxed()
+        BlobReader::of_all_places(self, blob, range).start().boxed()
+    }
+}
+
+/// Reads for a running job, which outlives the absence of the other nodes. If no copy answers and the cluster has no
+/// leader, a read waits for one and then goes on.
+pub struct JobSource(pub ClusterStorage);
+
+impl Source for JobSource {
+    fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
+        BlobReader { waits_for_leader: true, ..BlobReader::of_all_places(&self.0, blob, range) }
+            .start()
+            .boxed()
     }
 }
 
@@ -136,6 +141,18 @@ impl ClusterStorage {
         Ok(cut.boxed())
     }
 
+    /// Waits until the cluster has a leader. Returns false if it has one already.
+    async fn wait_out_absence(&self) -> bool {
+        let mut was_absent = false;
+        while self.parts.replica.current().await.is_err() {
+            if !std::mem::replace(&mut was_absent, true) {
+                tracing::warn!("a job waits for a leader, because no copy of its artifact answers");
+            }
+            tokio::time::sleep(FAILOVER_TIMEOUT).await;
+        }
+        was_absent
+    }
+
     /// Sends a request to another node. If the node fails, it is tried last for a while.
     pub(crate) async fn ask(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
         let answer = self.parts.peers.fetch(node, wanted).await;
@@ -163,11 +180,29 @@ struct BlobReader {
     digest: Option<Sha256>,
     /// Error messages from locations that may have the blob.
     failures: Vec<String>,
+    waits_for_leader: bool,
 }
 
 impl BlobReader {
     fn new(storage: &ClusterStorage, blob: Blob, rest: Range<u64>, places: VecDeque<CopyLocation>) -> Self {
-        Self { storage: storage.clone(), blob, rest, places, open: None, digest: None, failures: Vec::new() }
+        Self {
+            storage: storage.clone(),
+            blob,
+            rest,
+            places,
+            open: None,
+            digest: None,
+            failures: Vec::new(),
+            waits_for_leader: false,
+        }
+    }
+
+    fn of_all_places(storage: &ClusterStorage, blob: Blob, range: Range<u64>) -> Self {
+        let range = range.start..range.end.min(blob.size);
+        let digest = (range == (0..blob.size)).then(Sha256::new);
+        let mut places = storage.remote_places(blob);
+        places.push_front(storage.local_place());
+        Self { digest, ..Self::new(storage, blob, range, places) }
     }
 
     async fn start(mut self) -> io::Result<ByteStream> {
@@ -180,6 +215,10 @@ impl BlobReader {
 
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
         while !self.rest.is_empty() {
+            if self.places.is_empty() && self.waits_for_leader && self.storage.wait_out_absence().await {
+                self.places = self.storage.remote_places(self.blob);
+                self.failures.clear();
+            }
             let Some(place) = self.places.front().copied() else { return Err(self.not_found_error()) };
             match self.next_at(place).await {
                 Ok(piece) if piece.is_empty() => {}

@@ -195,7 +195,10 @@ impl Failure {
             | Self::ShellCutOff { .. }
             | Self::BadBackup { .. } => EXIT_UNAVAILABLE,
             // The service must keep trying, because the machine may not have set its clock yet.
-            Self::Server(ServerError::Certificates(transport::Error::NotValidYet { .. })) => EXIT_UNAVAILABLE,
+            Self::Server(
+                ServerError::Certificates(transport::Error::NotValidYet { .. })
+                | ServerError::WorkerCertificate(transport::Error::NotValidYet { .. }),
+            ) => EXIT_UNAVAILABLE,
             Self::Config(_)
             | Self::InvalidAddress { .. }
             | Self::InvalidToken

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{SetTime, Timestamp};
+use domain::{Release, SetTime, Timestamp};
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
@@ -28,7 +28,10 @@ pub(crate) async fn run(members: Arc<Members>) {
             Some(leader) => members.take_time_of_leader(&mut links, leader).await,
             None => false,
         };
-        let pause = if is_set || members.clock.confirmed_time().is_some() {
+        // A leader of release 0.3 closes the link at each question.
+        let may_be_refused =
+            members.view.current().state.release < Release::FOURTH && current.leader.is_some();
+        let pause = if is_set || may_be_refused || members.clock.confirmed_time().is_some() {
             members.timings.election
         } else {
             members.timings.heartbeat
@@ -59,7 +62,9 @@ impl Members {
         let so_far = self.clock.confirmed_time().unwrap_or(state.now);
         let Some(time) = choose(&times, voters.len(), so_far) else {
             // Members of release 0.3 do not answer. The cluster must go on without their clocks.
-            self.clock.set(Reading::taken_now(self.clock.now()));
+            if state.release < Release::FOURTH {
+                self.clock.set(Reading::taken_now(self.clock.now()));
+            }
             return false;
         };
         self.clock.set(Reading::taken_now(time));

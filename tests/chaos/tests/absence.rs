@@ -5,7 +5,7 @@ use std::time::Duration;
 use chaos::cluster::{Cluster, NO_ACTIONS, Plan};
 use chaos::node::Node;
 use chaos::push::{Webhook, register, run_of};
-use chaos::until;
+use chaos::{stored, until};
 use fixtures::GitServer;
 use serde_json::{Value, json};
 
@@ -191,4 +191,30 @@ async fn no_build_is_repeated_after_five_minutes_without_peers() {
             println!("{run} at {}: one attempt, {lines} lines", peer.name);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn download_on_a_peer_waits_for_the_peers_that_have_the_artifact() {
+    let plan = Plan { more: [NO_ACTIONS, SHORT_LEASES].concat(), ..Plan::docker(3) };
+    let mut cluster = Cluster::start_with(&plan).await;
+    let workflow = WORKFLOW[..WORKFLOW.find("  deploy:").unwrap()].replace("COUNT", COUNT);
+    let git =
+        GitServer::start(&workflow.replacen("worker", "node-2", 1).replace("worker", "node-1")).unwrap();
+    register(&cluster, &git).await;
+    let delivery = Webhook::push(&git.head().unwrap(), "d-1").accepted(&cluster.nodes[0]).await;
+    let run = run_of(&cluster.nodes[0], &delivery).await;
+    let build = format!("{run}.1");
+    until_counting(&cluster.nodes[0], &build).await;
+
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    // The node may have been chosen for the second copy.
+    for blob in stored::blobs(&cluster.nodes[0].data()) {
+        std::fs::remove_file(blob.path).unwrap();
+    }
+    end_scripts(&cluster);
+    until_logged(&cluster.nodes[0], "a job waits for a leader, because no copy of its artifact answers")
+        .await;
+    cluster.start_all();
+    cluster.finished(0, &run).await;
+    ran_once_with_whole_log(&cluster.nodes[0], &build).await;
 }

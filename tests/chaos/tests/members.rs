@@ -282,7 +282,7 @@ async fn removed_node_deletes_its_containers_and_networks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_a_job_can_be_removed_only_once_it_is_lost() {
-    let leases = "leases = { leader_ms = 3000, node_ms = 2000 }\n".to_owned();
+    let leases = "leases = { leader_ms = 3000, node_ms = 2000, safe_job_ms = 0 }\n".to_owned();
     let mut cluster = Cluster::start_with(&Plan { more: leases, ..Plan::fake(3) }).await;
     let (gone, other) = two(&cluster).await;
     let first = cluster.dir.path().join("first");

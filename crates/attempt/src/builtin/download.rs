@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId};
 use futures::TryStreamExt;
+use replication::JobSource;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::named::base_name;
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
@@ -156,7 +157,8 @@ async fn download_artifact(
         |entry| Material::artifact(&artifact.name, artifact.attempt.job, &entry),
     );
     ctx.node.material_log(ctx.attempt).add(used).await?;
-    let reader = Reader::open(Arc::new(ctx.node.storage.clone()), artifact.contents.clone()).await?;
+    let reader =
+        Reader::open(Arc::new(JobSource(ctx.node.storage.clone())), artifact.contents.clone()).await?;
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
     let Some((shared, folder)) = layout.shared(&folder) else {

@@ -33,10 +33,12 @@ impl ApplyCommand for SetTime {
         if state.now.millis_since(self.to) <= MAX_LEAD_MILLIS {
             return Ok(Reply::Done);
         }
-        let rewind = Rewind(TimeJump { from: state.now, to: self.to });
+        let jump_ends = state.time_jumps.iter().map(|(_, jump)| jump.to).filter(|end| *end > self.to);
+        let wrong_since = jump_ends.min().unwrap_or(state.now);
+        let rewind = Rewind { from: state.now, to: self.to, wrong_since };
         state.now = self.to;
         rewind.undo_jumps(state);
-        state.time_jumps.insert(context.fence.0, rewind.0);
+        state.time_jumps.insert(context.fence.0, TimeJump { from: rewind.from, to: rewind.to });
         rewind.open_work(state);
         rewind.queue_limits(state);
         rewind.repositories(state);
@@ -59,18 +61,24 @@ impl ClusterState {
 /// Moves the times that decide what happens next out of the future. Finished work, audit records and the end of an
 /// API token keep their dates.
 #[derive(Clone, Copy)]
-struct Rewind(TimeJump);
+struct Rewind {
+    from: Timestamp,
+    to: Timestamp,
+    /// The earliest time that the wrong clock is known to have shown.
+    wrong_since: Timestamp,
+}
 
 impl Rewind {
     /// Corrects the time of something that has happened.
     fn event(self, at: &mut Timestamp) {
-        *at = self.0.to.min(*at);
+        *at = self.to.min(*at);
     }
 
-    /// Corrects a deadline, so that it keeps the time that it had left.
+    /// Corrects a deadline, so that it keeps the time that it had left. One that the wrong clock has set and passed
+    /// stays passed.
     fn deadline(self, until: &mut Timestamp) {
-        if *until > self.0.from {
-            *until = self.0.to.plus_millis(until.millis_since(self.0.from));
+        if *until > self.wrong_since {
+            *until = self.to.plus_millis(until.millis_since(self.from));
         }
     }
 
@@ -82,7 +90,7 @@ impl Rewind {
     }
 
     fn open_work(self, state: &mut ClusterState) {
-        let now = self.0.to;
+        let now = self.to;
         for (id, _) in state.runs.clone().iter().filter(|(_, run)| run.outcome.is_none()) {
             state.runs.update(id, |run| self.event(&mut run.created_at));
         }
@@ -126,7 +134,7 @@ impl Rewind {
     fn repositories(self, state: &mut ClusterState) {
         state.triggers.update_all(|triggers| {
             let corrected =
-                |schedule: &Schedule| Schedule { last: schedule.last.min(self.0.to), ..schedule.clone() };
+                |schedule: &Schedule| Schedule { last: schedule.last.min(self.to), ..schedule.clone() };
             triggers.schedules = triggers.schedules.iter().map(corrected).collect();
         });
         state.caches.update_all(|entry| {
@@ -145,7 +153,7 @@ impl Rewind {
         });
         state.join_tokens.update_all(|token| self.deadline(&mut token.expires_at));
         state.identity_keys.update_all(|key| {
-            if key.signs_from > self.0.from {
+            if key.signs_from > self.from {
                 self.deadline(&mut key.signs_from);
             } else {
                 self.event(&mut key.signs_from);

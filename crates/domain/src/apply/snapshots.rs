@@ -30,6 +30,8 @@ impl ClusterState {
         let wanted = identity(job)?;
         let builders =
             self.snapshot_builders.iter().rev().filter_map(|(id, _)| Some((*id, self.runs.get(id)?)));
+        // A builder that has ended by a wrong clock would stay the latest.
+        let builders = builders.filter(|(_, run)| run.finished_at <= self.now);
         let mut recent =
             builders.take_while(|(_, run)| self.now.millis_since(run.created_at) < SNAPSHOT_MILLIS);
         recent.find(|(run, _)| identity(JobId { run: *run, index: 0 }) == Some(wanted))
