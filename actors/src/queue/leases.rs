@@ -75,6 +75,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut unheld = UnacknowledgedPlacements::default();
+    let mut confirmed_at = Instant::now();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -89,6 +90,10 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
                 tracing::debug!(%error, "failed to confirm leadership; trying again");
                 continue;
             }
+        }
+        if std::mem::replace(&mut confirmed_at, Instant::now()).elapsed() > queue.options.lease / 2 {
+            tracing::info!("this leader has its quorum again; giving all nodes time to report");
+            queue.leases.with_table(|table, _| table.restart());
         }
         mark_expired_nodes_lost(&queue, &stop).await;
         revoke_unacknowledged(&queue, &mut unheld, &stop).await;

@@ -116,6 +116,17 @@ fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
 }
 
 #[test]
+fn leader_that_regains_its_quorum_gives_nodes_a_whole_lease_to_report() {
+    let (cluster, mut table) = (with_running(Cluster::of_fourth_release(), deployment()), table());
+    beat(&mut table, NODE, 0).unwrap();
+    table.restart();
+    assert_eq!(table.expire(&cluster.state, at(60)), []);
+    assert_eq!(table.expire(&cluster.state, at(90)), [(NODE, BOOT)]);
+    table.restart();
+    assert_eq!(beat(&mut table, NODE, 91), Err(RenewError::Expired));
+}
+
+#[test]
 fn leader_stops_waiting_once_that_would_hold_anything_up() {
     let changes: [fn(&mut Cluster, &mut LeaseTable); 3] = [
         |cluster, _| cluster.done(CancelRun { run: RunId(1), force: false }),

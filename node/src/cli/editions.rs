@@ -55,7 +55,8 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         return output::print(&format!("nothing to switch: the edition is {to} already")).map(|()| 0);
     }
     if let Some(from) = &cluster_from {
-        output::print(&format!("the cluster, from {from} to {to}:\n  new repositories get edition {to}"))?;
+        output::print(&format!("the cluster, from {from} to {to}:"))?;
+        output::print(&format!("  new repositories get edition {to}"))?;
         if to.parse().is_ok_and(|to: Edition| to >= Edition::V0_4) {
             output::print("  peers take scheduled backups (backup.interval_seconds)")?;
         }

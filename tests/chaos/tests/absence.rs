@@ -218,3 +218,26 @@ async fn download_on_a_peer_waits_for_the_peers_that_have_the_artifact() {
     cluster.finished(0, &run).await;
     ran_once_with_whole_log(&cluster.nodes[0], &build).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_that_has_lost_its_quorum_keeps_its_build_beside_a_deployment() {
+    let plan = Plan { more: [NO_ACTIONS, SHORT_LEASES].concat(), ..Plan::docker(3) };
+    let mut cluster = Cluster::start_with(&plan).await;
+    cluster.let_lead(0).await;
+    let git = GitServer::start(&WORKFLOW.replace("COUNT", COUNT).replace("worker", "node-1")).unwrap();
+    register(&cluster, &git).await;
+    let delivery = Webhook::push(&git.head().unwrap(), "d-1").accepted(&cluster.nodes[0]).await;
+    let run = run_of(&cluster.nodes[0], &delivery).await;
+    let [build, deploy] = [1, 2].map(|index| format!("{run}.{index}"));
+    until_counting(&cluster.nodes[0], &build).await;
+    until_counting(&cluster.nodes[0], &deploy).await;
+
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    // The leader renews its own node's lease for one lease after its last quorum, and counts another from then.
+    tokio::time::sleep(Duration::from_secs(11)).await;
+    cluster.start_all();
+    cluster.settled().await;
+    end_scripts(&cluster);
+    cluster.finished(0, &run).await;
+    ran_once_with_whole_log(&cluster.nodes[0], &build).await;
+}

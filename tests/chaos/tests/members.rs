@@ -258,7 +258,7 @@ async fn removed_node_exits_and_can_rejoin_only_as_a_new_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_deletes_its_containers_and_networks() {
-    let leases = "leases = { leader_ms = 3000, node_ms = 2000 }\n".to_owned();
+    let leases = "leases = { leader_ms = 3000, node_ms = 2000, safe_job_ms = 0 }\n".to_owned();
     let mut cluster = Cluster::start_with(&Plan { more: leases, wires: true, ..Plan::docker(3) }).await;
     let (gone, other) = two(&cluster).await;
     let (leader, id) = (3 - gone - other, cluster.nodes[gone].id().unwrap());

@@ -104,6 +104,12 @@ impl LeaseTable {
         self.confirmed = began;
     }
 
+    /// Counts the silence of every node from the next [`Self::expire`] on, as a new leader does. For a leader that
+    /// could grant no leases for a while, and has kept its term.
+    pub fn restart(&mut self) {
+        self.leases.retain(|_, lease| lease.is_given_up);
+    }
+
     /// Renews a registered node's lease. Returns the granted duration, measured from the heartbeat's arrival.
     pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, RenewError> {
         let Heartbeat { node, boot, received_at: now, .. } = heartbeat;

@@ -60,7 +60,7 @@ pub(super) async fn restore(
     let is_node = existing.as_ref().is_some_and(|config| Backup::check_empty(&config.node.data_dir).is_err());
     let done = args.dir.join(RESTORED_FROM);
     let unfinished = args.dir.join(UNFINISHED_RESTORE);
-    let mark = given.display().to_string();
+    let mark = mark_of(given);
     let is_resumed = unfinished.exists();
     if is_node && !is_resumed && std::fs::read_to_string(&done).is_ok_and(|known| known == mark) {
         output::notice(&format!(
@@ -123,6 +123,15 @@ pub(super) async fn restore(
         plan.print(Some(&restored))?;
     }
     Ok(Some(plan.to_json(Some(&restored))))
+}
+
+/// Returns one text for the usual ways to write a place. The backup may be gone by now, so links are not resolved.
+fn mark_of(given: &Path) -> String {
+    let text = given.display().to_string();
+    match std::path::absolute(given) {
+        Ok(path) if !text.contains("://") => PathBuf::from_iter(path.components()).display().to_string(),
+        _ => text.trim_end_matches('/').to_owned(),
+    }
 }
 
 fn own_key_file(args: &Args, existing: Option<&Config>) -> PathBuf {
