@@ -61,7 +61,9 @@ async fn node_starts_counters_at_zero_and_exports_all_that_is_queried() {
     let sources = sh("grep -rh 'const .*_total\"' */src");
     for counter in find_all(r"troupe_\w+_total", &sources) {
         let samples = find_all(&format!(r"(?m)^{counter}\b.*"), &fresh);
-        assert!(samples.iter().all(|sample| sample.ends_with(" 0")), "{samples:?}");
+        // The only peer calls its own address, to find out whether another process answers there.
+        let is_own_call = |sample: &str| sample == r#"troupe_links_total{outcome="accepted"} 1"#;
+        assert!(samples.iter().all(|sample| sample.ends_with(" 0") || is_own_call(sample)), "{samples:?}");
     }
 
     assert_eq!(node.troupe("", "ca.pem", &["submit", "true", "--follow"]).await.code, 0);
