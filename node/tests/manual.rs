@@ -123,7 +123,7 @@ fn parse_error(example: &[String]) -> Option<clap::Error> {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => None,
         // No example can show a valid join token.
-        ErrorKind::ValueValidation if example.join(" ").ends_with("join TOKEN") => None,
+        ErrorKind::ValueValidation if example.join(" ").contains("join TOKEN") => None,
         _ => Some(error),
     }
 }

@@ -362,7 +362,13 @@ fn x_troupe_settings_reach_the_job() {
     let full = "artifacts: [dist/**, './target/*.{deb,rpm}', log]\npriority: -7\nresources: {cpus: 0.25, memory: 2Gi}\nretry: {attempts: 2, backoff: 5m, on: [timed_out]}\nspread: true";
     let job = job_of(&with_extension(full));
     assert_eq!(job.resources, Resources { cpu_millis: 250, memory_mib: 2048 });
-    let retry = Retry { backoff_seconds: 300, timed_out: true, lost: false, ..Retry::only_on_loss(2) };
+    let retry = Retry {
+        backoff_seconds: 300,
+        timed_out: true,
+        lost: false,
+        is_explicit: true.into(),
+        ..Retry::only_on_loss(2)
+    };
     assert_eq!((job.priority, job.retry, job.spread), (-7, retry, true));
     assert_eq!(artifacts(&with_extension(full)), ["dist/**", "./target/*.{deb,rpm}", "log"]);
 
