@@ -23,14 +23,14 @@ pub(crate) async fn run(members: Arc<Members>) {
     let mut links = Links::new();
     loop {
         let current = leadership.borrow_and_update().clone();
+        let has_leader = current.leader.is_some();
         let is_set = match current.leader {
             Some(_) if current.is_me => members.set_time_by_majority(&mut links).await,
             Some(leader) => members.take_time_of_leader(&mut links, leader).await,
             None => false,
         };
         // A leader of release 0.3 closes the link at each question.
-        let may_be_refused =
-            members.view.current().state.release < Release::FOURTH && current.leader.is_some();
+        let may_be_refused = members.view.current().state.release < Release::FOURTH && has_leader;
         let pause = if is_set || may_be_refused || members.clock.confirmed_time().is_some() {
             members.timings.election
         } else {
