@@ -390,7 +390,10 @@ fn x_troupe_settings_reach_the_job() {
     }
     let most = domain::limits::MAX_ATTEMPTS;
     let retry = job_of(&with_extension(&format!("retry: {{attempts: {most}}}"))).retry;
-    assert_eq!(retry, Retry { failed: true, timed_out: true, ..Retry::only_on_loss(most) });
+    assert_eq!(
+        retry,
+        Retry { failed: true, timed_out: true, is_explicit: true.into(), ..Retry::only_on_loss(most) }
+    );
 }
 
 #[test]
