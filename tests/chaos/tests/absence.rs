@@ -64,13 +64,6 @@ fn end_scripts(cluster: &Cluster) {
     }
 }
 
-async fn until_logged(node: &Node, words: &str) {
-    until(format!("{} logs {words:?}", node.name), async || {
-        std::fs::read_to_string(node.log_file()).unwrap().contains(words).then_some(())
-    })
-    .await;
-}
-
 async fn attempts(node: &Node, job: &str) -> Vec<Value> {
     node.get(&format!("/v1/jobs/{job}/attempts")).await["items"].as_array().unwrap().clone()
 }
@@ -133,11 +126,8 @@ async fn result_of_a_cut_off_worker_counts_unless_another_node_has_taken_its_job
     };
 
     let run = cut_off_during_a_job().await;
-    until_logged(worker, "attempts that are safe to run twice go on").await;
-    until("health names the worker", async || {
-        peer.cli(&["health"]).out.contains("no link to node-2, where jobs were running").then_some(())
-    })
-    .await;
+    worker.logs("attempts that are safe to run twice go on").await;
+    peer.health_with("no link to node-2, where jobs were running").await;
     cluster.heal();
     end_scripts(&cluster);
     cluster.finished(0, &run).await;
@@ -159,7 +149,7 @@ async fn build_ends_when_no_peer_returns_in_time() {
     let run = cluster.nodes[0].submit(&json!({ "script": COUNT, "memory_mib": 64 })).await;
     until_counting(&cluster.nodes[0], &format!("{run}.0")).await;
     cluster.nodes[0].kill();
-    until_logged(&cluster.nodes[1], "attempts that are safe to run twice go on").await;
+    cluster.nodes[1].logs("attempts that are safe to run twice go on").await;
     until("the container has ended", async || containers(&cluster).is_empty().then_some(())).await;
 }
 
@@ -212,8 +202,7 @@ async fn download_on_a_peer_waits_for_the_peers_that_have_the_artifact() {
         std::fs::remove_file(blob.path).unwrap();
     }
     end_scripts(&cluster);
-    until_logged(&cluster.nodes[0], "a job waits for a leader, because no copy of its artifact answers")
-        .await;
+    cluster.nodes[0].logs("a job waits for a leader, because no copy of its artifact answers").await;
     cluster.start_all();
     cluster.finished(0, &run).await;
     ran_once_with_whole_log(&cluster.nodes[0], &build).await;
