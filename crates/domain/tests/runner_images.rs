@@ -1,25 +1,12 @@
 //! Who may build a runner image, and what the cluster keeps of it.
 
 use domain::{
-    Blob, BuiltImage, ImageBuild, ImageKey, ImageReport, NodeId, RefreshImages, Release, ReportImage,
-    RunnerImage, Timestamp,
+    Blob, BuiltImage, ImageBuild, ImageKey, ImageReport, NodeId, RefreshImages, ReportImage, RunnerImage,
+    Timestamp,
 };
 
-use crate::support::workers::{join, worker_token};
-use crate::support::{Cluster, NODE, START, node_facts};
-
-const PEER: NodeId = NodeId(2);
-const WORKER: NodeId = NodeId(3);
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_third_release();
-    cluster.register(node_facts(PEER.0, "0.4.0"));
-    cluster.done(worker_token(3, "spot", false));
-    cluster.done(join(WORKER.0, 3));
-    cluster.register(node_facts(WORKER.0, "0.4.0"));
-    cluster.state.release = Release::FOURTH;
-    cluster
-}
+use crate::support::workers::{PEER, WORKER, with_peer_and_worker};
+use crate::support::{Cluster, NODE, START};
 
 fn key(pool: Option<&str>) -> ImageKey {
     ImageKey { name: "ubuntu-latest".into(), arch: "amd64".into(), pool: pool.map(str::to_owned) }
@@ -51,7 +38,7 @@ fn image(cluster: &Cluster) -> &RunnerImage {
 
 #[test]
 fn one_node_builds_until_it_falls_silent() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     cluster.done(claim(NODE, None));
     assert!(cluster.refused(claim(PEER, None)).contains("being built by another node"));
     cluster.at(START + ImageBuild::CLAIM_MILLIS).done(claim(PEER, None));
@@ -63,7 +50,7 @@ fn one_node_builds_until_it_falls_silent() {
 
 #[test]
 fn failed_build_keeps_the_last_image_and_a_good_one_frees_it() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     cluster.done(claim(NODE, None));
     cluster.done(built(NODE, 1));
     cluster.done(claim(PEER, Some(1)));
@@ -78,7 +65,7 @@ fn failed_build_keeps_the_last_image_and_a_good_one_frees_it() {
 
 #[test]
 fn worker_builds_only_for_its_pool_and_the_peers_image_replaces_that() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     for pool in [None, Some("other")] {
         let foreign = ReportImage { image: key(pool), ..claim(WORKER, None) };
         assert!(cluster.refused(foreign).contains("only for its own pool"));

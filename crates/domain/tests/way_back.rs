@@ -2,25 +2,11 @@
 
 use domain::limits::MAX_TOKENS;
 use domain::{
-    BackupFailure, BackupFolder, Command, CreateLocalToken, NodeId, Release, RemoveMember, ReportBackups,
-    TokenId,
+    BackupFailure, BackupFolder, Command, CreateLocalToken, NodeId, RemoveMember, ReportBackups, TokenId,
 };
 
-use crate::support::workers::{join, worker_token};
-use crate::support::{Cluster, create_token, node_facts};
-
-const PEER: NodeId = NodeId(2);
-const WORKER: NodeId = NodeId(3);
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_third_release();
-    cluster.register(node_facts(PEER.0, "0.4.0"));
-    cluster.done(worker_token(3, "spot", false));
-    cluster.done(join(WORKER.0, 3));
-    cluster.register(node_facts(WORKER.0, "0.4.0"));
-    cluster.state.release = Release::FOURTH;
-    cluster
-}
+use crate::support::workers::{PEER, WORKER, with_peer_and_worker};
+use crate::support::{create_token, node_facts};
 
 fn local_token(node: NodeId) -> CreateLocalToken {
     let Command::CreateToken(token) = create_token(99, "root") else { unreachable!() };
@@ -29,7 +15,7 @@ fn local_token(node: NodeId) -> CreateLocalToken {
 
 #[test]
 fn only_a_peer_creates_a_local_token_and_only_in_its_own_name() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     for (sender, is_allowed) in [(Some(PEER), true), (Some(WORKER), false), (None, false)] {
         let requester = cluster.state.requester(sender, None);
         assert_eq!(cluster.state.authorise(&requester, &local_token(PEER).into()).is_ok(), is_allowed);
@@ -39,7 +25,7 @@ fn only_a_peer_creates_a_local_token_and_only_in_its_own_name() {
 
 #[test]
 fn local_token_has_a_record_and_is_created_beyond_the_limit() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     cluster.done(create_token(97, "filler"));
     let filler = cluster.state.tokens.get(&TokenId(97)).unwrap().clone();
     for id in 0..MAX_TOKENS {
@@ -55,7 +41,7 @@ fn local_token_has_a_record_and_is_created_beyond_the_limit() {
 
 #[test]
 fn backups_of_a_removed_peer_are_forgotten_and_those_in_the_bucket_stay() {
-    let mut cluster = cluster();
+    let mut cluster = with_peer_and_worker();
     let report = |node, is_bucket| {
         let failure = Some(BackupFailure::Storage("full".to_owned()));
         ReportBackups { node, is_bucket, folder: BackupFolder { failure, ..BackupFolder::default() }.into() }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::{
     AddMachines, AnnounceTraits, BootId, Capacity, CreateJoinToken, CreateWorkerToken, Join, Labels, NewJob,
-    NodeId, NodeName, NodeProperties, NodeRegistration, PoolSettings, PutPool, Requirements, Resources,
-    Retry, Timestamp, TokenId, WorkerGrant,
+    NodeId, NodeName, NodeProperties, NodeRegistration, PoolSettings, PutPool, Release, Requirements,
+    Resources, Retry, Timestamp, TokenId, WorkerGrant,
 };
 
 use super::{Cluster, START, node_facts};
@@ -93,4 +93,18 @@ impl Cluster {
             self.reply(command);
         }
     }
+}
+
+pub const PEER: NodeId = NodeId(2);
+pub const WORKER: NodeId = NodeId(3);
+
+/// Returns a cluster of release 0.4 with a second peer, and a worker in the pool `spot`.
+pub fn with_peer_and_worker() -> Cluster {
+    let mut cluster = Cluster::of_third_release();
+    cluster.register(node_facts(PEER.0, "0.4.0"));
+    cluster.done(worker_token(3, "spot", false));
+    cluster.done(join(WORKER.0, 3));
+    cluster.register(node_facts(WORKER.0, "0.4.0"));
+    cluster.state.release = Release::FOURTH;
+    cluster
 }
