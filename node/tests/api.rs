@@ -204,6 +204,24 @@ async fn an_ad_hoc_job_is_submitted_once_listed_in_pages_and_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn last_event_of_a_watched_run_is_the_whole_run() {
+    let node = Alone::start().await;
+    let (_, first) = node.post("/v1/runs", json!({ "script": "true" })).await;
+    let first = format!("/v1/runs/{}", first["id"].as_str().unwrap());
+    node.post(&format!("{first}/cancel"), json!({})).await;
+    let (_, rerun) = node.post(&format!("{first}/rerun?jobs=failed"), json!({})).await;
+    let rerun = format!("/v1/runs/{}", rerun["id"].as_str().unwrap());
+    let events = node.authorized(reqwest::Method::GET, &format!("{rerun}/events")).send().await.unwrap();
+    node.post(&format!("{rerun}/cancel"), json!({})).await;
+    let events = events.text().await.unwrap();
+    let last = events.lines().rev().find_map(|line| line.strip_prefix("data:")).unwrap();
+    let (_, run) = node.get(&rerun).await;
+    assert_eq!(run["run_attempts"].as_array().unwrap().len(), 2);
+    assert_eq!(serde_json::from_str::<Value>(last).unwrap(), run);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_sends_retry_after() {
     let node = Alone::with(|config| config.queue.max_open_jobs = 1).await;
     assert_eq!(node.post("/v1/runs", json!({ "script": "true" })).await.0, StatusCode::CREATED);

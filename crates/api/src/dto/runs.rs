@@ -263,8 +263,13 @@ impl RunView {
     pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let ids = (0..run.jobs).map(|index| JobId { run: id, index });
         let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
-        let mut view =
-            Self { annotations, rebuilds: RebuildView::of_run(state, id), ..Self::with_jobs(state, id, run) };
+        Self { annotations, ..Self::without_annotations(state, id, run) }
+    }
+
+    /// Builds the view that a client gets after each change while it watches a run.
+    #[must_use]
+    pub fn without_annotations(state: &ClusterState, id: RunId, run: &Run) -> Self {
+        let mut view = Self { rebuilds: RebuildView::of_run(state, id), ..Self::with_jobs(state, id, run) };
         if run.outcome.is_some() || run.rerun_of.is_some() {
             view.run_attempts = RunAttemptView::of_family(state, id);
         }
@@ -278,9 +283,7 @@ impl RunView {
         view
     }
 
-    /// Builds the view of a run with its jobs, but without annotations.
-    #[must_use]
-    pub fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
+    fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let (ids, waits) =
             ((0..run.jobs).map(|index| JobId { run: id, index }), WaitExplainer::new(state, crate::now()));
         let jobs =

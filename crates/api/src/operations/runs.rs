@@ -373,7 +373,7 @@ async fn watch_run(call: &Call<'_, WatchRun>) -> Result<Raw, Problem> {
                 index = *applied.borrow_and_update();
                 let queries = Queries::new(store.state(), viewer);
                 // Annotations are left out, because events are sent often.
-                match queries.run(key).map(|run| queries.run_view_with_jobs(key, run)) {
+                match queries.run(key).map(|run| queries.run_view_without_annotations(key, run)) {
                     Some(next) if next != last => break next,
                     Some(_) => {}
                     None => return,

@@ -170,9 +170,8 @@ impl Queries {
         RunView::brief(&self.state, id, run)
     }
 
-    /// Returns the view of a run with its jobs, but without annotations.
-    pub(crate) fn run_view_with_jobs(&self, id: RunId, run: &Run) -> RunView {
-        RunView::with_jobs(&self.state, id, run)
+    pub(crate) fn run_view_without_annotations(&self, id: RunId, run: &Run) -> RunView {
+        RunView::without_annotations(&self.state, id, run)
     }
 
     pub fn full_run_view(&self, id: RunId, run: &Run) -> RunView {
