@@ -24,7 +24,7 @@ const DIRECTORY: &str = "warm";
 const MAX_IDLE: Duration = Duration::from_secs(3600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a node that stops tries to remove its warm containers. The next start removes the rest.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A job's container without what differs between attempts. Paths of the attempt are relative to its directory.
 #[derive(Clone)]
@@ -191,15 +191,30 @@ impl WarmContainers {
     /// Starts the containers that are asked for until `stop` fires, and then removes those that still wait.
     pub(crate) async fn keep_started(&self, activity: &Activity, stop: &CancellationToken) {
         let Some(engine) = self.executor.preparing() else { return stop.cancelled().await };
-        stop.run_until_cancelled(self.replenish(engine, activity)).await;
-        if self.limit > 0 {
+        let work = async {
+            self.replenish(engine, activity, stop).await;
             lock(&self.wanted).clear();
-            let _elapsed = tokio::time::timeout(STOP_TIMEOUT, self.remove_unclaimed(engine)).await;
+            if self.limit > 0
+                && let Err(error) = self.remove_unclaimed(engine).await
+            {
+                tracing::warn!(%error, "cannot remove the warm containers; the next start removes them");
+            }
+        };
+        let overdue = async {
+            stop.cancelled().await;
+            tokio::time::sleep(STOP_TIMEOUT).await;
+            tracing::warn!("the engine is slow to remove the warm containers; the next start removes them");
+        };
+        tokio::select! {
+            () = work => {}
+            () = overdue => {}
         }
     }
 
-    async fn replenish(&self, engine: &dyn PreparingExecutor, activity: &Activity) {
-        loop {
+    /// Returns after `stop` has fired. A request to the engine is never cut short, because the engine would go on with
+    /// it and could start a container after the others are removed.
+    async fn replenish(&self, engine: &dyn PreparingExecutor, activity: &Activity, stop: &CancellationToken) {
+        while !stop.is_cancelled() {
             if self.has_leftovers.swap(false, Ordering::Relaxed) {
                 self.remove_unclaimed(engine).await.unwrap_or_else(|_| self.note_leftovers());
             }
@@ -213,11 +228,12 @@ impl WarmContainers {
                     .map(|one| one.template.clone())
             };
             if missing().is_none() {
-                let _elapsed = tokio::time::timeout(CHECK_INTERVAL, self.asked.notified()).await;
+                let asked = tokio::time::timeout(CHECK_INTERVAL, self.asked.notified());
+                stop.run_until_cancelled(asked).await;
                 continue;
             }
-            activity.quiet().await;
-            let Some(template) = missing() else { continue };
+            let quiet = stop.run_until_cancelled(activity.quiet()).await;
+            let Some(template) = quiet.and_then(|()| missing()) else { continue };
             if let Err(error) = self.start(engine, &template).await {
                 tracing::info!(%error, "cannot start a warm container");
                 lock(&self.wanted).retain(|one| !one.template.is_like(&template));
