@@ -13,7 +13,6 @@ use tokio::process::{Child, Command};
 
 use super::relay::MAX_RELAY_TRIES;
 use super::remote::Remote;
-use super::tunnel::Tunnel;
 
 /// Limit for git's standard output. Commits and workflow files are smaller.
 const MAX_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
@@ -127,10 +126,15 @@ impl<'a> Git<'a> {
         let tunnel = self.remote.and_then(|remote| remote.tunnel.as_ref());
         let mut tries = 1..MAX_RELAY_TRIES;
         loop {
-            match self.run_accepting(args, &[0]).await {
-                Err(Error::Failed { .. })
-                    if tunnel.is_some_and(Tunnel::has_broken) && tries.next().is_some() => {}
-                ended => return Ok(ended?.1),
+            let ended = self.run_accepting(args, &[0]).await;
+            let may_repeat = match (&ended, tunnel) {
+                (Err(Error::Failed { .. } | Error::TimedOut { .. }), Some(tunnel)) => {
+                    tries.next().is_some() && tunnel.was_interrupted().await
+                }
+                _ => false,
+            };
+            if !may_repeat {
+                return Ok(ended?.1);
             }
         }
     }

@@ -19,6 +19,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> RelayStream for T {}
 pub trait Relay: Debug + Send + Sync {
     /// Connects to [`crate::Mirrors::relay`] on a peer. Fails with `PermissionDenied` if the request is not allowed.
     fn open(&self, request: RelayRequest) -> BoxFuture<'_, io::Result<Box<dyn RelayStream>>>;
+
+    /// Waits for a peer for as long as a job may go on without one. Returns true if none was there, and one has come.
+    fn wait_out_absence(&self) -> BoxFuture<'_, bool>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -53,9 +53,11 @@ impl Tunnel {
         Ok(Self { url, target, _listener: task })
     }
 
-    /// Returns whether a connection has broken since the last call.
-    pub(crate) fn has_broken(&self) -> bool {
-        self.target.has_broken.swap(false, Ordering::SeqCst)
+    /// Returns whether git may have failed because of the peers: a connection has broken since the last call, or no
+    /// peer was there. Waits for one in that case, which can take longer than git's own time limits.
+    pub(crate) async fn was_interrupted(&self) -> bool {
+        let has_broken = self.target.has_broken.swap(false, Ordering::SeqCst);
+        self.target.access.relay.wait_out_absence().await || has_broken
     }
 }
 
@@ -100,4 +102,52 @@ impl Target {
 pub(crate) fn error_packet(why: &str) -> Vec<u8> {
     let why = String::from_iter(why.trim().chars().take(500));
     format!("{:04x}ERR {why}", why.len() + 8).into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use egress::Trust;
+    use futures::FutureExt as _;
+    use futures::future::BoxFuture;
+
+    use super::*;
+    use crate::git::Git;
+    use crate::relay::{Relay, RelayStream};
+    use crate::remote::Remote;
+    use crate::{CloneUrl, Error};
+
+    /// Is away until somebody waits for it, and then refuses.
+    #[derive(Debug, Default)]
+    struct AbsentPeer {
+        is_back: AtomicBool,
+    }
+
+    impl Relay for AbsentPeer {
+        fn open(&self, _: RelayRequest) -> BoxFuture<'_, io::Result<Box<dyn RelayStream>>> {
+            if self.is_back.load(Ordering::SeqCst) {
+                return std::future::ready(Err(io::Error::other("the peer is back"))).boxed();
+            }
+            std::future::pending().boxed()
+        }
+
+        fn wait_out_absence(&self) -> BoxFuture<'_, bool> {
+            std::future::ready(!self.is_back.swap(true, Ordering::SeqCst)).boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn fetch_that_runs_out_of_time_without_a_peer_starts_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let access = RelayAccess { relay: Arc::new(AbsentPeer::default()), repo: "app".parse().unwrap() };
+        let url = CloneUrl::parse("http://127.0.0.1:1/app").unwrap().through(access);
+        let remote = Remote::open(&url, Trust::Registered, dir.path(), dir.path()).await.unwrap();
+        let git = Git::new(dir.path(), Duration::from_secs(3)).with_remote(&remote);
+        let error = git.run(&["ls-remote", &remote.url]).await.unwrap_err();
+        assert!(
+            matches!(&error, Error::Failed { stderr, .. } if stderr.contains("the peer is back")),
+            "{error}"
+        );
+    }
 }

@@ -53,13 +53,14 @@ impl Uplink {
     }
 
     /// Waits for a link for as long as a job may go on without one, so that a step does not fail for lack of a peer.
-    async fn wait_for_peer(&self) {
+    /// Returns true if there was no link, and that has changed.
+    async fn wait_for_peer(&self) -> bool {
         let limit = *lock(&self.safe_job_time);
         let mut status = self.status();
-        drop(
-            tokio::time::timeout(limit, status.wait_for(|status| !matches!(status, LinkStatus::Unlinked(_))))
-                .await,
-        );
+        let is_unlinked = |status: &LinkStatus| matches!(status, LinkStatus::Unlinked(_));
+        let was_unlinked = is_unlinked(&status.borrow());
+        let changed = status.wait_for(|status| !is_unlinked(status));
+        was_unlinked && tokio::time::timeout(limit, changed).await.is_ok_and(|status| status.is_ok())
     }
 
     /// Like [`Self::insist`], for a job that cannot go on without the answer.
@@ -160,6 +161,10 @@ impl Relay for Uplink {
             self.wait_for_peer().await;
             Ok(Box::new(self.open(&Purpose::Sources(request)).await?.stream) as _)
         })
+    }
+
+    fn wait_out_absence(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.wait_for_peer())
     }
 }
 
