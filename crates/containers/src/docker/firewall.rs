@@ -179,7 +179,7 @@ impl Engine {
         let image = self.empty_image().await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let mut body = self.firewall_container_body(image, script(allowed) + &more);
-        self.adapt(&mut body).await?;
+        self.adapt(&mut body, None).await?;
         let created = self.docker.create_container(Some(options), body).await;
         created.map_err(|e| start_error("create the container that sets firewall rules", &e))?;
         let done = self.run_firewall_container(&name).await;

@@ -30,9 +30,10 @@ pub(super) fn container_name(attempt: AttemptId, part: &ContainerRole) -> String
 impl Engine {
     pub(super) async fn create(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
         self.apply_default_user(&mut spec.extras);
+        let slot = spec.slot;
         let network = match &spec.engine {
             Some(engine) => format!("container:{}", engine.0),
-            None => self.network(slot_network(self.node, spec.slot)).await?,
+            None => self.network(slot_network(self.node, slot)).await?,
         };
         self.create_volumes(&spec.extras).await?;
         let by_name = faults::is_enabled(Bug::AdoptByName);
@@ -43,7 +44,7 @@ impl Engine {
         let (attempt, fence, lease) = (spec.attempt, spec.fence, spec.lease.clone());
         let body = body::job_container(spec, &self.init, network)?;
         let (id, was_started) =
-            match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, body).await {
+            match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await {
                 Err(Error::Unreachable(_)) if by_name => return Ok(ContainerId(name)),
                 created => created?,
             };
@@ -63,9 +64,10 @@ impl Engine {
         attempt: AttemptId,
         fence: Fence,
         part: ContainerRole,
+        slot: u16,
         mut body: ContainerCreateBody,
     ) -> Result<(ContainerId, bool), Error> {
-        self.adapt(&mut body).await?;
+        self.adapt(&mut body, Some(slot)).await?;
         let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         match self.docker.create_container(Some(options), body).await {
             Ok(created) => Ok((ContainerId(created.id), false)),
@@ -83,11 +85,11 @@ impl Engine {
 
     /// Adapts a create request to this engine: resolves the image's local name and applies the Podman
     /// workarounds.
-    pub(super) async fn adapt(&self, body: &mut ContainerCreateBody) -> Result<(), Error> {
+    pub(super) async fn adapt(&self, body: &mut ContainerCreateBody, slot: Option<u16>) -> Result<(), Error> {
         if let Some(image) = &mut body.image {
             *image = self.images.local_name(image).await?;
         }
-        self.add_selinux_labels(body.host_config.get_or_insert_default()).await?;
+        self.add_selinux_labels(body.host_config.get_or_insert_default(), slot).await?;
         if self.images.is_podman().await? { podman::adapt(body) } else { Ok(()) }
     }
 

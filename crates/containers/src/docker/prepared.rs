@@ -24,7 +24,8 @@ impl Engine {
     async fn start_warm(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
         self.apply_default_user(&mut spec.extras);
         spec.env.clear();
-        let network = self.network(slot_network(self.node, spec.slot)).await?;
+        let slot = spec.slot;
+        let network = self.network(slot_network(self.node, slot)).await?;
         self.create_volumes(&spec.extras).await?;
         let mut body = body::job_container(spec, &self.init, network)?;
         body.cmd = Some(vec!["wait".to_owned()]);
@@ -34,7 +35,7 @@ impl Engine {
         body.labels
             .get_or_insert_default()
             .extend([ATTEMPT, FENCE, WARM].map(|name| (name.to_owned(), String::new())));
-        self.adapt(&mut body).await?;
+        self.adapt(&mut body, Some(slot)).await?;
         let created = self.docker.create_container(None::<query::CreateContainerOptions>, body).await;
         let id = created.map_err(|e| start_error("create the container", &e))?.id;
         self.docker.start_container(&id, None).await.map_err(|e| start_error("start the container", &e))?;

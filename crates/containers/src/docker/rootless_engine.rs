@@ -44,7 +44,7 @@ impl Engine {
         grant_setup_rights(body.host_config.get_or_insert_default());
         let name = container_name(spec.attempt, &spec.part);
         let (id, was_started) =
-            self.create_or_adopt(&name, spec.attempt, spec.fence, spec.part, body).await?;
+            self.create_or_adopt(&name, spec.attempt, spec.fence, spec.part, spec.slot, body).await?;
         if !was_started {
             self.start_created(&id, &spec.lease).await?;
         }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bollard::models::HostConfig;
+use domain::NodeId;
 use rustix::fs::{XattrFlags, setxattr};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
@@ -32,12 +33,16 @@ pub(super) struct Selinux {
 }
 
 impl Engine {
-    pub(super) async fn add_selinux_labels(&self, host: &mut HostConfig) -> Result<(), Error> {
+    pub(super) async fn add_selinux_labels(
+        &self,
+        host: &mut HostConfig,
+        slot: Option<u16>,
+    ) -> Result<(), Error> {
         let Some(own) = &self.own_folders else { return Ok(()) };
         if !*self.selinux.is_used.get_or_try_init(|| self.uses_selinux()).await? {
             return Ok(());
         }
-        add_labels(host, &own.data);
+        add_labels(host, &own.data, slot.map(|slot| level_of(self.node, slot)));
         let label = || {
             let attempts = own.attempts.clone();
             async { tokio::task::spawn_blocking(move || label_folders(&attempts)).await? }
@@ -75,7 +80,7 @@ fn label_folders(attempts: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn add_labels(host: &mut HostConfig, data: &Path) {
+fn add_labels(host: &mut HostConfig, data: &Path, level: Option<String>) {
     for bind in host.binds.iter_mut().flatten() {
         // `Z` would take a folder away from the other containers that mount it.
         if bind.split_once(':').is_some_and(|(from, _)| Path::new(from).starts_with(data)) {
@@ -87,15 +92,14 @@ fn add_labels(host: &mut HostConfig, data: &Path) {
         _ if options.iter().any(|option| option.starts_with("label=")) => {}
         // It sets the firewall rules with the machine's own programs, which keep their labels.
         Some("host") => options.push("label=disable".to_owned()),
-        None | Some("none") => {}
-        Some(network) => options.push(format!("label=level:{}", level_of(network))),
+        _ => options.extend(level.map(|level| format!("label=level:{level}"))),
     }
 }
 
-/// Gives the containers of one job, which share a network, the same categories. With random ones they could not use
+/// Gives the containers of one job, which share a slot, the same categories. With random ones they could not use
 /// each other's files and sockets.
-fn level_of(network: &str) -> String {
-    let digest = Sha256::digest(network);
+fn level_of(node: NodeId, slot: u16) -> String {
+    let digest = Sha256::digest(format!("{node}-{slot}"));
     let half = |at: usize| u16::from_be_bytes([digest[at], digest[at + 1]]) % (CATEGORIES / 2);
     format!("s0:c{},c{}", half(0), CATEGORIES / 2 + half(2))
 }
@@ -111,7 +115,7 @@ mod tests {
             security_opt: Some(vec![option.to_owned()]),
             ..Default::default()
         };
-        add_labels(&mut host, Path::new("/data"));
+        add_labels(&mut host, Path::new("/data"), Some(level_of(NodeId(1), 1)));
         host
     }
 
@@ -125,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn containers_of_one_network_share_a_level_unless_they_are_unconfined() {
+    fn containers_of_one_slot_share_a_level_unless_they_are_unconfined() {
         let options = |network, option| labelled(network, &[], option).security_opt.unwrap();
         let job = options("slot-1", "no-new-privileges");
         assert!(job[0] == "no-new-privileges" && job[1].starts_with("label=level:s0:c"), "{job:?}");
-        assert_eq!(job, options("slot-1", "no-new-privileges"));
-        assert_ne!(job, options("slot-2", "no-new-privileges"));
+        assert_eq!(job, options("container:engine", "no-new-privileges"));
+        assert_ne!(level_of(NodeId(1), 1), level_of(NodeId(1), 2));
         assert_eq!(options("slot-1", "label=disable"), ["label=disable"]);
         assert_eq!(options("host", "no-new-privileges"), ["no-new-privileges", "label=disable"]);
     }

@@ -93,7 +93,8 @@ impl Engine {
         if matches!(spec.part, ContainerRole::Step(_)) {
             self.apply_default_user(&mut spec.extras);
         }
-        let network = self.network(slot_network(self.node, spec.slot)).await?;
+        let slot = spec.slot;
+        let network = self.network(slot_network(self.node, slot)).await?;
         self.create_volumes(&spec.extras).await?;
         let argv = self.argv(&spec).await?;
         let name = container_name(spec.attempt, &spec.part);
@@ -105,7 +106,7 @@ impl Engine {
                 &self.engine_capabilities,
             );
         }
-        let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, body).await?;
+        let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, slot, body).await?;
         let output = match (attach, ran) {
             (false, _) => futures::stream::empty().boxed(),
             (true, false) => self.attach_output(&id).await?,

@@ -93,7 +93,7 @@ impl Engine {
         host.binds = Some(vec![bind(&self.init, INIT, "ro")?]);
         host.cap_drop = Some(vec!["ALL".to_owned()]);
         host.cap_add = Some(["DAC_OVERRIDE", "FOWNER"].map(str::to_owned).into());
-        self.adapt(&mut body).await?;
+        self.adapt(&mut body, None).await?;
         let options =
             query::CreateContainerOptions { name: Some(container.to_owned()), ..Default::default() };
         docker
