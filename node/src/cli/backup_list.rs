@@ -11,6 +11,9 @@ use api::dto::{BackupFolderView, BackupView};
 use api::operations::backup::ListBackups;
 use api::page::Page;
 
+const WHEN_BACKUPS_BEGIN: &str = "a peer takes its first after 5 minutes; the schedule is off if backup.interval_seconds \
+                                  is 0, and in a cluster from before 0.4 until `troupe edition upgrade`";
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Folder, or value of backup.bucket, to read instead of asking a cluster.
@@ -36,6 +39,9 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     );
     if rows.is_empty() {
         output::notice("found no scheduled backups");
+        if args.source.is_none() {
+            output::notice(WHEN_BACKUPS_BEGIN);
+        }
     } else {
         table::print(&["node", "age", "size", "state", "backup"], rows.into_iter())?;
     }

@@ -22,17 +22,20 @@ pub struct Args {
     /// Configuration file of that peer.
     #[arg(long, value_name = "FILE", default_value = "/etc/troupe/troupe.toml", requires = "local")]
     config: PathBuf,
+    /// Folder of that peer, as given to `troupe init --dir`.
+    #[arg(long, requires = "local", conflicts_with = "config")]
+    dir: Option<PathBuf>,
 }
 
 impl Args {
     pub fn load_config(&self) -> Result<Config, Failure> {
-        let path = &self.config;
+        let path = &self.dir.as_ref().map_or_else(|| self.config.clone(), |dir| dir.join("troupe.toml"));
         match std::fs::File::open(path) {
             Ok(_) => Ok(Config::load(Some(path))?),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(needs_root(path)),
             Err(error) => {
                 let why = format!(
-                    "cannot read {}: {error}\nrun this on a peer, and name its configuration with --config",
+                    "cannot read {}: {error}\nrun this on a peer, and name its configuration with --config, or its folder with --dir",
                     path.display()
                 );
                 Err(Problem::new(Code::Invalid, why).into())

@@ -34,7 +34,7 @@ impl ApplyCommand for RemoveMember {
         let jobs = context.state.held_jobs(id).count();
         if jobs > 0 && context.state.nodes.get(&id).is_some_and(|node| !node.lost) {
             let state = format!(
-                "not lost and has {jobs} of the cluster's jobs (drain it and wait, or wait until it is lost)"
+                "not lost and has {jobs} of the cluster's jobs (drain it and wait; if it is dead, cancel them or wait until it is lost)"
             );
             return Err(wrong_state(format!("node {name}"), state, "removing it"));
         }
