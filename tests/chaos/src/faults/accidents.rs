@@ -1,7 +1,7 @@
 //! Faults that the cluster's own users cause: a job that fills a disk, and a copy of a machine.
 
 use super::act::{Done, some_node};
-use super::output::{first_reason, submit_to};
+use super::output::{run_with_little_room, submit_to};
 use super::{MIN_FREE_MIB, Planned};
 use crate::clones::{Advertised, REFUSED};
 use crate::containers::Docker;
@@ -16,10 +16,8 @@ const ROOM_MIB: u64 = 12;
 pub(super) async fn filling_job(world: &World, fault: &Planned) -> Done {
     let number = some_node(world, fault);
     let name = world.history().nodes[number].name.clone();
-    world.cluster.lock().await.disks[number].leave(MIN_FREE_MIB + ROOM_MIB);
     let run = submit_to(world, number, &filler::job(&name, Filling::Burst, MIN_FREE_MIB)).await;
-    let words = first_reason(world, number, run, fault.lasts).await;
-    world.cluster.lock().await.disks[number].empty();
+    let words = run_with_little_room(world, number, run, ROOM_MIB, fault.lasts).await;
     Done { nodes: vec![number], effect: u64::from(filler::was_stopped(&words)), words }
 }
 

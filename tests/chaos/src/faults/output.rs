@@ -33,9 +33,8 @@ pub(super) async fn flipped_byte(world: &World, fault: &Planned) -> Done {
 /// Leaves a node room for a job's file and for half of its upload, until the job's first attempt has ended.
 pub(super) async fn full_during_upload(world: &World, fault: &Planned) -> Done {
     let number = some_node(world, fault);
-    world.cluster.lock().await.disks[number].leave(MIN_FREE_MIB + upload::MIB * 3 / 2);
-    let words = first_reason(world, number, submit_upload(world, number).await, fault.lasts).await;
-    world.cluster.lock().await.disks[number].empty();
+    let run = submit_upload(world, number).await;
+    let words = run_with_little_room(world, number, run, upload::MIB * 3 / 2, fault.lasts).await;
     Done { nodes: vec![number], effect: u64::from(upload::was_refused(&words)), words }
 }
 
@@ -56,14 +55,29 @@ pub(super) async fn lost_during_copy(world: &World, fault: &Planned) -> Done {
     Done { nodes: Vec::new(), words: "no copy began".to_owned(), effect: 0 }
 }
 
-/// Waits for the end of a run's first attempt, and returns its reason. Empty if it does not end in time.
-pub(super) async fn first_reason(world: &World, node: usize, run: Option<String>, limit: Duration) -> String {
+/// Leaves a node `room_mib` above its reserve during the first attempt of a run, and returns that attempt's reason.
+/// Empty if it does not start or end in time.
+pub(super) async fn run_with_little_room(
+    world: &World,
+    node: usize,
+    run: Option<String>,
+    room_mib: u64,
+    limit: Duration,
+) -> String {
     let Some(run) = run else { return String::new() };
+    let first_attempt = async || world.clients[node].found(&format!("/v1/attempts/{run}.0/1")).await;
+    // Other faults often delay the job for longer than this one lasts.
+    if within(LONGEST, first_attempt).await.is_none() || world.is_stopped() {
+        return String::new();
+    }
+    world.cluster.lock().await.disks[node].leave(MIN_FREE_MIB + room_mib);
     let reason = within(limit, async || {
-        let attempt = world.clients[node].found(&format!("/v1/attempts/{run}.0/1")).await?;
+        let attempt = first_attempt().await?;
         attempt["outcome"].as_str().and(attempt["reason"].as_str()).map(str::to_owned)
     });
-    reason.await.unwrap_or_default()
+    let reason = reason.await.unwrap_or_default();
+    world.cluster.lock().await.disks[node].empty();
+    reason
 }
 
 async fn submit_upload(world: &World, node: usize) -> Option<String> {
