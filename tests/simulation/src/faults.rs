@@ -36,6 +36,8 @@ pub enum Class {
     SyncError,
     /// A disk is full.
     DiskFull,
+    /// The jobs of one push fill the disks of all nodes.
+    AllDisksFull,
     /// A disk is replaced by an empty one.
     Wipe,
     /// The leader is asked to hand over.
@@ -44,7 +46,7 @@ pub enum Class {
     Membership,
 }
 
-pub const CLASSES: [Class; 17] = [
+pub const CLASSES: [Class; 18] = [
     Class::Partition,
     Class::OneWay,
     Class::Delay,
@@ -59,6 +61,7 @@ pub const CLASSES: [Class; 17] = [
     Class::SlowDisk,
     Class::SyncError,
     Class::DiskFull,
+    Class::AllDisksFull,
     Class::Wipe,
     Class::Transfer,
     Class::Membership,
@@ -83,6 +86,7 @@ impl Class {
             Self::SlowDisk => "slow disk",
             Self::SyncError => "sync error",
             Self::DiskFull => "full disk",
+            Self::AllDisksFull => "all disks full",
             Self::Wipe => "wiped disk",
             Self::Transfer => "leader transfer",
             Self::Membership => "membership change",
@@ -179,6 +183,9 @@ impl Faults {
             Class::OneWay | Class::Delay => self.over.push((end, FaultAction::Heal(node, other))),
             Class::ClockRate | Class::SlowDisk | Class::DiskFull | Class::SyncError => {
                 self.over.push((end, FaultAction::Recover(node)));
+            }
+            Class::AllDisksFull => {
+                self.over.extend((0..self.nodes).map(|node| (end, FaultAction::Recover(node))));
             }
             _ => {}
         }

@@ -9,6 +9,7 @@ pub mod counts;
 mod disk;
 mod faults;
 mod fleet;
+mod health;
 mod history;
 mod network;
 mod node;

@@ -177,6 +177,13 @@ impl SimNetwork {
         self.lock().cut.insert((from, to));
     }
 
+    /// Returns whether data passes between two nodes in at least one direction.
+    #[must_use]
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        let state = self.lock();
+        !state.cut.contains(&(one, other)) || !state.cut.contains(&(other, one))
+    }
+
     /// Sets the latency from one node to another.
     pub fn slow(&self, from: usize, to: usize, millis: (u64, u64)) {
         self.lock().slow.insert((from, to), millis);

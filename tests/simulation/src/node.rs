@@ -242,6 +242,14 @@ impl SimNode {
         self.process.as_ref().filter(|process| process.stopping.is_none())?.store.as_ref()
     }
 
+    /// Returns the leader that the node's health report would name.
+    #[must_use]
+    pub fn live_leader(&self) -> Option<NodeId> {
+        // The store reads the clock of its runtime.
+        let _runtime = self.process.as_ref()?.runtime.enter();
+        self.store()?.live_leader()
+    }
+
     /// Runs a task in the node.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = &self.process {

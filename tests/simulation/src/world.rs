@@ -15,6 +15,7 @@ use crate::counts::Counts;
 use crate::disk::MemoryDisk;
 use crate::faults::{Class, FaultAction, Faults, Target};
 use crate::fleet::Fleet;
+use crate::health::HealthChecker;
 use crate::network::SimNetwork;
 use crate::node::{Setting, SimNode, Turn};
 use crate::operator::Operator;
@@ -56,6 +57,7 @@ pub struct World {
     clients: Clients,
     faults: Faults,
     watch: InvariantChecker,
+    health: HealthChecker,
     operator: Operator,
     lives: u64,
     /// Whether only the first node's clock jumps. It must then never set the cluster's time.
@@ -133,6 +135,7 @@ impl World {
             clients,
             faults,
             watch,
+            health: HealthChecker::default(),
             operator,
             lives,
             has_one_wrong_clock: seed.is_multiple_of(2),
@@ -208,6 +211,7 @@ impl World {
                 InvariantChecker::check_time(&self.nodes[index])?;
             }
         }
+        self.health.look(self.now, &self.nodes, &self.network, &self.counts)?;
         match self.panicked.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(panicked) => Err(format!("a panic: {panicked}")),
             None => Ok(()),
@@ -325,6 +329,7 @@ impl World {
             Class::SlowDisk => self.nodes[index].disk.set_latency(1, 5 + (strength * 500.0) as u64),
             Class::SyncError => self.nodes[index].disk.fail_syncs(1),
             Class::DiskFull => self.nodes[index].disk.set_full(true),
+            Class::AllDisksFull => self.nodes.iter().for_each(|node| node.disk.set_full(true)),
             Class::Wipe => return self.all_vote() && self.wipe(index),
             Class::Transfer => return self.operator.transfer(&self.nodes),
             Class::Membership => {
