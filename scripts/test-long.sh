@@ -1,61 +1,102 @@
 #!/usr/bin/env bash
-# Runs the slow tests that scripts/test.sh leaves out, and the randomized tests with many seeds: processes killed
-# during writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
-# simulation must find. Then runs jobs, services and builds on Docker 28 and Podman, tests pull requests and
-# teams with Gitea, and fuzzes the API. Needs root and micromamba. Prints how to reproduce a failure.
+# Runs the slow tests that scripts/test.sh leaves out. Needs root and micromamba.
 #
-#     scripts/test-long.sh [KILLS] [SEEDS]      default 1000 and 1000
+#   scripts/test-long.sh              run all parts
+#   scripts/test-long.sh PART...      run these parts
+#   scripts/test-long.sh --list       print the parts
+#
+# A part that fails prints how to reproduce the failure. The other parts still run, and a summary follows.
+#
+# Environment:
+#   TROUPE_KILLS   how many processes the part `kills` kills (default 1000)
+#   TROUPE_SEEDS   how many seeds the randomized parts try; some try a multiple of it (default 1000)
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-kills=${1:-1000}
-seeds=${2:-1000}
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+readonly PROGRAM=test-long KILLS=${TROUPE_KILLS:-1000} SEEDS=${TROUPE_SEEDS:-1000}
+# shellcheck source=scripts/lib/common.sh
+source scripts/lib/common.sh
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+
+readonly PARTS=(
+    "alerts         the alert rules in Prometheus, until they fire"
+    "slow           the tests that scripts/test.sh leaves out"
+    "worker         what jobs do, on a worker"
+    "kills          processes that are killed during writes"
+    "state-machine  histories of the state machine, of workers and of pools"
+    "scheduler      histories of the scheduler"
+    "memory         inputs that multiply"
+    "simulation     simulated clusters"
+    "planted-bugs   bugs that the simulation must find, each within 200 seeds"
+    "docker         jobs, services and builds on Docker 28"
+    "podman         the same on Podman"
+    "runner-image   the image of jobs"
+    "hosts          the package on three hosts"
+    "systemd        the package on an emulated machine with systemd, cgroup v2, and AppArmor or SELinux"
+    "helm           the Helm chart"
+    "aws            the provider for EC2"
+    "gitea          pull requests in Gitea"
+    "vault          identity tokens in Vault"
+    "teams          teams in Gitea and Chromium"
+    "api            generated requests to the API"
+)
 
 # Uses the build of scripts/test.sh. `cargo test -p` would compile the libraries again, with fewer features.
-repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspace --exclude domain --profile long --no-capture -E "$1"; }
+run_without_time_limit() { cargo nextest run --workspace --exclude domain --profile long --no-capture -E "$1"; }
 
-echo "== alerts, until they fire"
-TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)'
-echo "== the tests that scripts/test.sh leaves out"
-scripts/test.sh --ignore-default-filter -E 'not default()'
-echo "== what jobs do, on a worker"
-TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
-    test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
-    or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells|docker_trust)::/))'
-echo "== $kills kills"
-TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
-echo "== $((seeds * 10)) histories of the state machine"
-TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain simulation:: -- --nocapture
-echo "== $((seeds * 10)) histories of the scheduler"
-TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1
-echo "== $((seeds / 50 + 1)) rounds of inputs that multiply"
-TROUPE_ROUNDS=$((seeds / 50 + 1)) repeat 'package(memory)'
-echo "== $seeds seeds"
-cargo run -p simulation --release -- --seeds "$seeds"
-echo "== planted bugs, each within 200 seeds"
-cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200
+run_on_worker() {
+    TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
+        test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
+        or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells|docker_trust)::/))'
+}
+
 # The test of the container image downloads packages, and these engines have no route out.
-for engine in docker podman; do
-    echo "== containers on $engine"
-    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} scripts/dev/with-engine.sh "$engine" \
-        cargo nextest run --offline --workspace --exclude domain --profile ci \
+run_on_engine() {
+    scripts/dev/with-engine.sh "$1" cargo nextest run --offline --workspace --exclude domain --profile ci \
         -E 'test(/^docker_/) and not test(/^docker_package::container_image/)'
-done
-echo "== the runner image"
-scripts/dev/test-runner-image.sh all
-echo "== the package on three hosts"
-scripts/dev/test-hosts.sh
-echo "== the package under systemd, with cgroup v2"
-scripts/dev/test-systemd.sh
-echo "== the Helm chart"
-scripts/dev/test-helm.sh
-echo "== the provider for EC2"
-scripts/dev/test-aws-provider.sh
-echo "== pull requests in Gitea"
-scripts/dev/test-gitea.sh
-echo "== identity tokens in Vault"
-scripts/dev/test-vault.sh
-echo "== teams in Gitea and Chromium"
-scripts/dev/test-teams.sh
-echo "== generated requests to the API"
-scripts/dev/fuzz-api.sh
+}
+
+run_part() {
+    case $1 in
+    alerts) TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)' ;;
+    slow) scripts/test.sh --ignore-default-filter -E 'not default()' ;;
+    worker) run_on_worker ;;
+    kills) TROUPE_CRASH_KILLS=$KILLS run_without_time_limit 'package(crash) and test(/^killed::/)' ;;
+    state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain simulation:: -- --nocapture ;;
+    scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1 ;;
+    memory) TROUPE_ROUNDS=$((SEEDS / 50 + 1)) run_without_time_limit 'package(memory)' ;;
+    simulation) cargo run -p simulation --release -- --seeds "$SEEDS" ;;
+    planted-bugs) cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200 ;;
+    docker | podman) run_on_engine "$1" ;;
+    runner-image) scripts/dev/test-runner-image.sh all ;;
+    systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
+    hosts | helm | gitea | vault | teams) "scripts/dev/test-$1.sh" ;;
+    aws) scripts/dev/test-aws-provider.sh ;;
+    api) scripts/dev/fuzz-api.sh ;;
+    *) die "cannot run the part $1: it has no command" ;;
+    esac
+}
+
+main() {
+    local names=("${PARTS[@]%% *}") part start result failed=()
+    if [[ ${1:-} == --list ]]; then
+        printf '%s\n' "${PARTS[@]}"
+        return
+    fi
+    for part in "$@"; do
+        [[ " ${names[*]} " == *" $part "* ]] || die "cannot find a part named '$part'" "to do: scripts/test-long.sh --list"
+    done
+    [[ $# -gt 0 ]] || set -- "${names[@]}"
+    find_rust
+    for part in "$@"; do
+        say "--- $part"
+        start=$SECONDS result=passed
+        # Each part is one command, so its status is the part's.
+        run_part "$part" || { result=FAILED && failed+=("$part"); }
+        TIMES+=("$(printf '%-14s %s %5d s' "$part" "$result" $((SECONDS - start)))")
+    done
+    print_times
+    [[ ${#failed[@]} -eq 0 ]] || die "some parts failed" "to do: scripts/test-long.sh ${failed[*]}"
+}
+
+main "$@"
