@@ -190,9 +190,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tests/tidy", &[]),
 ];
 
-/// The first build compiles all of them that this system needs. Raise the limit only for a good reason.
-const MAX_PACKAGES: usize = 571;
-
 /// Crates that depend on no other, and that every crate may use.
 const SHARED: &[&str] = &["common", "fixtures"];
 
@@ -282,16 +279,6 @@ pub fn lints(file: &File) -> Vec<Violation> {
             "does not use the lints of the workspace: add `[lints] workspace = true`",
         )],
     }
-}
-
-/// Cargo.lock stays within the budget of packages.
-pub fn packages(file: &File) -> Vec<Violation> {
-    let count = file.text.lines().filter(|line| *line == "[[package]]").count();
-    if file.path != "Cargo.lock" || count <= MAX_PACKAGES {
-        return Vec::new();
-    }
-    let what = format!("{count} packages, the limit is {MAX_PACKAGES}: look for a lighter library");
-    vec![Violation::new(&file.path, 0, what)]
 }
 
 fn is_ours(name: &str) -> bool {

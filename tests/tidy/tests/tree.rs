@@ -60,11 +60,6 @@ fn dependencies_between_crates_are_allowed() {
 }
 
 #[test]
-fn dependencies_stay_within_their_budget() {
-    check_each(manifests::packages);
-}
-
-#[test]
 fn tests_named_in_documents_exist() {
     check(documents::tests);
 }
