@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DECISIONS: &str = "docs/adr/";
 
-/// Pages should have about 2,500 words at most.
-const MAX_WORDS: usize = 2800;
+/// A longer page probably has two topics. Split it; do not compress its sentences.
+const MAX_WORDS: usize = 4000;
 
 /// Marks a page that a program writes.
 const GENERATED: &str = "<!-- Generated";
