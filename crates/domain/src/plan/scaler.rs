@@ -23,6 +23,8 @@ const UNFIT_MILLIS: u64 = 10_000;
 const EPHEMERAL_MILLIS: u64 = 300_000;
 /// A cloud may take this long to list a machine that it has created.
 const LISTING_LAG_MILLIS: u64 = 30_000;
+/// Longer than the longest pause between two calls of a failing provider.
+const RECENT_FAILURE_MILLIS: u64 = 6 * 60 * 1000;
 const NAME_DIGITS: usize = 10;
 
 /// None if the pool's name is not valid.
@@ -68,6 +70,26 @@ impl Pool {
         let cooldown = u64::from(self.settings.cooldown_seconds) * 1000;
         let after_round = self.grown_at.plus_millis(cooldown.max(pause(BACKOFF, self.failed_rounds)));
         after_round.max(self.wasted_at.plus_millis(pause(WASTE_BACKOFF, *self.wasted_rounds)))
+    }
+
+    /// Returns whether failures keep the pool from adding machines.
+    #[must_use]
+    pub fn is_paused(&self, now: Timestamp) -> bool {
+        self.is_failing() && self.next_growth() > now
+    }
+}
+
+impl ClusterState {
+    /// Returns a pool's last failure while it is recent, and then for as long as it holds the pool back.
+    #[must_use]
+    pub fn current_failure<'a>(&self, pool: &'a Pool, now: Timestamp) -> Option<(Timestamp, &'a str)> {
+        let is_recent = |at| now.millis_since(at) < RECENT_FAILURE_MILLIS;
+        let has_starting_machine =
+            self.machines_of(pool.settings.name()).any(|(_, machine)| self.is_starting(machine));
+        // After its pause, a failing pool needs time to add a machine, and that to show that it takes a job.
+        let is_trying = pool.is_failing() && (has_starting_machine || is_recent(pool.next_growth()));
+        let (at, why) = pool.last_failure.as_ref()?;
+        (is_recent(*at) || is_trying).then_some((*at, why))
     }
 }
 

@@ -62,7 +62,16 @@ impl World {
             44..52 if self.log.state.release >= Release::FOURTH => self.start_copy(),
             52 => self.take_peers_away(),
             53 => self.set_clocks_wrong(),
+            54..57 => self.fill_disks(),
             _ => {}
+        }
+    }
+
+    /// Stands for a matrix whose jobs fill the disks of the nodes that they run on.
+    fn fill_disks(&mut self) {
+        for host in self.hosts.values_mut() {
+            let is_filled = self.draw.one_in(2) && host.fill_disk(self.now, self.draw.within(1..=LEASE));
+            self.log.note_if(is_filled, "disk filled");
         }
     }
 
@@ -105,6 +114,8 @@ impl World {
             ..pool(name, if is_single_job { 1 } else { self.draw.pick(&[1, 3]) })
         };
         assert!(self.log.apply(PutPool(settings.into())));
+        // Setting a pool makes it forget its failures.
+        self.stalls.remove(name);
     }
 
     fn disturb_host(&mut self) {

@@ -31,6 +31,8 @@ pub struct Host {
     pub facts: NodeRegistration,
     pub flaw: Option<Flaw>,
     pub cut_until: u64,
+    /// It offers no slots until then, because a job has filled its disk.
+    full_until: u64,
     announcement: AnnounceTraits,
     /// None once it knows that it has joined.
     token: Option<u64>,
@@ -58,7 +60,16 @@ impl Host {
     pub fn new(number: u64, name: NodeName, token: Option<u64>, offer: &PoolSettings) -> Self {
         let facts = NodeRegistration { name, version: "0.4.0".to_owned(), ..registration(number, offer) };
         let announcement = announcement(number, offer);
-        Self { facts, flaw: None, cut_until: 0, announcement, token, deadline: 0, held: BTreeMap::new() }
+        Self {
+            facts,
+            flaw: None,
+            cut_until: 0,
+            full_until: 0,
+            announcement,
+            token,
+            deadline: 0,
+            held: BTreeMap::new(),
+        }
     }
 
     pub fn pool(&self) -> &String {
@@ -87,6 +98,16 @@ impl Host {
     pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
         let runs = move |held: &Held| !held.is_safe && held.until.min(self.deadline) > now;
         self.held.iter().filter(move |(_, held)| runs(held)).map(|(id, _)| id.job)
+    }
+
+    /// Lets a running job fill the disk. It fails, and the jobs beside it are lost. Returns false if no job runs.
+    pub fn fill_disk(&mut self, now: u64, seconds: u64) -> bool {
+        let mut running = self.held.values_mut().filter(|held| held.until > now);
+        let Some(filler) = running.next() else { return false };
+        (filler.until, filler.outcome) = (0, Outcome::Failed);
+        running.for_each(|bystander| (bystander.until, bystander.outcome) = (0, Outcome::Lost));
+        self.full_until = now + seconds;
+        true
     }
 
     pub fn is_settled(&self, world: &World) -> bool {
@@ -211,7 +232,7 @@ impl Host {
             number: id.number,
             fence: held.fence,
         });
-        let offers = matches!(self.flaw, None | Some(Flaw::IgnoresJobs));
+        let offers = matches!(self.flaw, None | Some(Flaw::IgnoresJobs)) && self.full_until <= world.now;
         let slots = if offers { capacity.slots - self.held.len() as u16 } else { 0 };
         let received_at = world.leader.clock(world.now);
         if let Ok(granted) = world.leader.leases.renew(Heartbeat {

@@ -62,6 +62,7 @@ pub const FACTS: &[&str] = &[
     "it joined, but cannot work",
     "it did not start its job",
     "became unfit",
+    "disk filled",
     "job refused by a pool",
     "vanished",
     "restarted",

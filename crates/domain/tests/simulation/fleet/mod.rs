@@ -2,6 +2,7 @@
 
 mod copies;
 mod faults;
+mod health;
 mod host;
 mod leader;
 mod log;
@@ -15,6 +16,7 @@ use domain::{
     AttemptId, BootId, CancelRun, Command, Job, NodeId, NodeName, Pool, RaiseRelease, Release, Timestamp,
     WorkerKind,
 };
+use health::Stalls;
 use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
@@ -64,6 +66,7 @@ struct World {
     calm: u64,
     faults_end: u64,
     clock_error: ClockError,
+    stalls: Stalls,
 }
 
 impl World {
@@ -86,6 +89,7 @@ impl World {
             calm,
             faults_end: seconds,
             clock_error: ClockError::default(),
+            stalls: Stalls::new(),
         };
         world.set_up();
         while world.now < world.faults_end {
@@ -134,6 +138,7 @@ impl World {
         self.step_hosts();
         self.check_jobs_run_once();
         _ = self.lead();
+        self.check_health();
     }
 
     fn step_until(&mut self, what: &str, is_reached: fn(&Self) -> bool) {

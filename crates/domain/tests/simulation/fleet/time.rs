@@ -19,6 +19,7 @@ impl World {
         self.faults_end += seconds;
         let events = std::mem::take(&mut self.events);
         self.events = events.into_iter().map(|(at, events)| (at + seconds, events)).collect();
+        self.stalls.clear();
         self.depose("with all peers");
     }
 

@@ -66,6 +66,7 @@ fn lasting_trouble_costs_few_machines_and_ends_without_help() {
         while world.now < world.faults_end {
             world.step();
         }
+        assert!(world.log.seen.contains_key("stalled pool named"), "health was never asked");
         let bought = world.provider.bought;
         println!("seed {seed}: {bought} machines in vain for {cause:?}");
         let bound = match cause {
