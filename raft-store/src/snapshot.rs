@@ -110,7 +110,7 @@ impl From<SnapshotError> for io::Error {
 /// Declares the snapshot's record types, with one variant per state table. Each row is a separate record, so
 /// the file can be streamed.
 macro_rules! records {
-    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty) of $owner:ident $(naming $named:ident)?,)*) => {
         #[derive(Serialize, Deserialize)]
         enum Record {
             /// The state's fields that are not tables.

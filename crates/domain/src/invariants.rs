@@ -8,6 +8,7 @@ mod workers;
 
 use std::collections::BTreeMap;
 
+use crate::ownership::Owner;
 use crate::queue::NodeProfile;
 use crate::{AttemptId, ClusterState, DeliveryState, JobId, JobState, NodeId, QueueKey, limits};
 
@@ -41,6 +42,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     nothing_is_held_by_a_lost_node(state)?;
     drain_records_are_consistent(state)?;
     tables_agree(state)?;
+    records_have_their_owner(state)?;
     member_names_are_unique(state)?;
     paused_runs_queue_no_jobs(state)?;
     undecided_is_the_deciding_jobs(state)?;
@@ -249,8 +251,7 @@ pub fn drain_records_are_consistent(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// T-1: related tables are consistent. For example, every job has a specification, and no record refers to a
-/// removed run.
+/// T-1: related tables are consistent. For example, every job has a specification.
 pub fn tables_agree(state: &ClusterState) -> Check {
     let attempts: usize = state.jobs.iter().map(|(_, job)| usize::from(job.attempts)).sum();
     let jobs: usize = state.runs.iter().map(|(_, run)| usize::from(run.jobs)).sum();
@@ -263,17 +264,6 @@ pub fn tables_agree(state: &ClusterState) -> Check {
     ];
     if let Some((what, a, b)) = pairs.into_iter().find(|(_, a, b)| a != b) {
         return violation("T-1", format!("{what}: {a} and {b}"));
-    }
-    let noted = state.askers.iter().map(|(run, _)| run);
-    let noted = noted.chain(state.warnings.iter().map(|(run, _)| run));
-    let noted = noted.chain(state.actions.iter().map(|(run, _)| run));
-    let noted = noted.chain(state.first_runs.iter().map(|(run, _)| run));
-    let noted = noted.chain(state.job_outbox.iter().map(|(job, _)| &job.run));
-    if let Some(run) = noted.into_iter().find(|run| !state.runs.contains(run)) {
-        return violation("T-1", format!("something is noted of run {run}, which is not there"));
-    }
-    if let Some((id, _)) = state.trial_packs.iter().find(|(id, _)| !state.deliveries.contains(id)) {
-        return violation("T-1", format!("the changes of the trial {id} are kept without its delivery"));
     }
     let secrets = state.environment_secrets.iter().map(|(key, _)| key);
     let keys = secrets.chain(state.environment_variables.iter().map(|(key, _)| key));
@@ -293,6 +283,22 @@ pub fn tables_agree(state: &ClusterState) -> Check {
         return violation("T-1", format!("job {id} did not succeed {found} times of {max}"));
     }
     Ok(())
+}
+
+/// T-3: no record outlives the node, delivery or run that owns it.
+pub fn records_have_their_owner(state: &ClusterState) -> Check {
+    let is_gone = |owner| match owner {
+        // A node is admitted before it registers.
+        Owner::Node(id) => state.removed.contains(&id),
+        // The jobs of a removed repository run to their end, and may still add to its records.
+        Owner::Repo(_) => false,
+        Owner::Delivery(id) => !state.deliveries.contains(&id),
+        Owner::Run(id) => !state.runs.contains(&id),
+    };
+    match state.find_record_of(is_gone) {
+        Some((table, owner)) => violation("T-3", format!("{table} has a record of {owner:?}, which is gone")),
+        None => Ok(()),
+    }
 }
 
 /// D-1: `pending_deliveries` lists exactly the deliveries that are not expanded.

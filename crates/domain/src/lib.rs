@@ -20,6 +20,7 @@ mod leases;
 pub mod limits;
 mod model;
 pub mod names;
+mod ownership;
 mod permissions;
 mod plan;
 mod planted_bugs;

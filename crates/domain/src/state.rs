@@ -26,233 +26,238 @@ pub type Outputs = Arc<[(String, String)]>;
 /// The devices assigned to a job, as pairs of kind and id.
 pub type Devices = Arc<[(Arc<str>, Arc<str>)]>;
 
-/// Calls a macro with all tables of the state, each as `/// documentation`, `name: Record(Key => Value),`.
+/// Calls a macro with all tables of the state, each as `/// documentation`, `name: Record(Key => Value) of Owner,`.
 ///
 /// Add new tables only at the end. Their order determines the encoding of snapshots and the hash of the
 /// state. `Record` is the name of the table's records in snapshots.
+///
+/// `Owner` is `Node`, `Repo`, `Delivery` or `Run`. The table's keys must then begin with that owner's id, and its
+/// records are removed with their owner. A table `of Cluster` has no such owner, and needs code that removes its records.
+///
+/// Add `naming repos` after the owner if the values contain names of repositories. They then follow a rename.
 #[macro_export]
 macro_rules! tables {
     ($call:ident) => {
         $call! {
             /// Nodes that have registered and were not removed.
-            nodes: Node($crate::NodeId => $crate::Node),
-            repos: Repo($crate::RepoId => $crate::Repo),
+            nodes: Node($crate::NodeId => $crate::Node) of Node,
+            repos: Repo($crate::RepoId => $crate::Repo) of Repo naming repos,
             /// Repositories by name.
-            repo_names: RepoName($crate::RepoName => $crate::RepoId),
-            tokens: Token($crate::TokenId => $crate::Token),
-            deliveries: Delivery($crate::DeliveryId => $crate::Delivery),
+            repo_names: RepoName($crate::RepoName => $crate::RepoId) of Cluster,
+            tokens: Token($crate::TokenId => $crate::Token) of Cluster naming repos,
+            deliveries: Delivery($crate::DeliveryId => $crate::Delivery) of Delivery,
             /// Deliveries that are not expanded, in order of acceptance.
-            pending_deliveries: PendingDelivery($crate::DeliveryId => ()),
-            runs: Run($crate::RunId => $crate::Run),
+            pending_deliveries: PendingDelivery($crate::DeliveryId => ()) of Delivery,
+            runs: Run($crate::RunId => $crate::Run) of Run,
             /// Jobs, without their specifications.
-            jobs: Job($crate::JobId => $crate::Job),
+            jobs: Job($crate::JobId => $crate::Job) of Run,
             /// Encoded specifications of the jobs.
-            specs: Spec($crate::JobId => $crate::SpecBytes),
-            attempts: Attempt($crate::AttemptId => $crate::Attempt),
+            specs: Spec($crate::JobId => $crate::SpecBytes) of Run,
+            attempts: Attempt($crate::AttemptId => $crate::Attempt) of Run,
             /// Jobs in state `Queued`. For the order in which they start, use `ClusterState::turns`.
-            queue: Queued($crate::QueueKey => ()),
+            queue: Queued($crate::QueueKey => ()) of Cluster,
             /// Jobs in state `Placed` or `Running`, by node.
-            held: Held(($crate::NodeId, $crate::JobId) => ()),
+            held: Held(($crate::NodeId, $crate::JobId) => ()) of Node,
             /// Delivery and idempotency keys. Forgotten after [`crate::limits::KEY_WINDOW_MILLIS`].
-            keys: Key(::std::sync::Arc<str> => $crate::KeyRecord),
+            keys: Key(::std::sync::Arc<str> => $crate::KeyRecord) of Cluster,
             /// The entries of `keys`, ordered by age so that they can be expired.
-            key_ages: KeyAge(($crate::Timestamp, ::std::sync::Arc<str>) => ()),
+            key_ages: KeyAge(($crate::Timestamp, ::std::sync::Arc<str>) => ()) of Cluster,
             /// Commit statuses waiting to be sent. Only the latest status of each run is kept.
-            outbox: Notice($crate::RunId => $crate::PendingStatus),
+            outbox: Notice($crate::RunId => $crate::PendingStatus) of Run,
             /// Tokens with which nodes may join. Remembered for a day after they expire.
-            join_tokens: JoinToken($crate::TokenId => $crate::JoinToken),
+            join_tokens: JoinToken($crate::TokenId => $crate::JoinToken) of Cluster,
             /// Peers that joined with a token and were not removed.
-            admitted: Admission($crate::NodeId => $crate::Admission),
+            admitted: Admission($crate::NodeId => $crate::Admission) of Node,
             /// Nodes that were removed for good.
-            removed: Removed($crate::NodeId => $crate::RemovedNode),
+            removed: Removed($crate::NodeId => $crate::RemovedNode) of Cluster,
             /// Runs that someone paused.
-            paused_runs: Pause($crate::RunId => $crate::Pause),
+            paused_runs: Pause($crate::RunId => $crate::Pause) of Run,
             /// Paused attempts, each with the time it was paused according to its node's clock.
-            paused_attempts: Standstill($crate::AttemptId => $crate::Timestamp),
+            paused_attempts: Standstill($crate::AttemptId => $crate::Timestamp) of Run,
             /// Each job's `matrix`, `strategy` and `inputs` contexts as JSON. Jobs that share a specification
             /// differ only in these.
-            contexts: Contexts($crate::JobId => ::std::sync::Arc<str>),
+            contexts: Contexts($crate::JobId => ::std::sync::Arc<str>) of Run,
             /// Outputs of finished jobs.
-            outputs: Output($crate::JobId => $crate::Outputs),
+            outputs: Output($crate::JobId => $crate::Outputs) of Run,
             /// Why jobs were skipped or cancelled, or failed without an attempt.
-            reasons: Reason($crate::JobId => ::std::sync::Arc<str>),
+            reasons: Reason($crate::JobId => ::std::sync::Arc<str>) of Run,
             /// Jobs in state `Deciding`.
-            undecided: Undecided($crate::JobId => ()),
+            undecided: Undecided($crate::JobId => ()) of Run,
             /// Original specifications and contexts of jobs that were undecided. A rerun decides these jobs
             /// again.
-            once_undecided: OnceUndecided($crate::JobId => ($crate::SpecBytes, ::std::sync::Arc<str>)),
+            once_undecided: OnceUndecided($crate::JobId => ($crate::SpecBytes, ::std::sync::Arc<str>)) of Run,
             /// Runs that wait for an approval.
-            unapproved: Unapproved($crate::RunId => ()),
+            unapproved: Unapproved($crate::RunId => ()) of Run,
             /// Who approved each run. Kept until the run is removed.
-            approved: Approved($crate::RunId => ::std::sync::Arc<str>),
-            /// Concurrency groups. One run or job of each group runs at a time.
-            groups: Group($crate::GroupId => $crate::ConcurrencyGroup),
+            approved: Approved($crate::RunId => ::std::sync::Arc<str>) of Run,
+            /// Concurrency groups. One run or job of each group runs at a time. Like the runs, they outlive their repository.
+            groups: Group($crate::GroupId => $crate::ConcurrencyGroup) of Cluster,
             /// The triggers found in the workflows on each repository's default branch.
-            triggers: Trigger($crate::RepoId => $crate::Triggers),
+            triggers: Trigger($crate::RepoId => $crate::Triggers) of Repo,
             /// Secrets of repositories, by name.
-            secrets: Secret(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Sealed),
-            caches: Cache($crate::CacheId => $crate::CacheEntry),
+            secrets: Secret(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Sealed) of Repo,
+            caches: Cache($crate::CacheId => $crate::CacheEntry) of Repo,
             /// Variables of repositories, by name.
-            variables: Variable(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            variables: Variable(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             /// Environments of repositories, by name in lower case.
-            environments: Environment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Environment),
+            environments: Environment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Environment) of Repo,
             /// Reviews of jobs whose environment requires approval. Kept until the run is removed. A job with
             /// an open review is in state `Held`.
-            reviews: Review($crate::JobId => $crate::Review),
+            reviews: Review($crate::JobId => $crate::Review) of Run,
             /// The time until which each job is held by a retry backoff or by its environment's wait timer.
-            backoffs: Backoff($crate::JobId => $crate::Timestamp),
+            backoffs: Backoff($crate::JobId => $crate::Timestamp) of Run,
             /// The ids of the encryption keys that each node has announced. A node encrypts with its first
             /// key.
-            secret_keys: SecretKeys($crate::NodeId => ::std::sync::Arc<[$crate::KeyId]>),
+            secret_keys: SecretKeys($crate::NodeId => ::std::sync::Arc<[$crate::KeyId]>) of Node,
             /// The last run number of each workflow, by path. The entry with the empty path is the starting
             /// value for workflows that have no entry yet.
-            workflow_runs: WorkflowRuns(($crate::RepoId, ::std::sync::Arc<str>) => u64),
+            workflow_runs: WorkflowRuns(($crate::RepoId, ::std::sync::Arc<str>) => u64) of Repo,
             /// Secrets of environments, by the environment's name in lower case and the secret's name.
-            environment_secrets: EnvironmentSecret(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::Sealed),
+            environment_secrets: EnvironmentSecret(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::Sealed) of Repo,
             /// The API token that requested each run, for runs that a person started.
-            askers: RunAsker($crate::RunId => $crate::TokenId),
+            askers: RunAsker($crate::RunId => $crate::TokenId) of Run,
             /// Each run's non-fatal warnings.
-            warnings: RunWarnings($crate::RunId => ::std::sync::Arc<[::std::sync::Arc<str>]>),
+            warnings: RunWarnings($crate::RunId => ::std::sync::Arc<[::std::sync::Arc<str>]>) of Run,
             /// The actions of other repositories that a run uses.
-            actions: RunActions($crate::RunId => ::std::sync::Arc<[$crate::PinnedAction]>),
+            actions: RunActions($crate::RunId => ::std::sync::Arc<[$crate::PinnedAction]>) of Run,
             /// The blobs that are in use, and where their copies are.
-            copies: BlobCopies($crate::Digest => $crate::Copies),
+            copies: BlobCopies($crate::Digest => $crate::Copies) of Cluster,
             /// Logs that the attempt's own node has not sealed yet. The value is the node that keeps a live
             /// copy.
-            open_logs: OpenLog($crate::AttemptId => ::std::option::Option<$crate::NodeId>),
+            open_logs: OpenLog($crate::AttemptId => ::std::option::Option<$crate::NodeId>) of Run,
             /// Sealed logs. A log that is also in `open_logs` was sealed from a copy, and may lack its last
             /// lines.
-            logs: Log($crate::AttemptId => $crate::SealedLog),
+            logs: Log($crate::AttemptId => $crate::SealedLog) of Run,
             /// Uploaded artifacts. Step summaries and artifacts from release 0.1 are in the attempt's record
             /// instead.
-            artifacts: Upload($crate::ArtifactKey => $crate::ArtifactEntry),
+            artifacts: Upload($crate::ArtifactKey => $crate::ArtifactEntry) of Run,
             /// The total stored size of each repository's artifacts. The key None stands for all ad hoc jobs.
-            artifact_bytes: ArtifactBytes(::std::option::Option<$crate::RepoId> => u64),
+            artifact_bytes: ArtifactBytes(::std::option::Option<$crate::RepoId> => u64) of Cluster,
             /// Placed or running jobs that have freed their slot and only wait for their output to be
             /// replicated.
-            copying: Copying($crate::JobId => ()),
+            copying: Copying($crate::JobId => ()) of Run,
             /// Browsers that are signed in, and sign-in links, by the hash of the cookie or code.
-            sessions: Session($crate::Digest => $crate::Session),
+            sessions: Session($crate::Digest => $crate::Session) of Cluster,
             /// Maps each job that a partial rerun reused to the original job. Retention may have removed the
             /// original.
-            reused: Reused($crate::JobId => $crate::JobId),
+            reused: Reused($crate::JobId => $crate::JobId) of Run,
             /// Maps each rerun to the original run, whose id and number its jobs see.
-            first_runs: FirstRun($crate::RunId => $crate::FirstRun),
+            first_runs: FirstRun($crate::RunId => $crate::FirstRun) of Run,
             /// For each artifact id, the number of additional runs that share the artifact. Its size counts
             /// only once.
-            artifact_shares: ArtifactShares($crate::LogIndex => u32),
+            artifact_shares: ArtifactShares($crate::LogIndex => u32) of Cluster,
             /// Notification rules, by name.
-            rules: Rule(::std::sync::Arc<str> => $crate::RuleRecord),
+            rules: Rule(::std::sync::Arc<str> => $crate::RuleRecord) of Cluster naming repos,
             /// Notifications waiting to be sent.
-            notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>),
+            notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>) of Cluster,
             /// The last result of each workflow on each ref. Used to detect recoveries.
-            latest_results: LatestResult($crate::RunSeries => $crate::LatestResult),
+            latest_results: LatestResult($crate::RunSeries => $crate::LatestResult) of Repo,
             /// The queue's policy, once someone has set one.
-            stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>),
+            stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>) of Cluster naming repos,
             /// Each fair share's recent average usage.
-            accounts: Account($crate::Scope => $crate::ShareHistory),
+            accounts: Account($crate::Scope => $crate::ShareHistory) of Cluster,
             /// The times of recent rate-limited events, by meter and sequence number.
-            metered: Metered(($crate::Meter, u64) => $crate::Timestamp),
+            metered: Metered(($crate::Meter, u64) => $crate::Timestamp) of Cluster,
             /// Pools, attributes, taints, disks and devices of nodes.
-            traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeProperties>),
+            traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeProperties>) of Node,
             /// The images and repositories that each node has on its disk.
-            contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::NodeContents>),
+            contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::NodeContents>) of Node,
             /// The devices of placed and running jobs.
-            devices: Devices($crate::JobId => $crate::Devices),
+            devices: Devices($crate::JobId => $crate::Devices) of Run,
             /// Maps a queued job to the node on which capacity is reserved for it.
-            reservations: Reservation($crate::JobId => $crate::NodeId),
+            reservations: Reservation($crate::JobId => $crate::NodeId) of Run,
             /// Maps each job that is being preempted to the job that needs its capacity.
-            preempted: Preempted($crate::JobId => $crate::JobId),
+            preempted: Preempted($crate::JobId => $crate::JobId) of Run,
             /// The values that each node has configured for the cluster-wide settings.
-            announced_settings: AnnouncedSettings($crate::NodeId => ::std::sync::Arc<$crate::settings::Values>),
+            announced_settings: AnnouncedSettings($crate::NodeId => ::std::sync::Arc<$crate::settings::Values>) of Node,
             /// For each cluster-wide setting, the last value on which all voters agreed.
-            settings: Setting(::std::sync::Arc<str> => $crate::settings::Value),
+            settings: Setting(::std::sync::Arc<str> => $crate::settings::Value) of Cluster,
             /// Repositories whose forge refused their last commit status.
-            refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus),
+            refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus) of Repo,
             /// When a node last delivered a complete backup.
-            last_backup: LastBackup(() => $crate::Timestamp),
+            last_backup: LastBackup(() => $crate::Timestamp) of Cluster,
             /// Jobs whose commit status must be sent, each with the index of the entry that changed it.
-            job_outbox: JobNotice($crate::JobId => $crate::Fence),
+            job_outbox: JobNotice($crate::JobId => $crate::Fence) of Run,
             /// Variables of environments, by the environment's name in lower case and the variable's name.
-            environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             /// Unfinished jobs whose wait timer has started.
-            wait_timers: WaitTimer($crate::JobId => ()),
+            wait_timers: WaitTimer($crate::JobId => ()) of Run,
             /// Restrictions on which runs get a secret. The key holds the environment's name in lower case
             /// (empty for a repository secret) and the secret's name.
-            secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits),
+            secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits) of Repo,
             /// Forges and identity providers, by name.
-            connections: Connection(::std::sync::Arc<str> => $crate::Connection),
-            people: Person($crate::PersonId => $crate::Person),
+            connections: Connection(::std::sync::Arc<str> => $crate::Connection) of Cluster,
+            people: Person($crate::PersonId => $crate::Person) of Cluster,
             /// The roles that administrators have given, each with the repositories that it is for.
-            roles: Role(($crate::Principal, $crate::Role) => ::std::sync::Arc<$crate::Grant>),
+            roles: Role(($crate::Principal, $crate::Role) => ::std::sync::Arc<$crate::Grant>) of Cluster naming repos,
             /// The repositories that were enabled through a connection.
-            repo_links: RepoLink($crate::RepoId => $crate::RepoLink),
+            repo_links: RepoLink($crate::RepoId => $crate::RepoLink) of Repo,
             /// The same repositories by connection and the forge's id. None for one that somebody has disabled, so
             /// that no rule enables it again.
-            linked_repos: LinkedRepo((::std::sync::Arc<str>, u64) => ::std::option::Option<$crate::RepoId>),
+            linked_repos: LinkedRepo((::std::sync::Arc<str>, u64) => ::std::option::Option<$crate::RepoId>) of Cluster,
             /// Repositories whose runs anyone may read.
-            public_repos: PublicRepo($crate::RepoId => ()),
-            contacts: Contact(($crate::RepoId, $crate::ContactKind) => $crate::Contact),
+            public_repos: PublicRepo($crate::RepoId => ()) of Repo,
+            contacts: Contact(($crate::RepoId, $crate::ContactKind) => $crate::Contact) of Repo,
             /// Runs whose commit status is sent again once the repository's token works.
-            unsent_statuses: UnsentStatus(($crate::RepoId, $crate::RunId) => ()),
+            unsent_statuses: UnsentStatus(($crate::RepoId, $crate::RunId) => ()) of Repo,
             /// Secrets by name prefix, without its `*`, and by name.
-            prefix_secrets: PrefixSecret((::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::PrefixSecret),
+            prefix_secrets: PrefixSecret((::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::PrefixSecret) of Cluster,
             /// Variables by name prefix, without its `*`, and by name.
-            prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Cluster,
             /// The latest audit records, by the index of their entry.
-            audit: Audit($crate::LogIndex => ::std::sync::Arc<$crate::AuditRecord>),
+            audit: Audit($crate::LogIndex => ::std::sync::Arc<$crate::AuditRecord>) of Cluster,
             /// Older audit records, by the index of each archive's last record.
-            audit_archives: AuditArchive($crate::LogIndex => $crate::AuditArchive),
+            audit_archives: AuditArchive($crate::LogIndex => $crate::AuditArchive) of Cluster,
             /// The runs that build snapshots, each with the job whose set-up it repeats.
-            snapshot_builders: SnapshotBuilder($crate::RunId => $crate::JobId),
+            snapshot_builders: SnapshotBuilder($crate::RunId => $crate::JobId) of Run,
             /// Reruns that ignore snapshots.
-            fresh_runs: FreshRun($crate::RunId => ()),
+            fresh_runs: FreshRun($crate::RunId => ()) of Run,
             /// Reruns for debugging, each with the seconds for which it keeps a failed attempt.
-            debug_runs: DebugRun($crate::RunId => u32),
+            debug_runs: DebugRun($crate::RunId => u32) of Run,
             /// The attempts that such runs keep now.
-            kept_attempts: KeptAttempt($crate::AttemptId => $crate::KeptAttempt),
+            kept_attempts: KeptAttempt($crate::AttemptId => $crate::KeptAttempt) of Run,
             /// The shells that were allowed in each attempt. Kept until the run is removed.
-            shells: Shell(($crate::AttemptId, $crate::ShellId) => ::std::sync::Arc<$crate::Shell>),
+            shells: Shell(($crate::AttemptId, $crate::ShellId) => ::std::sync::Arc<$crate::Shell>) of Run,
             /// Jobs that use a secret that is limited to some refs, events or workflows.
-            jobs_with_limited_secrets: JobWithLimitedSecrets($crate::JobId => ()),
+            jobs_with_limited_secrets: JobWithLimitedSecrets($crate::JobId => ()) of Run,
             /// How often a repository's installed tools on a node were abandoned, because a shell could change them.
-            tool_generations: ToolGeneration(($crate::RepoId, $crate::NodeId) => u32),
+            tool_generations: ToolGeneration(($crate::RepoId, $crate::NodeId) => u32) of Repo,
             /// The git objects of the latest trials.
-            trial_packs: TrialPack($crate::DeliveryId => ::std::sync::Arc<[u8]>),
+            trial_packs: TrialPack($crate::DeliveryId => ::std::sync::Arc<[u8]>) of Delivery,
             /// The keys of the jobs' identity tokens, numbered from 0 in the order in which they sign.
-            identity_keys: IdentityKey(u32 => $crate::ScheduledKey),
+            identity_keys: IdentityKey(u32 => $crate::ScheduledKey) of Cluster,
             /// By a repository's name, or a prefix followed by `*`.
-            workflow_policies: WorkflowPolicy(::std::sync::Arc<str> => ::std::sync::Arc<$crate::WorkflowPolicy>),
+            workflow_policies: WorkflowPolicy(::std::sync::Arc<str> => ::std::sync::Arc<$crate::WorkflowPolicy>) of Cluster,
             /// The keys that have signed statements, numbered from 0. The last one signs.
-            provenance_keys: ProvenanceKey(u32 => $crate::ProvenanceKey),
+            provenance_keys: ProvenanceKey(u32 => $crate::ProvenanceKey) of Cluster,
             /// Attempts that have ended and wait for their statements, each with the time of its end.
-            unsigned: Unsigned($crate::AttemptId => $crate::Timestamp),
+            unsigned: Unsigned($crate::AttemptId => $crate::Timestamp) of Run,
             /// The blobs that hold statements, by the index of the entry that added their newest.
-            statement_segments: StatementSegment($crate::LogIndex => $crate::StatementSegment),
+            statement_segments: StatementSegment($crate::LogIndex => $crate::StatementSegment) of Cluster,
             /// The runs that are rebuilds, each with the attempt that it repeats.
-            rebuild_origins: RebuildOrigin($crate::RunId => $crate::AttemptId),
-            /// The same runs, by that attempt.
-            rebuilds: Rebuild(($crate::AttemptId, $crate::RunId) => $crate::Rebuild),
+            rebuild_origins: RebuildOrigin($crate::RunId => $crate::AttemptId) of Run,
+            /// The same runs, by that attempt. A record goes with its rebuild, which is not the start of its key.
+            rebuilds: Rebuild(($crate::AttemptId, $crate::RunId) => $crate::Rebuild) of Cluster,
             /// Workers that have joined and were not removed.
-            workers: Worker($crate::NodeId => $crate::Worker),
+            workers: Worker($crate::NodeId => $crate::Worker) of Node,
             /// The workers in `removed`, oldest first.
-            removed_workers: RemovedWorker(($crate::LogIndex, $crate::NodeId) => ()),
+            removed_workers: RemovedWorker(($crate::LogIndex, $crate::NodeId) => ()) of Cluster,
             /// Pools that follow the demand, by name.
-            pools: Pool(::std::string::String => $crate::Pool),
-            machines: Machine($crate::NodeName => $crate::PoolMachine),
+            pools: Pool(::std::string::String => $crate::Pool) of Cluster,
+            machines: Machine($crate::NodeName => $crate::PoolMachine) of Cluster,
             /// The cluster's edition. Read it with `ClusterState::edition`.
-            recorded_edition: RecordedEdition(() => $crate::Edition),
-            runner_images: RunnerImage($crate::ImageKey => $crate::RunnerImage),
+            recorded_edition: RecordedEdition(() => $crate::Edition) of Cluster,
+            runner_images: RunnerImage($crate::ImageKey => $crate::RunnerImage) of Cluster,
             /// The scheduled backups on each peer's disk and in the bucket.
-            backups: Backups($crate::CopyLocation => ::std::sync::Arc<$crate::BackupFolder>),
+            backups: Backups($crate::CopyLocation => ::std::sync::Arc<$crate::BackupFolder>) of Cluster,
             /// The jumps of replicated time that still matter, by the index of their entry.
-            time_jumps: TimeJump($crate::LogIndex => $crate::TimeJump),
+            time_jumps: TimeJump($crate::LogIndex => $crate::TimeJump) of Cluster,
         }
     };
 }
 
 macro_rules! cluster_state {
-    ($($(#[$doc:meta])* $table:ident: $record:ident($key:ty => $value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $record:ident($key:ty => $value:ty) of $owner:ident $(naming $named:ident)?,)*) => {
         /// Everything that is replicated. Cloning is O(1).
         #[derive(Debug, Clone, Default, Serialize, Deserialize)]
         #[serde(remote = "Self")]

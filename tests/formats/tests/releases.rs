@@ -13,7 +13,7 @@ use crate::frozen::Forms;
 
 /// Defines the rows of a snapshot. `Scalars` keeps the indexes equal to those in `raft_store`'s private enum.
 macro_rules! table_rows {
-    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty) of $owner:ident $(naming $named:ident)?,)*) => {
         #[derive(Serialize, Deserialize)]
         enum TableRow {
             Scalars,

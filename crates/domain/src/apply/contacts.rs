@@ -98,15 +98,6 @@ impl ApplyContext<'_> {
             }
         }
     }
-
-    pub(super) fn forget_contacts(&mut self, repo: RepoId) {
-        for kind in [ContactKind::Webhook, ContactKind::Fetch, ContactKind::Status] {
-            self.state.contacts.remove(&(repo, kind));
-        }
-        for run in self.state.unsent_statuses_of(repo) {
-            self.state.unsent_statuses.remove(&(repo, run));
-        }
-    }
 }
 
 impl ClusterState {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::ownership::Owner;
 use crate::{
     Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget,
     Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
@@ -145,8 +146,7 @@ impl ApplyContext<'_> {
         let gone: Vec<DeliveryId> =
             self.state.pending_deliveries.iter().map(|(id, ())| *id).filter(of_repo).collect();
         for id in gone {
-            self.state.pending_deliveries.remove(&id);
-            self.state.remove_delivery(id);
+            self.state.remove_records_of(Owner::Delivery(id));
         }
     }
 
@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
         if delivery
             .is_some_and(|d| matches!(&d.state, DeliveryState::Expanded { runs, .. } if runs.is_empty()))
         {
-            self.state.remove_delivery(id);
+            self.state.remove_records_of(Owner::Delivery(id));
         }
     }
 }

@@ -135,17 +135,6 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
     Err(invalid(field, why))
 }
 
-impl ApplyContext<'_> {
-    pub(super) fn forget_environments(&mut self, repo: RepoId) {
-        let names: Vec<_> = self.state.environments_of(repo).map(|one| Arc::clone(&one.name)).collect();
-        for name in names {
-            self.state.environments.remove(&environment_key(repo, &name));
-            self.forget_environment_variables(repo, &name);
-        }
-        self.forget_environment_secrets(repo, None);
-    }
-}
-
 impl ClusterState {
     /// Returns the job's environment, or None if the job names no registered environment.
     pub(super) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::runs::RunOrigin;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
+use crate::ownership::Owner;
 use crate::{
     Authority, ContactKind, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge,
     NewRun, NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
@@ -200,7 +201,7 @@ impl ApplyContext<'_> {
         // deliveries have no keys, so remove them here.
         let from_within = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule);
         if from_within && !has_runs {
-            self.state.remove_delivery(id);
+            self.state.remove_records_of(Owner::Delivery(id));
         }
         // If the expansion was delayed for long, such as by a git server outage, the keys have already
         // expired and cannot trigger the removal.

@@ -53,13 +53,6 @@ impl ClusterState {
         }
     }
 
-    pub(super) fn forget_log(&mut self, id: AttemptId) {
-        self.open_logs.remove(&id);
-        if let Some(log) = self.logs.remove(&id) {
-            self.release_blob(log.blob);
-        }
-    }
-
     /// Assigns a node to keep the live copy of each open log that has no such node, or whose node is lost.
     pub(super) fn replace_log_followers(&mut self) {
         for ((node, job), ()) in self.held.clone().iter() {

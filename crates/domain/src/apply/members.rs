@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
+use crate::ownership::Owner;
 use crate::{
     Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right, Subject,
 };
@@ -61,11 +62,7 @@ impl ApplyContext<'_> {
         if self.state.nodes.remove(&id).is_some() {
             self.node_changed(id, NodeChange::Removed);
         }
-        self.state.admitted.remove(&id);
-        self.state.secret_keys.remove(&id);
-        self.state.announced_settings.remove(&id);
-        self.state.traits.remove(&id);
-        self.state.contents.remove(&id);
+        self.state.remove_records_of(Owner::Node(id));
         self.state.tally.nodes.remove(&id);
         let removed = RemovedNode { name: name.clone(), at: self.state.now, index: self.fence.0 };
         self.state.removed.insert(id, removed);

@@ -77,12 +77,6 @@ impl ApplyContext<'_> {
         self.state.notifications.insert(id, message);
         self.effects.push(Effect::WakeNotifier);
     }
-
-    pub(super) fn forget_results(&mut self, repo: RepoId) {
-        for (series, _) in self.state.clone().results_of(repo) {
-            self.state.latest_results.remove(series);
-        }
-    }
 }
 
 /// The last known result of a workflow on a ref, at the time when another of its runs finishes.

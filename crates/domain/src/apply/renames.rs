@@ -1,54 +1,30 @@
 //! Renames a repository, also in the grants, rules and policy entries that name it exactly. Prefixes apply to
 //! the new name as they are.
 
-use std::sync::Arc;
-
 use super::ApplyContext;
-use crate::{Grant, Policy, RepoGroup, RepoId, RepoName};
+use crate::ownership::NamesRepos;
+use crate::{Grant, Policy, Repo, RepoGroup, RepoId, RepoName, RuleRecord, Token};
 
 impl ApplyContext<'_> {
     /// The new name must be free. Cost: O(tokens + roles + rules + repositories).
     pub(super) fn rename_repo(&mut self, id: RepoId, new: &RepoName) {
-        let before = self.state.clone();
-        let Some(old) = before.repos.get(&id).map(|repo| &repo.name).filter(|old| *old != new) else {
+        let state = &mut *self.state;
+        let Some(old) = state.repos.get(&id).map(|repo| repo.name.clone()).filter(|old| old != new) else {
             return;
         };
-        let state = &mut *self.state;
-        state.repo_names.remove(old);
+        state.repo_names.remove(&old);
         state.repo_names.insert(new.clone(), id);
         state.repos.update(&id, |repo| {
             repo.first_name.get_or_insert_with(|| old.clone());
             repo.name = new.clone();
         });
-        let names_it = |list: &[String]| list.iter().any(|entry| entry == old.as_str());
-        let rename = |grant: &mut Arc<Grant>| replace(&mut Arc::make_mut(grant).repos, old, new);
-        for (id, token) in before.tokens.iter() {
-            if token.grant.as_ref().is_some_and(|grant| names_it(&grant.repos)) {
-                state.tokens.update(id, |token| token.grant.as_mut().map(rename));
-            }
-        }
-        for (key, _) in before.roles.iter().filter(|(_, grant)| names_it(&grant.repos)) {
-            state.roles.update(key, rename);
-        }
-        for (name, _) in before.rules.iter().filter(|(_, record)| record.rule.repos.contains(old)) {
-            state.rules.update(name, |record| {
-                record.rule.repos.iter_mut().filter(|name| *name == old).for_each(|name| *name = new.clone());
-            });
-        }
-        for (id, repo) in before.repos.iter() {
-            if repo.trust.action_users.as_deref().is_some_and(names_it) {
-                state.repos.update(id, |repo| {
-                    repo.trust.action_users.as_mut().map(|users| replace(users, old, new))
-                });
-            }
-        }
+        state.rename_repo_in_values(&old, new);
         // A policy that was set for the new name stays.
         if !state.workflow_policies.contains(&new.as_str().into())
             && let Some(policy) = state.workflow_policies.remove(&old.as_str().into())
         {
             state.workflow_policies.insert(new.as_str().into(), policy);
         }
-        state.stored_policy.update(&(), |policy| Arc::make_mut(policy).rename_repo(old, new));
         state.refresh_scopes();
         if !state.policy().pool_repos.is_empty() {
             state.refresh_closed_pools();
@@ -56,7 +32,35 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Policy {
+impl NamesRepos for Grant {
+    fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
+        replace(&mut self.repos, old, new);
+    }
+}
+
+impl NamesRepos for Token {
+    fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
+        if let Some(grant) = self.grant.as_mut() {
+            grant.rename_repo(old, new);
+        }
+    }
+}
+
+impl NamesRepos for RuleRecord {
+    fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
+        self.rule.repos.iter_mut().filter(|name| *name == old).for_each(|name| *name = new.clone());
+    }
+}
+
+impl NamesRepos for Repo {
+    fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
+        if let Some(users) = self.trust.action_users.as_mut() {
+            replace(users, old, new);
+        }
+    }
+}
+
+impl NamesRepos for Policy {
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         if let Some(allowance) = self.repos.remove(old) {
             self.repos.insert(new.clone(), allowance);

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, environments, invalid, not_found, wrong_state};
+use crate::ownership::Owner;
 use crate::{
     Authority, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
     RepoName, Right, RootlessDocker, Sealed, SinceFormat, Subject, TrustSettings, limits,
@@ -236,19 +237,12 @@ impl ApplyContext<'_> {
         self.state.refresh_scopes();
         self.cancel_unreviewed(id);
         self.state.repo_names.remove(&repo.name);
-        self.state.triggers.remove(&id);
-        self.state.refused_statuses.remove(&id);
         self.forget_pending_deliveries(id);
-        self.forget_secrets(id);
-        self.forget_variables(id);
-        self.forget_environments(id);
-        self.forget_workflow_run_numbers(id);
-        self.forget_results(id);
-        self.forget_contacts(id);
         self.forget_rules(id);
-        self.forget_tool_generations(id);
         self.unlink_repo(id);
-        self.remove_caches(id, "", "")
+        self.remove_caches(id, "", "")?;
+        self.state.remove_records_of(Owner::Repo(id));
+        Ok(Reply::Done)
     }
 }
 

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, ChangeSubject, JobId, Reply, RunChange, RunId};
+use crate::ownership::Owner;
+use crate::{Artifact, AttemptId, Authority, ChangeSubject, JobId, Reply, RunChange, RunId};
 
 /// Removes finished runs that are past retention, with their jobs, attempts, logs and artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,13 +30,11 @@ impl ApplyCommand for ForgetRuns {
 }
 
 impl ApplyContext<'_> {
-    fn forget_attempt(&mut self, id: AttemptId) {
-        let Some(attempt) = self.state.attempts.remove(&id) else { return };
-        self.state.forget_log(id);
-        self.state.unsigned.remove(&id);
-        self.forget_shells(id);
-        for file in attempt.artifacts.iter() {
-            self.state.release_blob(file.blob());
+    fn release_blobs_of(&mut self, id: AttemptId) {
+        let log = self.state.logs.get(&id).map(|log| log.blob);
+        let files = self.state.attempts.get(&id).into_iter().flat_map(|attempt| attempt.artifacts.iter());
+        for blob in Vec::from_iter(log.into_iter().chain(files.map(Artifact::blob))) {
+            self.state.release_blob(blob);
         }
     }
 
@@ -44,34 +43,14 @@ impl ApplyContext<'_> {
         let Some(run) = self.state.runs.remove(&id) else { return };
         self.state.run_index.remove(id, &run);
         self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Removed });
-        for index in 0..run.jobs {
-            let job_id = JobId { run: id, index };
-            let Some(job) = self.state.jobs.remove(&job_id) else { continue };
-            self.state.specs.remove(&job_id);
-            self.state.contexts.remove(&job_id);
-            self.state.outputs.remove(&job_id);
-            self.state.reasons.remove(&job_id);
-            self.state.once_undecided.remove(&job_id);
-            self.state.reused.remove(&job_id);
-            self.state.reviews.remove(&job_id);
-            self.state.job_outbox.remove(&job_id);
-            self.state.jobs_with_limited_secrets.remove(&job_id);
-            for number in 1..=job.attempts {
-                self.forget_attempt(AttemptId { job: job_id, number });
-            }
+        let jobs = (0..run.jobs).map(|index| JobId { run: id, index });
+        for attempt in Vec::from_iter(jobs.flat_map(|job| self.state.attempts_of(job)).map(|(id, _)| *id)) {
+            self.release_blobs_of(attempt);
         }
-        self.state.first_runs.remove(&id);
-        self.state.snapshot_builders.remove(&id);
-        if let Some(origin) = self.state.rebuild_origins.remove(&id) {
+        if let Some(origin) = self.state.rebuild_origins.get(&id).copied() {
             self.state.rebuilds.remove(&(origin, id));
         }
-        self.state.fresh_runs.remove(&id);
-        self.state.debug_runs.remove(&id);
-        self.state.outbox.remove(&id);
-        self.state.approved.remove(&id);
-        self.state.askers.remove(&id);
-        self.state.warnings.remove(&id);
-        self.state.actions.remove(&id);
+        self.state.remove_records_of(Owner::Run(id));
         // The delivery is removed with the last of its runs.
         let others =
             run.delivery.and_then(|delivery| self.state.deliveries.get(&delivery)).is_some_and(|delivery| {
@@ -83,7 +62,7 @@ impl ApplyContext<'_> {
                 }
             });
         if let Some(delivery) = run.delivery.filter(|_| !others) {
-            self.state.remove_delivery(delivery);
+            self.state.remove_records_of(Owner::Delivery(delivery));
         }
     }
 }

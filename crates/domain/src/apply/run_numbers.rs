@@ -89,14 +89,6 @@ impl ApplyContext<'_> {
             self.state.runs.update(&id, |run| run.counted = number.into());
         }
     }
-
-    pub(super) fn forget_workflow_run_numbers(&mut self, repo: RepoId) {
-        let counts = self.state.workflow_runs.range((repo, shared_str(""))..).map(|(key, _)| key.clone());
-        let counts: Vec<_> = counts.take_while(|(of, _)| *of == repo).collect();
-        for key in counts {
-            self.state.workflow_runs.remove(&key);
-        }
-    }
 }
 
 impl ClusterState {

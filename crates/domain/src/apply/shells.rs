@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{MAX_SHELL_COMMAND_BYTES, MAX_SHELLS};
 use crate::{
-    AttemptId, Authority, ClusterState, JobChange, JobId, JobState, NodeId, Refusal, Reply, RepoId, Resource,
-    Right, Run, RunId, SecretLimits, Shell, ShellId, ShellProgram, Subject,
+    AttemptId, Authority, ClusterState, JobChange, JobId, JobState, Refusal, Reply, RepoId, Resource, Right,
+    Run, RunId, SecretLimits, Shell, ShellId, ShellProgram, Subject,
 };
 
 const MAX_TERMINAL_KIND_BYTES: usize = 64;
@@ -87,24 +87,11 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn forget_tool_generations(&mut self, repo: RepoId) {
-        let all = self.state.tool_generations.range((repo, NodeId(0))..=(repo, NodeId(u64::MAX)));
-        for key in Vec::from_iter(all.map(|(key, _)| *key)) {
-            self.state.tool_generations.remove(&key);
-        }
-    }
-
     /// Remembers that a job uses a secret that not every run gets.
     pub(super) fn note_limited_secrets(&mut self, job: JobId, names: &[String]) {
         let repo = self.state.repo_of(job.run).filter(|_| self.state.jobs.contains(&job));
         if repo.is_some_and(|repo| names.iter().any(|name| self.state.is_limited_secret(repo, name))) {
             self.state.jobs_with_limited_secrets.insert(job, ());
-        }
-    }
-
-    pub(super) fn forget_shells(&mut self, attempt: AttemptId) {
-        for id in Vec::from_iter(self.state.shells_of(attempt).map(|(id, _)| id)) {
-            self.state.shells.remove(&(attempt, id));
         }
     }
 }

@@ -92,9 +92,4 @@ impl ClusterState {
             _ => false,
         })
     }
-
-    pub(super) fn remove_delivery(&mut self, id: DeliveryId) {
-        self.deliveries.remove(&id);
-        self.trial_packs.remove(&id);
-    }
 }

@@ -1,7 +1,5 @@
 //! Variables of repositories (`vars`). They are not secret.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use super::secrets::check_name;
@@ -78,15 +76,6 @@ pub(super) fn check<'a>(
         }
     }
     Ok(())
-}
-
-impl ApplyContext<'_> {
-    pub(super) fn forget_variables(&mut self, repo: RepoId) {
-        let names: Vec<Arc<str>> = self.state.variables_of(repo).map(|(name, _)| shared_str(name)).collect();
-        for name in names {
-            self.state.variables.remove(&(repo, name));
-        }
-    }
 }
 
 impl ClusterState {

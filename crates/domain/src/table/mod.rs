@@ -100,6 +100,11 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
         self.map.before(key)
     }
 
+    /// Returns the lowest key for which `is_before` is false. It must be true for all lower keys, and for no higher one.
+    pub(crate) fn first_key_after(&self, is_before: impl Fn(&K) -> bool) -> Option<&K> {
+        self.map.first_key_after(&is_before)
+    }
+
     /// Returns the record with the lowest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         self.map.first()

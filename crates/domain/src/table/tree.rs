@@ -84,6 +84,10 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         self.root.starting_at(bound)
     }
 
+    pub(crate) fn first_key_after(&self, is_before: &impl Fn(&K) -> bool) -> Option<&K> {
+        self.root.first_key_after(is_before)
+    }
+
     /// Returns the entry with the greatest key that is at most `key`.
     pub(crate) fn before(&self, key: &K) -> Option<(&K, &V)> {
         self.root.ending_at(Bound::Included(key)).last().map(|(key, value)| (key, value))

@@ -41,6 +41,18 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
+    pub(super) fn first_key_after(&self, is_before: &impl Fn(&K) -> bool) -> Option<&K> {
+        match self {
+            Node::Leaf(records) => {
+                records.get(records.partition_point(|(key, _)| is_before(key))).map(|(key, _)| key)
+            }
+            Node::Branch(children) => {
+                let first = children[1..].partition_point(|(bound, _)| is_before(bound));
+                children[first..].iter().find_map(|(_, child)| child.first_key_after(is_before))
+            }
+        }
+    }
+
     /// Returns the entries from `bound` to the end of the leaf that holds the first of them.
     pub(super) fn starting_at(&self, bound: Bound<&K>) -> &[(K, V)] {
         match (self, bound) {
