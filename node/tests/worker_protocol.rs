@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use actors::gateway::{LeaseAnswer, Rejection, WorkerHeartbeat};
+use actors::gateway::{Rejection, WorkerHeartbeat};
 use domain::{AttemptId, AttemptReport, Command, Outcome, Progress, Reply, RepoId, TrustLevel};
-use expansion::job_secrets::JobSecrets;
 use fixtures::PrivateGit;
 use git::{RelayRequest, RelayedObject};
 use node::server::{RunningNode as _, Worker};
@@ -15,7 +14,8 @@ use replication::bulk::{BulkRequest, FetchError, Peers as _};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use transport::Protocol;
-use workers::protocol::{Purpose, Request};
+use workers::protocol::Purpose;
+use workers::requests::{self, Call, Request};
 
 use crate::project_support::assert_has;
 use crate::support::{Alone, SECRET, read, sign};
@@ -104,76 +104,69 @@ impl Cluster {
         self.peer.stop().await;
     }
 
-    async fn assert_denied(&self, request: Request) {
-        let answer = self.own.worker.uplink.call::<()>(request.clone()).await;
+    async fn assert_denied(&self, call: impl Call + std::fmt::Debug) {
+        let error = self.own.worker.uplink.call(call.clone()).await.err();
         assert!(
-            matches!(&answer, Err(ProposeError::Denied { why }) if !why.contains("decode")),
-            "{request:?}: {answer:?}"
+            matches!(&error, Some(ProposeError::Denied { why }) if !why.contains("decode")),
+            "{call:?}: {error:?}"
         );
     }
-}
 
-fn requests_about(attempt: AttemptId) -> [Request; 4] {
-    let run = attempt.job.run.to_string();
-    [
-        Request::Secrets(attempt),
-        Request::ForgeToken(attempt),
-        Request::IdentityToken(attempt, None),
-        Request::IncludeRun(attempt, run),
-    ]
+    async fn assert_nothing_is_given_for(&self, attempt: AttemptId) {
+        self.assert_denied(requests::Secrets { attempt }).await;
+        self.assert_denied(requests::ForgeToken { attempt }).await;
+        self.assert_denied(requests::IdentityToken { attempt, audience: None }).await;
+        self.assert_denied(requests::IncludeRun { attempt, run: attempt.job.run.to_string() }).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_reach_only_the_workers_open_attempts() {
     let cluster = Cluster::start().await;
     let (Cluster { peer, own, other }, uplink) = (&cluster, &cluster.own.worker.uplink);
-    let secrets: JobSecrets = uplink.call(Request::Secrets(own.attempt)).await.unwrap();
+    let secrets = uplink.call(requests::Secrets { attempt: own.attempt }).await.unwrap();
     assert_eq!(Vec::from_iter(secrets.all().into_keys()), ["USED"]);
-    assert_eq!(
-        uplink.call::<String>(Request::IdentityToken(own.attempt, None)).await.unwrap().split('.').count(),
-        3
-    );
-    let request_of = |name: &str| {
-        Request::Certificate(
-            std::fs::read_to_string(peer.data_dir().with_file_name(name).join("request.pem")).unwrap(),
-        )
+    let token = uplink.call(requests::IdentityToken { attempt: own.attempt, audience: None }).await.unwrap();
+    assert_eq!(token.split('.').count(), 3);
+    let request_of = |name: &str| requests::Certificate {
+        signing_request: std::fs::read_to_string(peer.data_dir().with_file_name(name).join("request.pem"))
+            .unwrap(),
     };
-    assert_has(&uplink.call::<(String, String)>(request_of("own")).await.unwrap().0, &["BEGIN CERTIFICATE"]);
+    assert_has(&uplink.call(request_of("own")).await.unwrap().0, &["BEGIN CERTIFICATE"]);
+    cluster.assert_nothing_is_given_for(other.attempt).await;
 
     let boot = peer.store().state().nodes.get(&other.worker.node).unwrap().boot;
-    let more = [
-        Request::Heartbeat(WorkerHeartbeat { boot, holdings: Vec::new(), slots: 0 }, Vec::new()),
-        Request::Propose(Box::new(domain::RemoveWorker { node: other.worker.node }.into())),
-        Request::IncludeRun(own.attempt, other.attempt.job.run.to_string()),
-        Request::CatchUp,
-        Request::RevokeForgeToken("unknown".to_owned()),
-        Request::Repositories,
-        Request::Time { clock_error_millis: 0 },
-        request_of("foreign"),
+    let heartbeat = WorkerHeartbeat { boot, holdings: Vec::new(), slots: 0 };
+    let more: [Request; 8] = [
+        requests::Heartbeat { heartbeat, obstacles: Vec::new() }.into(),
+        requests::Propose { command: Box::new(domain::RemoveWorker { node: other.worker.node }.into()) }
+            .into(),
+        requests::IncludeRun { attempt: own.attempt, run: other.attempt.job.run.to_string() }.into(),
+        requests::CatchUp {}.into(),
+        requests::RevokeForgeToken { token: "unknown".to_owned() }.into(),
+        requests::Repositories {}.into(),
+        requests::Time { clock_error_millis: 0 }.into(),
+        request_of("foreign").into(),
     ];
-    for request in requests_about(other.attempt).into_iter().chain(more) {
+    for request in more {
         // A new request does not compile until it is listed here.
         match request {
-            Request::Heartbeat(..) => {
-                let answer = uplink.call::<LeaseAnswer>(request).await.unwrap();
+            Request::Heartbeat(call) => {
+                let answer = uplink.call(call).await.unwrap();
                 // The worker's real heartbeat may replace this one.
                 assert!(matches!(answer, Err(Rejection::NotRegistered | Rejection::NotLeader)), "{answer:?}");
             }
-            Request::IncludeRun(by, _) if by == own.attempt => uplink.call(request).await.unwrap(),
-            Request::CatchUp | Request::RevokeForgeToken(_) => uplink.call(request).await.unwrap(),
-            Request::Time { .. } => {
-                assert!(uplink.call::<Option<domain::Timestamp>>(request).await.unwrap().is_some())
+            Request::IncludeRun(call) => uplink.call(call).await.unwrap(),
+            Request::CatchUp(call) => uplink.call(call).await.unwrap(),
+            Request::RevokeForgeToken(call) => uplink.call(call).await.unwrap(),
+            Request::Time(call) => assert!(uplink.call(call).await.unwrap().is_some()),
+            Request::Repositories(call) => {
+                assert_eq!(uplink.call(call).await, Ok(BTreeSet::from([own.repo, other.repo])));
             }
-            Request::Repositories => {
-                assert_eq!(uplink.call(request).await, Ok(BTreeSet::from([own.repo, other.repo])))
-            }
-            Request::Propose(_)
-            | Request::Secrets(_)
-            | Request::ForgeToken(_)
-            | Request::IdentityToken(..)
-            | Request::IncludeRun(..)
-            | Request::Certificate(_) => {
-                cluster.assert_denied(request).await;
+            Request::Propose(call) => cluster.assert_denied(call).await,
+            Request::Certificate(call) => cluster.assert_denied(call).await,
+            Request::Secrets(_) | Request::ForgeToken(_) | Request::IdentityToken(_) => {
+                unreachable!("they were sent above")
             }
         }
     }
@@ -186,9 +179,7 @@ async fn requests_reach_only_the_workers_open_attempts() {
     );
 
     cluster.cancel_jobs().await;
-    for request in requests_about(own.attempt) {
-        cluster.assert_denied(request).await;
-    }
+    cluster.assert_nothing_is_given_for(own.attempt).await;
     assert!(uplink.state().repos.is_empty() && uplink.state().jobs.is_empty());
     Box::pin(cluster.stop()).await;
 }
@@ -260,7 +251,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
     );
     assert!(BTreeSet::from_iter(golden.iter().map(Command::name)).len() > 120, "{}", golden.len());
     for command in commands.into_iter().chain(golden) {
-        cluster.assert_denied(Request::Propose(command.into())).await;
+        cluster.assert_denied(requests::Propose { command: command.into() }).await;
     }
 
     // Its own commands can neither claim blobs that it lacks, nor another pool.

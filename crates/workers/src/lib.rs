@@ -4,6 +4,7 @@
 
 mod hub;
 pub mod protocol;
+pub mod requests;
 mod uplink;
 pub mod view;
 

@@ -5,15 +5,14 @@
 use std::io;
 
 use actors::checkup::CaStatus;
-use actors::fitness::Obstacle;
-use actors::gateway::WorkerHeartbeat;
 use attempt::shells::{InputResult, ShellInput};
-use domain::{AttemptId, BootId, Command, LogIndex, PoolSettings, Release, ShellId, SinceFormat, Timestamp};
+use domain::{BootId, LogIndex, PoolSettings, Release, ShellId, SinceFormat, Timestamp};
 use raft_store::ProposeError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use crate::requests::Request;
 use crate::view::Row;
 
 /// Limits a worker's messages. A command takes at most half of it.
@@ -51,33 +50,6 @@ pub enum LinkRefusal {
     /// The worker confirms this with `()`. Without that, the link may be from a process that has ended since.
     #[error("another process runs as this worker at {first_addr}")]
     Copy { name: String, first_addr: String },
-}
-
-/// Each comment names the type of the answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Request {
-    /// `LeaseAnswer`
-    Heartbeat(WorkerHeartbeat, Vec<Obstacle>),
-    /// `Reply`
-    Propose(Box<Command>),
-    /// `()`, once the view has all that was committed before.
-    CatchUp,
-    /// `JobSecrets`
-    Secrets(AttemptId),
-    /// `ForgeToken`
-    ForgeToken(AttemptId),
-    /// `()`
-    RevokeForgeToken(String),
-    /// `String`, for this audience.
-    IdentityToken(AttemptId, Option<String>),
-    /// `()`, once the view has the artifacts of the run with this `run-id`, if the attempt may read them.
-    IncludeRun(AttemptId, String),
-    /// `BTreeSet<RepoId>`
-    Repositories,
-    /// `(String, String)`: a new certificate for this request, and the CA's.
-    Certificate(String),
-    /// `Option<Timestamp>`: the cluster's time, if the peer knows it. Says how far the worker's clock is ahead of that.
-    Time { clock_error_millis: i64 },
 }
 
 /// The encoded answer to a [`Request`].

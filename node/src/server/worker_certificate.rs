@@ -11,8 +11,8 @@ use tempfile::NamedTempFile;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use transport::{Files, Identity};
-use workers::Uplink;
-use workers::protocol::{PeerCa, Request};
+use workers::protocol::PeerCa;
+use workers::{Uplink, requests};
 
 use crate::managed_keys::replace_file;
 
@@ -90,9 +90,9 @@ impl WorkerCertificate {
         if !is_due && wanted_issuer.is_none_or(|wanted| wanted == issuer) {
             return Ok(());
         }
-        let request = Request::Certificate(tokio::fs::read_to_string(&self.request).await?);
-        let (certificate, signers_ca): (String, String) =
-            self.uplink.insist(request).await.map_err(Error::NotSigned)?;
+        let request =
+            requests::Certificate { signing_request: tokio::fs::read_to_string(&self.request).await? };
+        let (certificate, signers_ca) = self.uplink.insist(request).await.map_err(Error::NotSigned)?;
         self.install(wanted.map_or(signers_ca, |ca| ca.pem), certificate).await?;
         if wanted_issuer.is_some_and(|wanted| wanted != self.identity.ca_fingerprint()) {
             return Err(Error::OtherSigner);

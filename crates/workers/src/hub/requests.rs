@@ -3,13 +3,15 @@
 use std::sync::atomic::Ordering;
 
 use actors::fitness::Obstacle;
+use actors::gateway::LeaseAnswer;
 use domain::{AttemptId, ClusterState, Fence, NodeId, RecordJobSecrets, Resource};
+use expansion::job_secrets::JobSecrets;
 use raft_store::ProposeError;
-use serde::Serialize;
 
 use super::{Hub, LinkedWorker, denied};
 use crate::lock;
-use crate::protocol::{Answer, Request};
+use crate::protocol::Answer;
+use crate::requests::{Call, Certificate, Heartbeat, IdentityToken, Request};
 
 const MAX_OBSTACLES: usize = 3;
 const MAX_OBSTACLE_CHARS: usize = 300;
@@ -22,50 +24,70 @@ pub(super) fn own_fence(state: &ClusterState, worker: NodeId, id: AttemptId) -> 
         .ok_or_else(|| denied(format!("attempt {id} does not run on this worker")))
 }
 
-fn encode(answer: &impl Serialize) -> Answer {
-    codec::encode(answer).map_err(denied)
+/// Runs the handler of a call and encodes its answer, which must have the type that the worker decodes.
+async fn respond<C: Call>(call: C, handle: impl AsyncFnOnce(C) -> Result<C::Answer, ProposeError>) -> Answer {
+    codec::encode(&Box::pin(handle(call)).await?).map_err(denied)
 }
 
 impl Hub {
     pub(super) async fn answer(&self, worker: &LinkedWorker, request: Request) -> Answer {
-        let (store, work) = (&self.parts.store, &self.parts.work);
+        let store = &self.parts.store;
+        let work = &self.parts.work;
         match request {
-            Request::Heartbeat(heartbeat, obstacles) => {
-                let shorten = |obstacle| match obstacle {
-                    Obstacle::Firewall(why) => Obstacle::Firewall(common::text::one_line(
-                        &common::text::shorten(&why, MAX_OBSTACLE_CHARS),
-                    )),
-                    other => other,
-                };
-                *lock(&worker.obstacles) = obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();
-                encode(&self.renew_lease(worker.id, heartbeat).await)
+            Request::Heartbeat(call) => {
+                respond(call, async |call| Ok(self.heartbeat(worker, call).await)).await
             }
-            Request::Propose(command) => encode(&Box::pin(self.propose(worker.id, *command)).await?),
-            Request::CatchUp => encode(&Box::pin(store.linearizable()).await.map(drop)?),
-            Request::Secrets(attempt) => Box::pin(self.secrets(worker.id, attempt)).await,
-            Request::ForgeToken(attempt) => {
-                self.confirm_fence(worker.id, attempt)?;
-                encode(&Box::pin(work.forge_token(attempt)).await)
+            Request::Propose(call) => {
+                respond(call, async |call| self.propose(worker.id, *call.command).await).await
+            }
+            Request::CatchUp(call) => respond(call, async |_| store.linearizable().await.map(drop)).await,
+            Request::Secrets(call) => {
+                respond(call, async |call| self.secrets(worker.id, call.attempt).await).await
+            }
+            Request::ForgeToken(call) => {
+                self.confirm_fence(worker.id, call.attempt)?;
+                respond(call, async |call| Ok(work.forge_token(call.attempt).await)).await
             }
             // Whoever has a token may revoke it.
-            Request::RevokeForgeToken(token) => {
-                work.revoke_forge_token(&token);
-                encode(&())
+            Request::RevokeForgeToken(call) => {
+                work.revoke_forge_token(&call.token);
+                respond(call, async |_| Ok(())).await
             }
-            Request::IdentityToken(attempt, audience) => {
-                let fence = self.confirm_fence(worker.id, attempt)?;
-                encode(&Box::pin(work.identity_token(attempt, fence, audience)).await.map_err(denied)?)
+            Request::IdentityToken(call) => {
+                let fence = self.confirm_fence(worker.id, call.attempt)?;
+                let sign = async |IdentityToken { attempt, audience }| {
+                    work.identity_token(attempt, fence, audience).await.map_err(denied)
+                };
+                respond(call, sign).await
             }
-            Request::IncludeRun(attempt, run) => encode(&include_run(&store.state(), worker, attempt, &run)?),
-            Request::Repositories => encode(&Vec::from_iter(store.state().repos.iter().map(|(id, _)| *id))),
-            Request::Time { clock_error_millis } => {
-                worker.clock_error_millis.store(clock_error_millis, Ordering::Relaxed);
-                encode(&store.clock().confirmed_time())
+            Request::IncludeRun(call) => {
+                respond(call, async |call| include_run(&store.state(), worker, call.attempt, &call.run)).await
             }
-            Request::Certificate(request) => {
-                encode(&Box::pin(store.renew_certificate(worker.id, &request)).await.map_err(denied)?)
+            Request::Repositories(call) => {
+                respond(call, async |_| Ok(store.state().repos.iter().map(|(id, _)| *id).collect())).await
+            }
+            Request::Certificate(call) => {
+                let sign = async |Certificate { signing_request }| {
+                    store.renew_certificate(worker.id, &signing_request).await.map_err(denied)
+                };
+                respond(call, sign).await
+            }
+            Request::Time(call) => {
+                worker.clock_error_millis.store(call.clock_error_millis, Ordering::Relaxed);
+                respond(call, async |_| Ok(store.clock().confirmed_time())).await
             }
         }
+    }
+
+    async fn heartbeat(&self, worker: &LinkedWorker, call: Heartbeat) -> LeaseAnswer {
+        let shorten = |obstacle| match obstacle {
+            Obstacle::Firewall(why) => {
+                Obstacle::Firewall(common::text::one_line(&common::text::shorten(&why, MAX_OBSTACLE_CHARS)))
+            }
+            other => other,
+        };
+        *lock(&worker.obstacles) = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();
+        self.renew_lease(worker.id, call.heartbeat).await
     }
 
     /// A peer that is cut off does not learn that an attempt has ended, and must not go on giving it tokens.
@@ -75,7 +97,7 @@ impl Hub {
     }
 
     /// The audit log has the names before the worker has the values.
-    async fn secrets(&self, node: NodeId, attempt: AttemptId) -> Answer {
+    async fn secrets(&self, node: NodeId, attempt: AttemptId) -> Result<JobSecrets, ProposeError> {
         own_fence(&self.parts.store.state(), node, attempt)?;
         let secrets = self.parts.work.secrets(attempt.job);
         let names = Vec::from_iter(secrets.all().into_keys());
@@ -83,7 +105,7 @@ impl Hub {
             self.commit(RecordJobSecrets { node, attempt, names }.into()).await?;
             own_fence(&self.parts.store.state(), node, attempt)?;
         }
-        encode(&secrets)
+        Ok(secrets)
     }
 }
 

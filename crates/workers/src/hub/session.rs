@@ -18,7 +18,8 @@ use transport::Link;
 use super::processes::Pings;
 use super::{Hub, LinkedWorker};
 use crate::lock;
-use crate::protocol::{MAX_REQUEST_BYTES, PeerCa, Request, ToPeer, ToWorker, Welcome, append, check_version};
+use crate::protocol::{MAX_REQUEST_BYTES, PeerCa, ToPeer, ToWorker, Welcome, append, check_version};
+use crate::requests::Request;
 use crate::view::View;
 
 /// Limits the memory of one worker's unanswered requests, of which each counts as at least `MIN_REQUEST_BYTES`.

@@ -18,13 +18,13 @@ use domain::{BootId, ClusterState, LogIndex, NodeId};
 use raft_store::clock::{ClusterClock, SystemClock};
 use raft_store::{CopyNotice, Leadership, ProposeError};
 use replication::bulk::BulkService;
-use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use transport::{Dialer, Identity};
 
 use crate::lock;
-use crate::protocol::{Answer, LinkRefusal, PeerCa, Request, Welcome};
+use crate::protocol::{Answer, LinkRefusal, PeerCa, Welcome};
+use crate::requests::{Call, Request};
 
 /// How long a request waits for a link.
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ const AVOID_TIME: Duration = Duration::from_secs(25);
 /// The pause after all peers have failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
-type Call = (Request, oneshot::Sender<Answer>);
+type PendingCall = (Request, oneshot::Sender<Answer>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkStatus {
@@ -79,7 +79,7 @@ pub struct Uplink {
     leadership: watch::Sender<Leadership>,
     status: watch::Sender<LinkStatus>,
     /// Open during a session.
-    calls: watch::Sender<mpsc::UnboundedSender<Call>>,
+    calls: watch::Sender<mpsc::UnboundedSender<PendingCall>>,
     patience: Mutex<patience::Patience>,
     /// When the first heartbeat was sent that has not renewed the lease.
     unanswered_since: Mutex<Option<Instant>>,
@@ -202,8 +202,9 @@ impl Uplink {
         }
     }
 
-    /// Asks this worker's peer. [`Request`] names the type of each answer.
-    pub async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, ProposeError> {
+    /// Asks this worker's peer.
+    pub async fn call<C: Call>(&self, call: C) -> Result<C::Answer, ProposeError> {
+        let request: Request = call.into();
         let ((sender, answer), mut calls) = (oneshot::channel(), self.calls.subscribe());
         let sent =
             async { calls.wait_for(|calls| !calls.is_closed()).await.ok()?.send((request, sender)).ok() };

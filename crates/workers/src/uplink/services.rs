@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::gateway::{self, LeaseAnswer, Outcome, Rejection, WorkerHeartbeat};
+use actors::gateway::{self, Outcome, Rejection, WorkerHeartbeat};
 use attempt::{ForgeToken, PeerAnswer, PeerServices};
 use domain::limits::MAX_COMMAND_BYTES;
 use domain::{AttemptId, ClusterState, Command, Effect, LogIndex, NodeId, Reply, RepoId};
@@ -15,14 +15,14 @@ use git::{Relay, RelayRequest, RelayStream};
 use raft_store::replica::Replica;
 use raft_store::{Leadership, ProposeError};
 use replication::bulk::{self, BulkRequest, FetchError, Peers};
-use serde::de::DeserializeOwned;
 use storage::blobs::ByteStream;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 use super::{BACKOFF, LINK_TIMEOUT, LinkStatus, Uplink};
 use crate::lock;
-use crate::protocol::{Purpose, Request};
+use crate::protocol::Purpose;
+use crate::requests::{self, Call};
 
 /// How long a job waits for a peer with a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,9 +35,8 @@ impl Uplink {
         };
         let obstacles = self.local.get().map(|local| local.fitness.obstacles()).unwrap_or_default();
         lock(&self.unanswered_since).get_or_insert_with(Instant::now);
-        let answer = self
-            .call::<LeaseAnswer>(Request::Heartbeat(WorkerHeartbeat { boot, holdings, slots }, obstacles))
-            .await;
+        let heartbeat = WorkerHeartbeat { boot, holdings, slots };
+        let answer = self.call(requests::Heartbeat { heartbeat, obstacles }).await;
         let answer = answer.unwrap_or(Err(Rejection::Unavailable));
         let is_renewal = answer.as_ref().is_ok_and(|lease| lock(&self.patience).is_renewal(*lease));
         if is_renewal || matches!(answer, Err(Rejection::NotRegistered)) {
@@ -64,7 +63,7 @@ impl Uplink {
     }
 
     /// Like [`Self::insist`], for a job that cannot go on without the answer.
-    fn insist_for_job<T: DeserializeOwned + Send>(&self, request: Request) -> PeerAnswer<'_, T> {
+    fn insist_for_job<C: Call>(&self, request: C) -> PeerAnswer<'_, C::Answer> {
         Box::pin(async move {
             let give_up_at = Instant::now() + *lock(&self.safe_job_time);
             loop {
@@ -80,7 +79,7 @@ impl Uplink {
     }
 
     /// Repeats a request while this worker changes its peer, or the peers their leader.
-    pub fn insist<T: DeserializeOwned + Send>(&self, request: Request) -> PeerAnswer<'_, T> {
+    pub fn insist<C: Call>(&self, request: C) -> PeerAnswer<'_, C::Answer> {
         let repeat = async move {
             while !self.status.borrow().is_final() {
                 match self.call(request.clone()).await {
@@ -109,11 +108,11 @@ impl Replica for Uplink {
                 // No heartbeat is sent before this has succeeded, so it must find a silent peer too.
                 _ if matches!(command, Command::RegisterNode(_)) => {
                     lock(&self.unanswered_since).get_or_insert_with(Instant::now);
-                    self.call(Request::Propose(command.into()))
+                    self.call(requests::Propose { command: command.into() })
                         .await
                         .inspect(|_| *lock(&self.unanswered_since) = None)
                 }
-                _ => self.call(Request::Propose(command.into())).await,
+                _ => self.call(requests::Propose { command: command.into() }).await,
             }
         })
     }
@@ -136,7 +135,7 @@ impl Replica for Uplink {
     }
 
     fn current(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        Box::pin(self.call(Request::CatchUp))
+        Box::pin(self.call(requests::CatchUp {}))
     }
 
     fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -170,26 +169,26 @@ impl Relay for Uplink {
 
 impl PeerServices for Uplink {
     fn secrets(&self, attempt: AttemptId) -> PeerAnswer<'_, JobSecrets> {
-        self.insist_for_job(Request::Secrets(attempt))
+        self.insist_for_job(requests::Secrets { attempt })
     }
 
     fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken> {
-        self.insist_for_job(Request::ForgeToken(attempt))
+        self.insist_for_job(requests::ForgeToken { attempt })
     }
 
     fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()> {
-        self.insist(Request::RevokeForgeToken(token))
+        self.insist(requests::RevokeForgeToken { token })
     }
 
     fn identity_token(&self, attempt: AttemptId, audience: Option<String>) -> PeerAnswer<'_, String> {
-        self.insist_for_job(Request::IdentityToken(attempt, audience))
+        self.insist_for_job(requests::IdentityToken { attempt, audience })
     }
 
     fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()> {
-        self.insist_for_job(Request::IncludeRun(attempt, run))
+        self.insist_for_job(requests::IncludeRun { attempt, run })
     }
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {
-        self.insist(Request::Repositories)
+        self.insist(requests::Repositories {})
     }
 }

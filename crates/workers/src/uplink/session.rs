@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use transport::LinkStream;
 
-use super::{Call, LinkStatus, Uplink};
+use super::{LinkStatus, PendingCall, Uplink};
 use crate::lock;
 use crate::protocol::{Answer, LinkRefusal, Purpose, ToPeer, ToWorker, receive, send};
 
@@ -30,7 +30,7 @@ const REBALANCE_INTERVAL: Duration = Duration::from_secs(60);
 struct Session<'a> {
     uplink: &'a Uplink,
     addr: &'a str,
-    calls: mpsc::UnboundedSender<Call>,
+    calls: mpsc::UnboundedSender<PendingCall>,
     answers: mpsc::UnboundedSender<ToPeer>,
     pending: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
 }

@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Release, Timestamp};
+use domain::Release;
 use raft_store::clock::{ClusterClock, Reading, TOLERANCE_MILLIS};
 use raft_store::replica::Replica as _;
 use tokio::time::{Instant, timeout};
 
 use super::{LinkStatus, Uplink};
-use crate::protocol::Request;
+use crate::requests;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -40,7 +40,7 @@ impl Uplink {
     async fn take_time_of_peer(&self) -> i64 {
         let clock_error_millis = self.clock.error_millis();
         let asked = Instant::now();
-        let answer = self.call::<Option<Timestamp>>(Request::Time { clock_error_millis }).await;
+        let answer = self.call(requests::Time { clock_error_millis }).await;
         if let Some(reading) = answer.ok().flatten().and_then(|time| Reading::from_answer(time, asked)) {
             self.clock.set(reading);
         }
